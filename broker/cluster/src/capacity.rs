@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::{FormatVersion, Image};
+use metadata::{CapacityRecord, FormatVersion, Image};
 use runtime::time::sleep;
 
 use crate::metadata_writer::Change;
@@ -19,9 +19,9 @@ pub async fn publish(shard: Rc<ClusterShard>) {
     while shard.image().format_version() < FormatVersion::V5 {
         shard.replicas.next_image().await;
     }
-    while shard.image().unpublished_capacity().is_some() {
+    while CapacityRecord::unpublished(&shard.image()).is_some() {
         let publish = |image: &Image| Change {
-            records: Vec::from_iter(image.unpublished_capacity()),
+            records: Vec::from_iter(CapacityRecord::unpublished(image)),
             response: (),
         };
         match shard.controller().change_metadata(publish).await {

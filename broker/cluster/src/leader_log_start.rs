@@ -49,7 +49,7 @@ async fn adopt_log_start(shard: &Rc<ClusterShard>, leader: PeerId, partition: &P
     match cluster.peers.call(leader, LOG_START, request, CALL_TIMEOUT).await {
         Ok(response) => {
             if let Ok(start) = decode_call(&response) {
-                partition.log.request_log_start(start);
+                partition.log.retention().request_log_start(start);
             }
             true
         }

@@ -144,7 +144,7 @@ impl Repairer<'_> {
         // Records that all other replicas have deleted cannot be repaired.
         let start_elsewhere = self.shard.replica_reader().log_start_of_peers(id).await;
         if let Some(start) = start_elsewhere {
-            partition.log.request_log_start(start);
+            partition.log.retention().request_log_start(start);
         }
         let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {

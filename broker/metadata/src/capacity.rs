@@ -56,12 +56,14 @@ impl Image {
         let limit = dynamic.or(published.copied()).or_else(|| own_limit(self));
         limit.map_or(usize::MAX, |limit| limit as usize)
     }
+}
 
+impl CapacityRecord {
     /// The record that publishes this node's limit, unless the image has it.
-    pub fn unpublished_capacity(&self) -> Option<MetadataRecord> {
-        let (node, partitions_max) = (self.node, own_limit(self)?);
+    pub fn unpublished(image: &Image) -> Option<MetadataRecord> {
+        let (node, partitions_max) = (image.node, own_limit(image)?);
         let record = MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max });
-        (self.partition_limits.get(&node) != Some(&partitions_max)).then_some(record)
+        (image.partition_limits.get(&node) != Some(&partitions_max)).then_some(record)
     }
 }
 
@@ -172,7 +174,7 @@ mod tests {
                 [1, 2, 3, 4].map(|node| image.partitions_max(NodeId(node))),
                 [10, 20, 5, 10]
             );
-            assert_eq!(image.unpublished_capacity(), Some(published(NodeId(1), 10)));
+            assert_eq!(CapacityRecord::unpublished(&image), Some(published(NodeId(1), 10)));
         }
     }
 

@@ -19,14 +19,14 @@ pub enum DriveRecord {
     },
 }
 
-impl Image {
-    pub(crate) fn apply_drive(&mut self, record: &DriveRecord) {
-        let DriveRecord::Failures { drive, count } = record;
-        self.drive_failures.insert(*drive, *count);
+impl DriveRecord {
+    pub(crate) fn apply_to(&self, image: &mut Image) {
+        let DriveRecord::Failures { drive, count } = self;
+        image.drive_failures.insert(*drive, *count);
     }
 
-    pub(crate) fn drive_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        self.drive_failures.iter().map(|(drive, count)| {
+    pub(crate) fn all_of(image: &Image) -> impl Iterator<Item = MetadataRecord> {
+        image.drive_failures.iter().map(|(drive, count)| {
             MetadataRecord::Drive(DriveRecord::Failures { drive: *drive, count: *count })
         })
     }

@@ -11,7 +11,6 @@
 //! Invariants: `version` only grows; a topic name maps to at most one live incarnation; partitions
 //! of a topic are contiguous from 0; every partition's group exists.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{BrokerValues, TopicConfig, TopicOverrides};
@@ -22,14 +21,15 @@ use runtime::time::Instant;
 use security::SecurityImage;
 
 use crate::capacity::CapacityRecord;
+use crate::config_changes;
 use crate::format_version::FormatVersion;
 use crate::group_leaders::RaftGroupView;
 use crate::group_partitions::GroupPartitions;
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::nodes::{RegisteredNode, RemovedNode};
 use crate::reassignment::Reassignments;
-use crate::record::{ConfigResource, MetadataRecord, PartitionRecord};
-use crate::stored_configs::{StoredConfigs, apply_changes};
+use crate::record::{MetadataRecord, PartitionRecord};
+use crate::stored_configs::StoredConfigs;
 use crate::topics::Topics;
 
 /// One immutable version of the cluster metadata, as this node sees it.
@@ -330,7 +330,7 @@ impl Image {
                 self.partition_limits.insert(*node, *partitions_max);
             }
             MetadataRecord::Link(link) => link.apply_to(self).map_err(contradiction)?,
-            MetadataRecord::Drive(record) => self.apply_drive(record),
+            MetadataRecord::Drive(record) => record.apply_to(self),
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
@@ -395,7 +395,7 @@ impl Image {
                 self.links.forget_topic(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {
-                self.alter_config(resource, changes)?;
+                config_changes::apply(self, resource, changes)?;
             }
             MetadataRecord::ProducerIds { next } => {
                 self.next_producer_id = self.next_producer_id.max(*next);
@@ -427,42 +427,6 @@ impl Image {
             }
         }
         Ok(())
-    }
-
-    fn alter_config(
-        &mut self,
-        resource: &ConfigResource,
-        changes: &[super::ConfigChange],
-    ) -> Result<(), ImageError> {
-        if let ConfigResource::Topic(id) = resource {
-            let old = self.known(*id)?.clone();
-            let mut overrides = old.overrides.as_map().clone();
-            apply_changes(&mut overrides, changes);
-            let overrides = TopicOverrides::from_stored(overrides);
-            let config = self.topics.resolve(&overrides);
-            self.topics.insert(Topic { overrides, config, ..(*old).clone() });
-            return Ok(());
-        }
-        self.configs.alter(resource, changes);
-        if let ConfigResource::Broker(_) = resource {
-            self.apply_broker_layers();
-        }
-        Ok(())
-    }
-
-    /// Puts the dynamic broker configs of the cluster and of this node over the file's.
-    fn apply_broker_layers(&mut self) {
-        let none = BTreeMap::new();
-        let layer = |node| self.configs.get(&ConfigResource::Broker(node)).unwrap_or(&none);
-        let mut defaults = (**self.defaults()).clone();
-        let rejected = defaults.set_dynamic(layer(None), layer(Some(self.node)));
-        if !rejected.is_empty() {
-            tracing::warn!("ignoring stored broker configs with invalid values: {rejected:?}");
-        }
-        // Changes to other nodes' configs leave these as they are.
-        if defaults != **self.defaults() {
-            self.topics.set_defaults(Arc::new(defaults));
-        }
     }
 
     pub(crate) fn known(&self, id: TopicId) -> Result<&Arc<Topic>, ImageError> {

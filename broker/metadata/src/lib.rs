@@ -7,6 +7,7 @@
 
 mod balancer_state;
 mod capacity;
+mod config_changes;
 mod delta;
 mod drives;
 mod extensions;
@@ -24,6 +25,7 @@ mod placement;
 mod reassignment;
 mod record;
 mod remote;
+mod slots;
 mod snapshot;
 mod snapshot_encoder;
 mod stored_configs;
@@ -55,6 +57,7 @@ pub use record::{
     encode_records,
 };
 pub use remote::RemoteRecord;
+pub use slots::Slots;
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
 pub use topic_copy::{CopyRecord, CopyWriter, TopicCopy};

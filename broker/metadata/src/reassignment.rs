@@ -20,17 +20,16 @@
 //!
 //! On a node that is in both groups the partition's files stay in place. If different shards host
 //! the two groups, one hands the partition to the other (`broker/replica/src/shard_moves.rs`).
-//! Nodes before format version 5 cannot, so until then one shard must host both ([`Image::fits`]).
+//! Nodes before format version 5 cannot, so until then one shard must host both (`Slots::fits`).
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::format_version::FormatVersion;
 use crate::group_partitions::GroupPartitions;
 use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId};
-use crate::image::{Image, ImageError, Topic, hosting_shard};
+use crate::image::{Image, ImageError, Topic};
 use crate::record::MetadataRecord;
 
 /// Reassignments in progress; read it as a map.
@@ -126,36 +125,6 @@ impl Image {
         let Some(reassignment) = self.reassignment_of(id) else { return false };
         let from = self.group_of(id).map_or(&[][..], |from| self.voters(from));
         self.voters(reassignment.to).contains(&node) && !from.contains(&node)
-    }
-
-    /// Whether a partition can be reassigned between these groups.
-    pub fn can_reassign(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
-        self.format_version() >= FormatVersion::V5 || self.fits(from, to)
-    }
-
-    /// Whether every node that is in both groups hosts them on the same shard.
-    pub fn fits(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
-        let both = self.voters(from).iter().filter(|node| self.voters(to).contains(node));
-        both.into_iter().all(|node| {
-            let shards = self.shards_of(*node);
-            hosting_shard(from, shards) == hosting_shard(to, shards)
-        })
-    }
-
-    /// How many shards a node has.
-    pub fn shards_of(&self, node: NodeId) -> usize {
-        let link = self.nodes.get(&node).and_then(|node| node.link.as_ref());
-        link.map_or(self.shards, |link| usize::from(link.shards)).max(1)
-    }
-
-    /// The number of slots of a replica list: the shards of its largest node.
-    pub fn slots_of(&self, voters: &[NodeId]) -> usize {
-        voters.iter().map(|node| self.shards_of(*node)).max().unwrap_or(1)
-    }
-
-    /// The slot of a group in its replica list: its shard on the largest of its nodes.
-    pub fn slot_of(&self, group: RaftGroupId) -> usize {
-        hosting_shard(group, self.slots_of(self.voters(group))).index()
     }
 
     /// Applies the records of one entry. Consecutive reassignments of a topic that finish share one

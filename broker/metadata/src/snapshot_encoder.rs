@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::format_version::FormatVersion;
 use crate::image::Image;
 use crate::record::MetadataRecord;
+use crate::snapshot;
 use crate::topics::Topics;
 
 /// A topic's bucket is given by this many leading bits of its random id.
@@ -44,8 +45,8 @@ impl SnapshotEncoder {
     /// The snapshot of `image`, for `decode_records`.
     pub fn encode(&mut self, image: &Image) -> Vec<u8> {
         self.update_buckets(&image.topics);
-        let head = EncodedRecords::of(image.records_before_topics());
-        let tail = EncodedRecords::of(image.records_after_topics());
+        let head = EncodedRecords::of(snapshot::records_before_topics(image));
+        let tail = EncodedRecords::of(snapshot::records_after_topics(image));
         let parts = || [&head].into_iter().chain(self.buckets.values()).chain([&tail]);
         let format = parts().map(|part| part.format).fold(FormatVersion::V1, Ord::max);
         let count: usize = parts().map(|part| part.count).sum();

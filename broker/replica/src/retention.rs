@@ -100,7 +100,9 @@ impl Retention<'_> {
             if !partition.state.borrow().is_tiered()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
-                expired.into_iter().for_each(|start| partition.log.request_log_start(start));
+                expired
+                    .into_iter()
+                    .for_each(|start| partition.log.retention().request_log_start(start));
             } else if partition.state.borrow().leads {
                 self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
             } else if expired.is_some()
@@ -120,7 +122,7 @@ impl Retention<'_> {
         if partition.resetting.get() || partition.is_offline() || has_remote {
             return None;
         }
-        let start = partition.log.retention_start(self.shard.clock_ms()).await;
+        let start = partition.log.retention().expired_until(self.shard.clock_ms()).await;
         start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
     }
 
@@ -184,7 +186,7 @@ impl Retention<'_> {
             return false;
         }
         let now_ms = self.shard.clock_ms();
-        let retained = partition.log.delete_segments(now_ms).await;
+        let retained = partition.log.retention().delete_segments(now_ms).await;
         self.shard.reader().repair_if_corrupt(partition);
         let _lock = self.shard.maintenance.acquire(1).await;
         let mut waits = false;

@@ -154,7 +154,7 @@ fn segments_without_timestamps_grow_old_while_the_log_is_idle() {
         for (seconds, expires) in [(50, false), (20, true)] {
             log.hibernate().await.unwrap();
             runtime::time::sleep(Duration::from_secs(seconds)).await;
-            let retained = log.retain(runtime::time::wall_clock_ms()).await.unwrap();
+            let retained = log.retention().run(runtime::time::wall_clock_ms()).await.unwrap();
             assert_eq!(retained.waits_for_checkpoint, expires, "{retained:?}");
         }
     });
@@ -202,7 +202,7 @@ fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
         let mut model = Model::default();
         let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
         append(&log, &mut model, 0..30).await;
-        while log.retain(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
+        while log.retention().run(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
             log.mark_checkpointed(&log.sync().await.expect("a checkpoint"));
         }
         let state = log.close().await.expect("a clean stop");
@@ -211,7 +211,7 @@ fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
         let store = store();
         let log = open(&store, Path::new(DIR), config, state);
         assert_eq!(store.files_to_remove(), 0);
-        log.retain(NOW + 2_000).await.expect("retention runs");
+        log.retention().run(NOW + 2_000).await.expect("retention runs");
         assert_eq!(store.files_to_remove(), to_delete());
     });
 }

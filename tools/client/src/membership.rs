@@ -55,12 +55,12 @@ impl Client {
 
     /// The voters of the metadata quorum, sorted by id.
     pub fn voters(&mut self) -> Result<Vec<Voter>, ClientError> {
-        self.replicas_of_metadata(|quorum| &quorum.current_voters)
+        Ok(self.replica_states(|quorum| &quorum.current_voters)?.iter().map(to_voter).collect())
     }
 
     /// The observers of the metadata quorum, sorted by id.
     pub fn observers(&mut self) -> Result<Vec<Voter>, ClientError> {
-        self.replicas_of_metadata(|quorum| &quorum.observers)
+        Ok(self.replica_states(|quorum| &quorum.observers)?.iter().map(to_voter).collect())
     }
 
     /// The voters that are not brokers (`process.roles=controller`), by id. Only the metadata
@@ -68,15 +68,6 @@ impl Client {
     pub fn dedicated_controllers(&mut self) -> Result<Vec<Registered>, ClientError> {
         let voters = self.replica_states(|quorum| &quorum.current_voters)?;
         Ok(controllers_among(&voters, &self.registered_nodes()?))
-    }
-
-    fn replicas_of_metadata(
-        &mut self,
-        which: impl Fn(&Quorum) -> &Vec<ReplicaState>,
-    ) -> Result<Vec<Voter>, ClientError> {
-        let voter =
-            |it: &ReplicaState| Voter { id: it.replica_id.0, directory: it.replica_directory_id };
-        Ok(self.replica_states(which)?.iter().map(voter).collect())
     }
 
     fn replica_states(
@@ -153,6 +144,10 @@ impl Client {
         let done = ClientError::check(what, response.error_code, response.error_message.as_deref());
         unless(done, ErrorCode::BrokerIdNotRegistered)
     }
+}
+
+fn to_voter(replica: &ReplicaState) -> Voter {
+    Voter { id: replica.replica_id.0, directory: replica.replica_directory_id }
 }
 
 fn unless(done: Result<(), ClientError>, fine: ErrorCode) -> Result<(), ClientError> {

@@ -107,7 +107,7 @@ pub(super) struct Measurement {
 pub(super) async fn measure(shard: &Rc<ClusterShard>, earlier: Option<Measurement>) -> Measurement {
     let image = shard.image();
     let hosts = image.live_nodes().flat_map(|(node, _)| {
-        (0..image.shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
+        (0..image.slots().shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
     });
     let calls = hosts.map(|(node, to)| async move {
         // The metadata has this node's previous shard count until it registers again.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coordinator_core::{ClusterMetadata, StaticMetadata};
 
 use crate::appends::{Appends, Completion, Undo};
+use crate::describe::Describer;
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
 use crate::notices::{Notices, Phase, Trigger};
@@ -249,11 +250,17 @@ impl GroupCoordinator {
             Request::WriteMarker(marker) => self.write_marker(token, marker),
             Request::OffsetFetch(request) => self.fetch_offsets(token, request),
             Request::OffsetDelete(request) => self.delete_offsets(token, request),
-            Request::ListGroups(request) => self.list_groups(token, &request),
-            Request::DescribeGroups(group_ids) => self.describe_groups(token, group_ids),
+            Request::ListGroups(request) => {
+                self.respond_committed(token, Describer(self).list_groups(&request))
+            }
+            Request::DescribeGroups(group_ids) => {
+                self.respond_committed(token, Describer(self).describe_groups(group_ids))
+            }
             Request::DeleteGroups(group_ids) => self.delete_groups(token, group_ids),
             Request::GroupHeartbeat(request) => self.group_heartbeat(token, *request),
-            Request::DescribeGroup(id, group_type) => self.describe_group(token, &id, group_type),
+            Request::DescribeGroup(id, group_type) => {
+                self.respond_committed(token, Describer(self).describe_group(&id, group_type))
+            }
             Request::CheckShareGroup { group_id, create } => {
                 self.check_share_group(token, &group_id, create)
             }

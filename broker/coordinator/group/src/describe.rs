@@ -5,11 +5,14 @@ use std::sync::Arc;
 use crate::group::{ClassicGroup, Group};
 use crate::{
     DescribedGroup, GroupCoordinator, GroupError, GroupState, ListGroupsRequest,
-    ListGroupsResponse, ListedGroup, RequestToken, Response,
+    ListGroupsResponse, ListedGroup, Response,
 };
 
-impl GroupCoordinator {
-    pub(crate) fn list_groups(&mut self, token: RequestToken, request: &ListGroupsRequest) {
+/// Builds the responses that list and describe groups.
+pub(crate) struct Describer<'a>(pub(crate) &'a GroupCoordinator);
+
+impl Describer<'_> {
+    pub(crate) fn list_groups(&self, request: &ListGroupsRequest) -> Response {
         let matches_filter = |listed: &ListedGroup| {
             let name = listed.state.name();
             request.states.is_empty()
@@ -24,18 +27,18 @@ impl GroupCoordinator {
             state: group.state(),
             group_type: group.group_type(),
         };
-        let groups = self.groups.values().map(listed).filter(matches_filter).collect();
+        let groups = self.0.groups.values().map(listed).filter(matches_filter).collect();
         let response = ListGroupsResponse { error: None, groups };
-        self.respond_committed(token, Response::ListGroups(response));
+        Response::ListGroups(response)
     }
 
-    pub(crate) fn describe_groups(&mut self, token: RequestToken, group_ids: Vec<Arc<str>>) {
-        let describe = |id: Arc<str>| match self.groups.get(&id) {
+    pub(crate) fn describe_groups(&self, group_ids: Vec<Arc<str>>) -> Response {
+        let describe = |id: Arc<str>| match self.0.groups.get(&id) {
             Some(group) if group.modern.is_none() => describe(&group.classic),
             _ => DescribedGroup::failed(id, GroupState::Dead, GroupError::GroupIdNotFound),
         };
         let groups = group_ids.into_iter().map(describe).collect();
-        self.respond_committed(token, Response::DescribeGroups(groups));
+        Response::DescribeGroups(groups)
     }
 }
 

@@ -14,7 +14,7 @@ use metadata::{METADATA_SHARD, OfflineSet};
 use runtime::fs;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::{LogError, RenameReason, rename_dirs};
+use storage::log::{FileCheck, LogError, RenameReason, rename_dirs};
 
 use super::rebuild::run_rebuild_loop;
 use super::spill::SPILL_PREFIX;
@@ -131,7 +131,7 @@ async fn run_trim_loop(shard: Rc<ReplicaShard>) {
 async fn trim(shard: &Rc<ReplicaShard>, partition: &Partition, offset: i64) {
     let spill = partition.flush_log();
     spill.delete_before(offset.min(spill.end_offset()));
-    match spill.retain(shard.clock_ms()).await {
+    match spill.retention().run(shard.clock_ms()).await {
         Ok(retained) if retained.waits_for_checkpoint => shard.segment_flush.schedule_checkpoint(),
         Ok(_) => {}
         Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),
@@ -147,7 +147,7 @@ async fn run_check_loop(shard: Rc<ReplicaShard>) {
         }
         for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
             if let Some(partition) = shard.partition(id).filter(|it| !it.is_offline())
-                && let Err(error) = partition.log.check_files().await
+                && let Err(error) = FileCheck::of(&partition.log).open_one().await
             {
                 shard.offline().suspect_files(&partition, &error);
             }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
-use storage::log::{Log, LogError, Probe, ReadRequest};
+use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest};
 
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
@@ -94,7 +94,9 @@ pub(super) async fn run_rebuild_loop(shard: Rc<ReplicaShard>) {
                     continue;
                 }
             }
-            match !partition.log.is_offline() || attempts.accepts(&partition.log.probe().await) {
+            match !partition.log.is_offline()
+                || attempts.accepts(&FileCheck::of(&partition.log).probe().await)
+            {
                 true => ready.push(partition),
                 false => attempts.back_off(),
             }

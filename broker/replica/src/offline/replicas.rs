@@ -11,7 +11,7 @@ use metadata::PartitionId;
 use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use storage::log::{Log, LogError, LogState, PARTITION_METADATA};
+use storage::log::{FileCheck, Log, LogError, LogState, PARTITION_METADATA};
 
 use super::spill::{OfflineCheckpoint, Spill};
 use crate::checkpointing::CheckpointFailure;
@@ -231,7 +231,7 @@ impl OfflineTransitions<'_> {
         }
         let shard = self.shard.clone();
         let probe = async move {
-            if let Err(error) = partition.log.probe().await
+            if let Err(error) = FileCheck::of(&partition.log).probe().await
                 && error.is_file_failure()
             {
                 let _lock = shard.maintenance.acquire(1).await;

@@ -9,6 +9,7 @@ use metadata::PartitionId;
 use record::BatchBuilder;
 use runtime::fs;
 use storage::checkpoint::Checkpoint;
+use storage::log::FileCheck;
 
 use super::OfflineCheckpoint;
 use super::rebuild::rebuild;
@@ -77,7 +78,7 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
         let ends = logs.map(|log| (log.state.end_offset, OfflineCheckpoint::matches(&log.blob)));
         assert_eq!(ends.collect::<Vec<_>>(), [(4, true), (2, false)]);
 
-        assert!(partition.log.probe().await.is_err());
+        assert!(FileCheck::of(&partition.log).probe().await.is_err());
         restore_dir(&partition).await;
         bench.run_with(rebuild(shard, &partition)).await.unwrap();
         assert!(!partition.is_offline());

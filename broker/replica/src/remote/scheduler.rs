@@ -93,7 +93,7 @@ fn is_clear_due(partition: &Partition) -> bool {
 /// The first offset that is not uploaded.
 pub(super) fn upload_start(partition: &Partition) -> i64 {
     let state = partition.state.borrow();
-    let local = state.log_start_offset().max(partition.log.next_start_offset());
+    let local = state.log_start_offset().max(partition.log.retention().next_start_offset());
     local.max(state.remote_end().unwrap_or(0))
 }
 

@@ -12,6 +12,7 @@ use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::error::LogError;
+use super::file_check::FileCheck;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
 use super::producers::SnapshotWriter;
@@ -47,7 +48,7 @@ impl Log {
             if !self.is_dirty() && !self.inner.borrow().dir_dirty {
                 return Ok(Unsynced::of(self).made_durable());
             }
-            self.verify_active_segment().await?;
+            FileCheck::of(self).verify_active_segment().await?;
             self.flush_indexes().await?;
             Syncer::of(self).write_epochs().await?;
             Unsynced::of(self)
@@ -102,7 +103,7 @@ impl<'a> Syncer<'a> {
     /// The first step of [`Log::sync`] or [`Log::close`] when one `syncfs` does the rest.
     pub(super) async fn write_out(self, closes: bool) -> Result<Unsynced<'a>, LogError> {
         let _permit = self.log.lock().await?;
-        self.log.verify_active_segment().await?;
+        FileCheck::of(self.log).verify_active_segment().await?;
         if closes {
             self.write_shutdown_files().await?;
         }
