@@ -2,5 +2,6 @@
 
 mod lifecycle;
 mod restore;
+#[cfg(feature = "s3-tests")]
 mod s3;
 mod tiers;

@@ -1,5 +1,5 @@
 //! Tiered storage against a real S3 server: SeaweedFS on a loopback address of its own. The stage
-//! `s3` of `.ci/run` sets `WEED` to its program and runs these tests.
+//! `s3` of `.ci/run` sets `WEED` to its program and runs these tests, with the feature `s3-tests`.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -81,7 +81,6 @@ impl Seaweed {
 }
 
 #[test]
-#[ignore = "needs SeaweedFS; run `.ci/run --only s3`"]
 fn an_s3_server_stores_serves_and_restores_segments_through_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let seaweed = Seaweed::start(dir.path());
