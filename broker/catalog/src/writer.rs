@@ -33,12 +33,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two attempts to name the directory, and between checks for deleted topics.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The size and checksum of an object.
+type Digest = (usize, u32);
+
 /// The catalog tasks of one shard.
 pub struct CatalogWriter {
     groups: Rc<GroupShard>,
     cluster: Rc<ClusterShard>,
-    /// The size and checksum of each object that this shard wrote last, and when it did.
-    written: RefCell<BTreeMap<String, ((usize, u32), Instant)>>,
+    /// The digest of each object that this shard wrote last, and when it did.
+    written: RefCell<BTreeMap<String, (Digest, Instant)>>,
     one_round: Semaphore,
     topic_was_deleted: Cell<bool>,
     seen_deletions: deleted_topics::SeenDeletions,
@@ -47,7 +50,7 @@ pub struct CatalogWriter {
 /// An object whose content has changed.
 struct Update {
     key: String,
-    digest: (usize, u32),
+    digest: Digest,
     bytes: Bytes,
 }
 

@@ -61,6 +61,9 @@ struct LeaderChanges {
     with_offline_replicas: Vec<NodeId>,
 }
 
+/// The serial, image and time of a response.
+type SentResponse = (u64, Arc<Image>, Instant);
+
 /// A node's state of the relay.
 #[derive(Default)]
 pub(crate) struct LeaderRelay {
@@ -68,8 +71,8 @@ pub(crate) struct LeaderRelay {
     failed_since: Cell<Option<Instant>>,
     /// A direct announcement has changed what the relay believes this node to know.
     pub needs_all_leaders: Cell<bool>,
-    /// The serial, image and time of the last response to each node.
-    responses: RefCell<BTreeMap<NodeId, (u64, Arc<Image>, Instant)>>,
+    /// The last response to each node.
+    responses: RefCell<BTreeMap<NodeId, SentResponse>>,
 }
 
 /// Whether the cluster is large enough to relay announcements.

@@ -76,7 +76,7 @@ pub(crate) async fn collect(
             yield_if_slice_used().await;
         }
     }
-    let ask = async |(leader, partitions): (PeerId, Vec<PartitionId>)| {
+    let ask = |(leader, partitions): (PeerId, Vec<PartitionId>)| async move {
         let mut found = Vec::new();
         for chunk in partitions.chunks(PARTITIONS_PER_CALL_MAX) {
             let call = ProgressCall { link: link.to_owned(), partitions: chunk.to_vec() };
@@ -88,7 +88,7 @@ pub(crate) async fn collect(
         }
         found
     };
-    join_all(by_leader.into_iter().map(|it| ask(it))).await.into_iter().flatten().collect()
+    join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

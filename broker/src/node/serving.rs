@@ -53,7 +53,6 @@ fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
         backlog,
         send_buffer_bytes: if_set("socket.send.buffer.bytes", limits.send_buffer_bytes),
         receive_buffer_bytes: if_set("socket.receive.buffer.bytes", limits.receive_buffer_bytes),
-        ..Options::default()
     }
 }
 
