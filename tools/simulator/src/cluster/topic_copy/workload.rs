@@ -25,6 +25,7 @@ use runtime::time::{sleep, wall_clock_ms};
 
 use super::source_log::{PLAIN_PRODUCER, SourceLog};
 use crate::cluster::client::Client;
+use crate::cluster::features::Feature;
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Client as Kind;
 use crate::cluster::{Cluster, TopicPartition, reassign};
@@ -69,9 +70,16 @@ impl Copier {
     async fn copy_and_check(&mut self, is_compacted: bool) -> Result<(), String> {
         self.copy(true).await?;
         self.promote().await?;
+        let (cluster, mut is_idempotent) = (self.client.cluster.clone(), true);
         let written = loop {
-            match self.produce(-1, own_batch()).await {
+            match self.produce(-1, own_batch(is_idempotent)).await {
                 Some((ErrorCode::None, offset)) => break offset,
+                // The node admits no new producer for longer than the run lasts.
+                Some((ErrorCode::NotEnoughReplicas, _))
+                    if is_idempotent && cluster.has(Feature::ProducerBound) =>
+                {
+                    is_idempotent = false;
+                }
                 // The leader may not know of the promotion yet.
                 Some((code, _)) if !code.is_retriable() && code != ErrorCode::PolicyViolation => {
                     return Err(format!("a producer got {code} after the promotion"));
@@ -82,7 +90,6 @@ impl Copier {
         if written < self.source.end {
             return Err(format!("a new record got offset {written}, inside the copy"));
         }
-        let cluster = self.client.cluster.clone();
         while !cluster.quiet.get() {
             sleep(Duration::from_millis(200)).await;
         }
@@ -176,7 +183,7 @@ impl Copier {
     async fn disturb(&mut self) -> Result<(), String> {
         let cluster = self.client.cluster.clone();
         match self.below(5) {
-            0 => match self.produce(-1, own_batch()).await {
+            0 => match self.produce(-1, own_batch(true)).await {
                 Some((ErrorCode::None, offset)) => {
                     return Err(format!("a producer wrote offset {offset}"));
                 }
@@ -278,11 +285,14 @@ impl Copier {
     }
 }
 
-/// A record of a producer whose id, with a higher epoch, also occurs in the source.
-fn own_batch() -> Vec<u8> {
+/// One record. An idempotent producer has an id that, with a higher epoch, also occurs in the source.
+fn own_batch(is_idempotent: bool) -> Vec<u8> {
     let producer =
         ProducerFields { producer_id: PLAIN_PRODUCER, producer_epoch: 0, base_sequence: 0 };
-    let mut batch = BatchBuilder::new().producer(producer);
+    let mut batch = BatchBuilder::new();
+    if is_idempotent {
+        batch = batch.producer(producer);
+    }
     batch.push(wall_clock_ms(), Some(b"own"), Some(b"own"), &[]).expect("a small record");
     batch.finish().expect("a small batch").to_vec()
 }
