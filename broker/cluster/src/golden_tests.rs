@@ -56,7 +56,8 @@ fn every_body_keeps_its_bytes() {
     check::<GroupState>(
         b"\x01\x02\x01TTTTTTTTTTTTTTTT\x06\x08\x0a\x01\x07",
         "GroupState { applied: 1, metadata: 2, partitions: [PartitionCopy { topic: ID, index: \
-         3, log_start: 4, end: 5, producers: [7] }] }",
+         3, log_start: 4, end: 5, producers: [7], remote: RemoteMark { version: 0, start: 0 } \
+         }] }",
     );
     check::<ReadBatches>(
         b"TTTTTTTTTTTTTTTT\x02\x04\x03\x01\x0a",

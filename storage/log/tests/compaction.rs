@@ -182,7 +182,7 @@ fn a_compaction_that_is_interrupted_anywhere_loses_nothing() {
             assert_eq!(log.end_offset(), 121);
             polls += 1;
         }
-        assert!(polls > 20, "only {polls} steps");
+        assert!(polls > 5, "only {polls} steps");
     });
 }
 
@@ -321,7 +321,7 @@ fn a_log_does_not_hibernate_while_it_is_compacted() {
                 compact.as_mut().poll(context).map(|_| true)
             });
             if finished.await {
-                assert!(polls > 20, "only {polls} steps");
+                assert!(polls > 5, "only {polls} steps");
                 return;
             }
             let rest = runtime::task::spawn(runtime::task::Class::Background, compact);

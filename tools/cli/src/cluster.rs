@@ -108,10 +108,7 @@ pub enum Command {
     ///
     /// The balancer evens out leaders, traffic and stored bytes. It executes its plans only with
     /// millrace.balancer.mode=auto.
-    #[command(after_help = examples!(
-        "millrace cluster balancer",
-        "millrace cluster config set millrace.balancer.mode=auto",
-    ))]
+    #[command(after_help = examples!("millrace cluster balancer", "millrace cluster balancer -o json"))]
     Balancer {
         #[command(flatten)]
         connect: Connect,

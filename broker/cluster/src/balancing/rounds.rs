@@ -237,6 +237,7 @@ mod tests {
         let records = [
             MetadataRecord::FinalizeFormat { version: FormatVersion::V5 },
             MetadataRecord::CreateRaftGroup { group: from, voters: replicas.clone() },
+            MetadataRecord::CreateRaftGroup { group: RaftGroupId(2), voters: replicas.clone() },
             MetadataRecord::CreateTopic {
                 topic,
                 name: "t".to_owned(),

@@ -84,7 +84,7 @@ fn a_topic_cannot_grow_to_partitions_whose_directory_names_would_be_too_long() {
 }
 
 #[test]
-fn partitions_fill_the_groups_evenly_over_topics_of_all_sizes() {
+fn partitions_fill_the_shards_evenly_over_topics_of_all_sizes() {
     let mut image = image();
     create(&mut image, vec![topic("a", 5), topic("b", 1), topic("c", -1)]);
     create(&mut image, vec![topic("d", 2)]);
@@ -92,7 +92,7 @@ fn partitions_fill_the_groups_evenly_over_topics_of_all_sizes() {
     for partition in image.topics().flat_map(|topic| topic.partitions.iter()) {
         load[partition.group.0 as usize - 1] += 1;
     }
-    assert_eq!(load, [4, 4, 4]);
+    assert_eq!(load, [3, 6, 3], "the first and third group share a shard");
     assert_eq!(image.topic("c").expect("created").partitions.len(), 4, "num.partitions");
 }
 
