@@ -250,7 +250,7 @@ impl Partition {
     /// The size of the batches, including committed ones that are still only in the WAL. Bytes
     /// that are being flushed to a segment count twice.
     pub fn size_bytes(&self) -> u64 {
-        self.log.bytes() + self.state.borrow().tail.unflushed_bytes() as u64
+        self.log.bytes() + self.state.borrow().tail.unflushed_record_bytes() as u64
     }
 
     /// `<topic>-<index>`, for log messages.

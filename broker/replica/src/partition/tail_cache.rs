@@ -75,6 +75,11 @@ impl TailCache {
         self.bytes - self.flushed_bytes
     }
 
+    /// The bytes that a flush will add to the segments, without the cache's overhead.
+    pub fn unflushed_record_bytes(&self) -> usize {
+        self.unflushed_bytes() - (self.batches.len() - self.flushed) * BATCH_OVERHEAD_BYTES
+    }
+
     /// True if any batch has not been flushed.
     pub fn is_dirty(&self) -> bool {
         self.flushed < self.batches.len()
@@ -225,7 +230,7 @@ mod tests {
         c.mark_flushed(4);
         assert_eq!(c.unflushed(1000).len(), 2);
         let one = cached_bytes(10);
-        assert_eq!(c.unflushed_bytes(), 2 * one);
+        assert_eq!((c.unflushed_bytes(), c.unflushed_record_bytes()), (2 * one, 20));
         assert_eq!(c.evict(one + 1), 2 * one);
         assert_eq!((c.bytes(), c.start()), (2 * one, Some(4)));
         let mut out = Vec::new();
