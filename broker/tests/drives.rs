@@ -96,7 +96,11 @@ fn a_single_node_keeps_the_partitions_of_a_lost_drive_offline_and_serves_the_res
     wait_offline(place, &lost);
     eventually("an offline directory", || (!describe(place, 'a').is_online).then_some(()));
     create(place, "u", 2, 1);
-    write(place, "u", 0..20);
+    write(place, "u", 0..10);
+    // Until a checkpoint names their drive, a start may put the new partitions on either one.
+    assert!(node.stop().success());
+    let node = Node::run(command(place, "", "ab"));
+    write(place, "u", 10..20);
     node.kill();
     // The drive comes back with a stale WAL, and stale metadata.
     fs::rename(&away, &first).unwrap();
