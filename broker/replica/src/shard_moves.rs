@@ -15,7 +15,7 @@
 //!   any checkpoint to the shard that the metadata names. Entries count their hand-overs, so the
 //!   new shard's is always the newer one.
 //! - Until step 4 has ended the partition is not reassigned again, its files are not deleted, and
-//!   it is not added to this node anew.
+//!   it is not added to this node again.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

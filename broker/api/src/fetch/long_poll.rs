@@ -76,7 +76,7 @@ pub async fn fetch<'a>(
         if results.iter().any(|(_, result)| result.as_ref().is_ok_and(|read| read.is_loading)) {
             let began = *loading_since.get_or_insert_with(Instant::now);
             let wait_max = shard.replicas.settings().remote.fetch_wait_max;
-            // A load that ends before the watch begins wakes nobody, so the fetch also polls.
+            // A load that ends before the watch begins wakes no task, so the fetch also polls.
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
             (wait, bytes_min) = (wait.max(wait_max.saturating_sub(began.elapsed())).min(poll), 1);
         }

@@ -1,7 +1,7 @@
 //! The size of the node's memory budget, and the use of each share.
 //!
 //! Shared by all threads of the node. The sizes are fixed at startup. Reservations are atomic
-//! counters that wake nobody: code that waits for memory does so on its own shard, on a semaphore
+//! counters without wake-ups: code that waits for memory does so on its own shard, on a semaphore
 //! of [`MemoryBudget::shard_bytes`].
 
 use std::sync::Arc;

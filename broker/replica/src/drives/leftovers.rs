@@ -115,7 +115,7 @@ async fn delete_duplicate(
     Ok(())
 }
 
-/// Whether the log in `own` has the last segment of the one in `old`, judging by its first batch.
+/// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.
 async fn continues(own: &Path, old: &Path) -> bool {
     let first_header = async |path: std::path::PathBuf| {
         let file = File::open(path, &OpenOptions::READ).await.ok()?;

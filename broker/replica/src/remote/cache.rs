@@ -12,9 +12,9 @@ use std::time::Duration;
 use metadata::PartitionId;
 use runtime::time::Instant;
 
-/// An entry that nobody has asked for in this time loses its protection.
+/// An entry that is not requested in this time loses its protection.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
-/// An entry that nobody has asked for in this time is dropped.
+/// An entry that is not requested in this time is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a failure is remembered, which is also the pause between two attempts.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -174,7 +174,7 @@ impl Tiering<'_> {
         }
     }
 
-    /// Frees the entries that nobody reads.
+    /// Frees the entries that have no reader.
     pub(super) fn expire_cached(self) {
         let caches = &self.shard.tiering.caches;
         caches.indexes.borrow_mut().expire(Instant::now());

@@ -110,7 +110,7 @@ impl WalCopies {
     /// Completes the copies of a stream that was just started, and keeps them complete.
     pub async fn start(node: &Arc<NodeContext>, stream: u16, mirror: &Rc<Mirror>) {
         let copies = WalCopies { node: node.clone(), stream, mirror: mirror.clone() };
-        // A start spreads the streams anew, so that an added drive gets its share.
+        // A start redistributes the streams, so that an added drive gets its share.
         let wanted = copies.wanted(&[]);
         if copies.add_missing(&wanted).await {
             copies.remove_surplus(&wanted).await;
