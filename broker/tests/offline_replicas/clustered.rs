@@ -9,7 +9,7 @@ use protocol::messages::create_topics_request::{
 };
 use protocol::messages::{BrokerId, CreateTopicsRequest};
 
-use super::fixtures::{Broken, bytes_in, read, send, spilled_bytes, wait_described};
+use super::fixtures::{Broken, bytes_in, read, send, spill_start, spilled_bytes, wait_described};
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::requests::{TOPIC, alter, name, text};
@@ -87,6 +87,15 @@ fn wait_offline(cluster: &Cluster, index: usize, offline: &[i32]) {
     }
 }
 
+/// Waits until a node has dropped most of fifty large records from its spill log. It drops all of
+/// them if its peers have checkpointed the last one by then.
+fn wait_spill_trimmed(cluster: &Cluster, node: usize) {
+    let data = data(cluster, node);
+    eventually("the spill log is trimmed", || {
+        (spill_start(&data)? > 25 && spilled_bytes(&data) <= 2 * MIB).then_some(())
+    });
+}
+
 /// Waits until a node's segments hold what another's do.
 fn wait_same_segments(cluster: &Cluster, nodes: [usize; 2], index: i32) {
     let bytes = |node| bytes_in(&data(cluster, node), &format!("t-{index}"), ".log");
@@ -108,8 +117,7 @@ fn a_leader_whose_files_fail_is_replaced_and_rebuilt_from_its_peers_after_a_rest
     write(&cluster, 0, 2..50, LARGE);
     write(&cluster, 1, 1..5, 10);
     wait_readable(&cluster, failed, 1, 5);
-    let spilled = || spilled_bytes(&data(&cluster, failed));
-    eventually("the spill log is trimmed", || (1..=2 * MIB).contains(&spilled()).then_some(()));
+    wait_spill_trimmed(&cluster, failed);
 
     let altered = alter(&mut cluster.connect(other), TOPIC, "t", "min.insync.replicas", Some("3"));
     assert_eq!(altered, ErrorCode::None);
@@ -158,8 +166,7 @@ fn a_lagging_node_catches_up_with_its_group_from_a_leader_whose_replica_is_offli
     write(&cluster, 0, 1..50, LARGE);
     write(&cluster, 1, 1..2, 10);
     wait_readable(&cluster, 1, 1, 2);
-    let spilled = || spilled_bytes(&data(&cluster, 1));
-    eventually("the spill log is trimmed", || (1..=2 * MIB).contains(&spilled()).then_some(()));
+    wait_spill_trimmed(&cluster, 1);
 
     // The only complete replica of partition 0 is gone; partition 1 needs node 3 for its majority.
     cluster.kill(0);
