@@ -199,7 +199,9 @@ fn a_large_request_keeps_the_order_of_its_partitions_and_their_shards() {
 #[test]
 fn the_balancer_refills_a_drained_node_only_after_its_restart() {
     let mut cluster = Cluster::start_with(|_| {
-        let settings = ["mode=auto", "interval.ms=100", "operator.hold.ms=0"];
+        // With a disk reserve, the result would depend on how full this host's disk is.
+        let settings =
+            ["mode=auto", "interval.ms=100", "operator.hold.ms=0", "disk.reserve.percent=0"];
         settings.map(|setting| format!("millrace.balancer.{setting}\n")).concat()
     });
     cluster.create_with("t", 6, 1);
@@ -224,4 +226,16 @@ fn the_balancer_refills_a_drained_node_only_after_its_restart() {
     });
     assert!(cluster.metric(2, "balancer_copied_bytes_total") > 0);
     assert_eq!(read_numbers(&cluster.bootstrap(), "t").len(), 12);
+}
+
+#[test]
+fn the_balancer_reports_a_node_that_is_too_full_for_copies() {
+    let cluster = Cluster::start_with(|_| "millrace.balancer.disk.reserve.percent=100\n".into());
+    cluster.create_with("t", 3, 1);
+    let on_node_1 = |partition| Assigned { topic: "t".into(), partition, replicas: vec![1] };
+    cluster.client().reassign(&[0, 1, 2].map(on_node_1)).expect("the reassignments begin");
+    eventually("the status names the reserve", || {
+        let report = report(&cluster.bootstrap())?;
+        report["status"].as_str()?.contains("less than 100% of its disk is free").then_some(())
+    });
 }

@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 const PRODUCE_PAUSE: Duration = Duration::from_millis(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BALANCER: &str = "millrace.balancer.mode=auto\nmillrace.balancer.interval.ms=100\n\
-    millrace.balancer.moves.max=1024\n";
+    millrace.balancer.moves.max=1024\nmillrace.balancer.disk.reserve.percent=0\n";
 
 pub fn run(number: u8, place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
     let place = &Place { nodes: if number == 61 { 3 } else { 1 }, ..place.clone() };

@@ -56,6 +56,13 @@ pub struct Disk {
     pub available_bytes: u64,
 }
 
+impl Disk {
+    /// Whether `reserve_percent` of the capacity is still free after a copy of `bytes`.
+    pub fn has_space_for(self, bytes: u64, reserve_percent: u32) -> bool {
+        self.available_bytes >= bytes + self.capacity_bytes * u64::from(reserve_percent) / 100
+    }
+}
+
 /// The nodes of a Raft group.
 #[derive(Clone, Debug)]
 pub struct ReplicaList {
@@ -87,6 +94,8 @@ pub struct Limits {
     pub moves_max: usize,
     /// The replication throttle. A partition that grows at more than half of it is not copied.
     pub copy_bytes_per_second: f64,
+    /// The part of a disk that copies leave free.
+    pub disk_reserve_percent: u32,
 }
 
 /// Gives a partition another replica list or slot.

@@ -7,7 +7,7 @@
 //!   repeated planning ends and does not oscillate.
 //! - A partition moves at most once in a plan, keeps its replication factor, and never ends in
 //!   fewer racks.
-//! - A copy leaves a tenth of the target's disk free, and the target within its limit on replicas.
+//! - A copy leaves the target's disk reserve free, and the target within its limit on replicas.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,6 @@ const CANDIDATES_MAX: usize = 24;
 const PARTNERS_MAX: usize = 48;
 /// The search ends after this many overloaded bins had no useful move.
 const EXHAUSTED_MAX: usize = 128;
-/// The part of a disk that copies leave free, as a divisor.
-const DISK_RESERVE_SHARE: u64 = 10;
 /// A copy costs as much as this many moves without one, and one more for each of these bytes.
 const COPY_COST: f64 = 2.0;
 const COPY_COST_BYTES: f64 = (1 << 30) as f64;
@@ -190,8 +188,7 @@ impl Planner {
         let mut cost = 1.0;
         for node in self.added_nodes(partition, list).map(|node| &self.model.nodes[node]) {
             let has_space = node.disk.is_none_or(|disk| {
-                disk.available_bytes
-                    >= partition.size_bytes + disk.capacity_bytes / DISK_RESERVE_SHARE
+                disk.has_space_for(partition.size_bytes, self.limits.disk_reserve_percent)
             });
             if !to.is_open
                 || !can_catch_up

@@ -6,7 +6,8 @@ use balancer::{
     Disk, Goal, Limits, Loads, Model, Move, Node, Partition, Planner, ReplicaList, plan,
 };
 
-const LIMITS: Limits = Limits { threshold: 0.1, moves_max: 16, copy_bytes_per_second: 50e6 };
+const LIMITS: Limits =
+    Limits { threshold: 0.1, moves_max: 16, copy_bytes_per_second: 50e6, disk_reserve_percent: 10 };
 const SEEDS: u64 = 60;
 const GIB: u64 = 1 << 30;
 
@@ -146,6 +147,16 @@ fn every_plan_respects_racks_disks_holds_and_limits() {
         }
     }
     assert!(copies > SEEDS, "the cases are too easy: {copies} copies");
+}
+
+#[test]
+fn a_node_with_a_nearly_full_disk_gets_replicas_only_under_a_smaller_reserve() {
+    let mut model = ring(2, 1, 1);
+    model.partitions = vec![partition(0, 0, 0.0, 1); 2];
+    model.nodes[1].disk = Some(Disk { capacity_bytes: 1_000 * GIB, available_bytes: 90 * GIB });
+    let moves =
+        |disk_reserve_percent| plan(model.clone(), Limits { disk_reserve_percent, ..LIMITS }).len();
+    assert_eq!([10, 8, 0].map(moves), [0, 1, 1]);
 }
 
 #[test]

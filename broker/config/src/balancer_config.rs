@@ -37,6 +37,7 @@ pub struct BalancerConfig {
     pub bytes_per_second: u64,
     pub cooldown_ms: i64,
     pub operator_hold_ms: i64,
+    pub disk_reserve_percent: u32,
     excluded_topics: Vec<String>,
 }
 
@@ -55,6 +56,7 @@ impl BalancerConfig {
             bytes_per_second: number("millrace.balancer.bytes.per.second") as u64,
             cooldown_ms: number("millrace.balancer.cooldown.ms"),
             operator_hold_ms: number("millrace.balancer.operator.hold.ms"),
+            disk_reserve_percent: number("millrace.balancer.disk.reserve.percent") as u32,
             excluded_topics: broker.list("millrace.balancer.exclude.topics"),
         }
     }

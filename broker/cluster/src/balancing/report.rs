@@ -125,8 +125,23 @@ fn load_change((now, planned): (Load, Load)) -> LoadChange {
     LoadChange { now: report(now), planned: report(planned) }
 }
 
+/// Names a node that is too full for copies, if the plan is empty in spite of an imbalance.
+fn lack_of_space(survey: &Survey) -> Option<String> {
+    if !survey.planner.moves().is_empty() || survey.loads.cost() == 0.0 || survey.nodes.len() < 2 {
+        return None;
+    }
+    let percent = BalancerConfig::of(survey.image.defaults()).disk_reserve_percent;
+    let mut disks = survey.measurement.disks.iter();
+    let (node, _) = disks.find(|(_, disk)| !disk.has_space_for(0, percent))?;
+    Some(format!(
+        "no move would improve the balance; node {} gets no replicas because less than {percent}% \
+         of its disk is free (millrace.balancer.disk.reserve.percent)",
+        node.0
+    ))
+}
+
 impl BalancerReport {
-    /// The load and the plan. The status is set only for a measurement that is incomplete.
+    /// The load and the plan. The status is set only for what the image does not show.
     pub(super) fn of(survey: &Survey) -> BalancerReport {
         let (now, planned) = (&survey.loads, survey.planner.loads());
         let nodes =
@@ -142,6 +157,7 @@ impl BalancerReport {
         BalancerReport {
             status: silent
                 .map(|node| format!("paused: node {} does not report its load", node.0))
+                .or_else(|| lack_of_space(survey))
                 .unwrap_or_default(),
             controller: survey.image.node.0,
             imbalance_percent: Imbalance { leaders, traffic, disk },

@@ -88,6 +88,7 @@ impl Survey {
             threshold: f64::from(config.threshold_percent) / 100.0,
             moves_max: if is_paused { 0 } else { config.moves_max },
             copy_bytes_per_second: config.bytes_per_second as f64,
+            disk_reserve_percent: config.disk_reserve_percent,
         };
         let planner = Planner::new(model, limits);
         let loads = planner.loads().clone();

@@ -19,6 +19,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How long the balancer leaves a partition in place after it began to move it."),
     long("millrace.balancer.operator.hold.ms").default("86400000").valid(AtLeast(0)).dynamic()
         .applied("How long the balancer leaves a partition in place after an operator reassigned it or cancelled its reassignment."),
+    int("millrace.balancer.disk.reserve.percent").default("10").valid(Between(0, 100))
+        .applied("The part of a node's disk capacity that the balancer's copies leave free. A node with less free space gets no replicas from the balancer."),
     list("millrace.balancer.exclude.topics").default("").dynamic()
         .applied("Topics whose partitions the balancer never moves. A name that ends with * is a prefix."),
 ];
