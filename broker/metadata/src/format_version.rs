@@ -27,8 +27,10 @@ impl FormatVersion {
     pub const V4: FormatVersion = FormatVersion(4);
     /// Adds the records, entry items and peer calls that `docs/upgrades.md` lists under version 5.
     pub const V5: FormatVersion = FormatVersion(5);
+    /// Adds the entries that `docs/upgrades.md` lists under version 6.
+    pub const V6: FormatVersion = FormatVersion(6);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V5;
+    pub const LATEST: FormatVersion = FormatVersion::V6;
 }
 
 impl fmt::Display for FormatVersion {
