@@ -56,15 +56,15 @@ impl Flusher<'_> {
         }
     }
 
-    /// Evicts all flushed batches, and unmaps this thread's unused slabs. Keeping some of the
-    /// batches would keep whole slabs.
+    /// Evicts all flushed batches, and frees this thread's unused slabs and buffers. Keeping some
+    /// of the batches would keep whole slabs.
     pub fn release_caches(self) {
         if self.shard.segment_flush.cached.bytes.get() >= RELEASED_BYTES_MIN {
             self.evict_to(0);
             self.shard.segment_flush.cached.writes.borrow_mut().shrink_to_fit();
         }
         storage::wal::release_slab_remainders();
-        rpc::release_slab_remainder();
+        runtime::buffer_pool::release();
         runtime::fs::release_all_free_slabs();
     }
 }

@@ -6,16 +6,16 @@
 //!
 //! The length is that of the body. The header checksum covers the 20 bytes before it, so the length
 //! can be trusted before the body arrives. The buffer for a body grows as its bytes arrive, by at
-//! most the amount received so far. A large body is read into part of a reusable slab, whose fresh
+//! most the amount received so far. A large body is read into a pooled buffer, whose fresh
 //! pages become resident only as they are filled. Bodies are written from the caller's pieces and
 //! read into one contiguous buffer.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRemainders};
+use runtime::buffer_pool;
 use runtime::time::{Instant, timeout};
 use transport::Stream;
 
@@ -24,19 +24,8 @@ use crate::{CloseReason, FrameError};
 pub(crate) const HEADER_BYTES: usize = 24;
 /// The minimum size by which the read buffer grows, so that one read fetches several small frames.
 const READ_BYTES: usize = 64 * 1024;
-/// The body sizes that are read into a slab.
-const SLAB_BODY_BYTES: RangeInclusive<usize> = 256 << 10..=SLAB_BYTES;
-
-thread_local! {
-    /// Bodies stay in memory until they are in the local WAL. They arrive sequentially on a
-    /// connection, so one partly used slab is enough.
-    static RESTS: RefCell<SlabRemainders> = const { RefCell::new(SlabRemainders::new(1)) };
-}
-
-/// Gives up this thread's partly used slab, which is then freed with its last frame.
-pub fn release_slab_remainder() {
-    RESTS.with_borrow_mut(SlabRemainders::clear);
-}
+/// The body sizes that are read into a pooled buffer.
+const POOLED_BODY_BYTES: RangeInclusive<usize> = READ_BYTES..=18 << 20;
 
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +152,7 @@ pub(crate) struct FrameReader {
     buffer: BytesMut,
     header: Option<Header>,
     /// The part of a large body received so far. While this is set, `buffer` is empty.
-    large: Option<AlignedBuf>,
+    large: Option<Vec<u8>>,
     body_bytes_max: usize,
 }
 
@@ -182,12 +171,12 @@ impl FrameReader {
             let header = self.buffer.split_to(HEADER_BYTES);
             self.header = Some(Header::decode(&header, self.body_bytes_max)?);
         }
-        let have = self.large.as_ref().map_or(self.buffer.len(), |large| large.len());
+        let have = self.large.as_ref().map_or(self.buffer.len(), Vec::len);
         let Some(header) = self.header.take_if(|header| header.length <= have) else {
             return Ok(None);
         };
         let body = match self.large.take() {
-            Some(large) => large.freeze(),
+            Some(large) => buffer_pool::freeze(large),
             None => self.buffer.split_to(header.length).freeze(),
         };
         if crc32c::crc32c(&body) != header.body_sum {
@@ -197,16 +186,16 @@ impl FrameReader {
         Ok(Some(Frame { kind, method, call, body, sum }))
     }
 
-    /// Reserves space for the next read: a fixed amount for small frames, part of a slab for a
-    /// large body, and for a body larger than a slab, at most as much as has been received of it.
+    /// Reserves space for the next read: a fixed amount for small frames, a pooled buffer for a
+    /// large body, and for an even larger one, at most as much as has been received of it.
     fn make_room(&mut self) {
         if self.large.is_some() {
             return;
         }
         if let Some(Header { length, .. }) = self.header
-            && SLAB_BODY_BYTES.contains(&length)
+            && POOLED_BODY_BYTES.contains(&length)
         {
-            let mut large = RESTS.with_borrow_mut(|rests| rests.cut(length));
+            let mut large = buffer_pool::take(length);
             large.extend_from_slice(&self.buffer);
             self.buffer.clear();
             self.large = Some(large);
@@ -322,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn large_bodies_between_small_ones_are_reassembled_in_a_reused_slab() {
+    fn large_bodies_between_small_ones_are_reassembled_in_reused_buffers() {
         const LARGE: usize = 300_000;
         let large = |fill| OutFrame::new(FrameKind::Message, 9, 0, vec![vec![fill; LARGE].into()]);
         let bytes = bytes_of([message(&[b"one"]), large(1), large(2), message(&[b"two"])]);
@@ -339,10 +328,9 @@ mod tests {
             }
             let expected = [&b"one"[..], &[1; LARGE], &[2; LARGE], b"two"];
             assert!(bodies.iter().eq(expected.iter()), "in pieces of {piece}");
-            addresses.push(bodies[1].as_ptr());
+            addresses.extend([bodies[1].as_ptr(), bodies[2].as_ptr()]);
         }
-        let one_slab = addresses[0].wrapping_sub(SLAB_BYTES)..addresses[0].wrapping_add(SLAB_BYTES);
-        assert!(addresses.iter().all(|address| one_slab.contains(address)), "{addresses:?}");
+        assert!(addresses.iter().all(|address| addresses[..2].contains(address)), "{addresses:?}");
     }
 
     #[test]

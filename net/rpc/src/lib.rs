@@ -50,7 +50,7 @@ mod security;
 mod shared;
 
 pub use error::{BadMessage, CallError, CallFailure, CloseReason, FrameError, SendError};
-pub use frame::{Body, release_slab_remainder};
+pub use frame::Body;
 pub use fuzzing::decode_arbitrary;
 pub use handler::{Handler, HandlerFuture, PeerId};
 pub use inbound::TransferredConnection;

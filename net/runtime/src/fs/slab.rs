@@ -22,8 +22,9 @@ pub const SLAB_BYTES: usize = (16 << 20) + (2 << 20);
 const FREE_SLABS_MIN: usize = 8;
 /// Maximum free slabs per thread: 576 MiB.
 const FREE_SLABS_MAX: usize = 32;
-/// Drops between two trims of the free list.
-const TRIM_INTERVAL_DROPS: u32 = 64;
+/// Drops between two trims of the free list. It spans many checkpoints, because the slabs in use
+/// peak while one is written.
+const TRIM_INTERVAL_DROPS: u32 = 512;
 /// Slabs are aligned to a huge page.
 const HUGE_PAGE: usize = 2 << 20;
 

@@ -20,6 +20,7 @@ use super::blocking;
 use super::ring::is_transient;
 use super::shard::Shard;
 use super::syscalls;
+use crate::buffer_pool;
 use crate::fs::{ALIGNMENT, AlignedBuf, OpenOptions, SLAB_BYTES};
 
 /// From this size on a write is bulk, and its pages leave the page cache as soon as they are on
@@ -87,7 +88,7 @@ impl File {
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        let mut into = Vec::with_capacity(len);
+        let mut into = buffer_pool::take(len);
         let mut at_end = read_cached(&self.fd, pos, &mut into, len)?;
         if into.len() < len && !at_end {
             let shard = Shard::current();
@@ -102,10 +103,7 @@ impl File {
                 }
             }
         }
-        if into.len() < len / 2 {
-            into.shrink_to_fit();
-        }
-        Ok(Bytes::from(into))
+        Ok(buffer_pool::freeze(into))
     }
 
     pub async fn write_at(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
