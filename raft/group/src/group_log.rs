@@ -54,7 +54,7 @@ impl LogEntry {
 /// Payloads of at least this size are sent with their checksum, so that it need not be recomputed.
 /// For smaller ones, recomputing is cheaper than combining CRCs. The simulator uses a low threshold
 /// because its payloads are small.
-pub(crate) const CHECKSUM_FROM_BYTES: usize = if cfg!(simulation) { 300 } else { 256 << 10 };
+pub(crate) const CHECKSUM_FROM_BYTES: usize = if cfg!(simulation) { 300 } else { 16 << 10 };
 
 /// Builds a `raft` entry with term and index unset. Its context holds the kind, followed by the
 /// checksum if the payload is large and the checksum is known.

@@ -3,10 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::{Entry, Message};
 
+use super::checksum::sum_with;
 use super::format::{
     BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, BATCH_MESSAGES_MAX, COMMIT, COMMIT_TERM, CONTEXT,
     COPY_BYTES_MAX, ENTRIES, HAS_CHECKSUM, INDEX, LOG_TERM, PRIORITY, REJECT_HINT, SNAPSHOT,
-    VERSION, sum_with, type_to_byte,
+    VERSION, type_to_byte,
 };
 use crate::group_log::{checksum_of, kind_of};
 use crate::{Membership, RaftGroupId};

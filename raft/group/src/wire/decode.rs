@@ -3,10 +3,11 @@
 use bytes::{Buf, Bytes};
 use raft::eraftpb::Message;
 
+use super::checksum::sum_with;
 use super::format::{
     BATCH_MESSAGES_MAX, COMMIT, COMMIT_TERM, CONTEXT, ENTRIES, ENTRIES_READ_MAX, ENTRY_HEAD_BYTES,
     FIELDS, HAS_CHECKSUM, HEAD_BYTES, INDEX, LOG_TERM, PRIORITY, REJECT_HINT, SNAPSHOT, VERSION,
-    WireError, sum_with, type_from_byte,
+    WireError, type_from_byte,
 };
 use crate::group_log::{checksum_of, raft_entry};
 use crate::{EntryKind, Membership, RaftGroupId};

@@ -64,14 +64,6 @@ pub fn is_progress(message: &Message) -> bool {
     matches!(message.get_msg_type(), MsgAppendResponse | MsgHeartbeatResponse)
 }
 
-/// Extends the CRC-32C `sum` with `bytes`, using their own `checksum` if it is known.
-pub(super) fn sum_with(sum: u32, bytes: &[u8], checksum: Option<u32>) -> u32 {
-    match checksum {
-        Some(checksum) => crc32c::crc32c_combine(sum, checksum, bytes.len()),
-        None => crc32c::crc32c_append(sum, bytes),
-    }
-}
-
 /// The message types that replicas exchange. The numbers are defined here and never reused.
 pub(super) const TYPES: [(u8, MessageType); 10] = [
     (1, MessageType::MsgAppend),

@@ -24,6 +24,7 @@
 //! Decoded messages are well formed but not trusted: [`crate::RaftShard::step`] validates them.
 
 mod batch;
+mod checksum;
 mod decode;
 mod format;
 #[cfg(test)]
