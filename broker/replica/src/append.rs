@@ -162,8 +162,12 @@ impl Appender<'_> {
             let queue =
                 WaitingParts::new(self, &parts, &request, limit.max(ROOM_WAIT_MIN), is_late);
             // Boxed to keep the future of every produce small.
-            for (at, response) in Box::pin(queue.append(&waiting)).await {
-                responses[at].1 = response;
+            if parts.len() == 1 {
+                responses[0].1 = Box::pin(queue.append_only()).await;
+            } else {
+                for (at, response) in Box::pin(queue.append(&waiting)).await {
+                    responses[at].1 = response;
+                }
             }
             time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
         }

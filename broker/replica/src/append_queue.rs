@@ -38,6 +38,14 @@ impl<'a> WaitingParts<'a> {
         WaitingParts { appender, parts, request, time_limit, one_at_a_time }
     }
 
+    /// Appends the part of a request that has only one. Small producers send these by the thousand
+    /// under back-pressure, so it builds no lists.
+    pub async fn append_only(&self) -> Result<Appended, Rejected> {
+        let partition = self.appender.shard.partition(self.parts[0].partition);
+        let lock = partition.map(|partition| partition.append_lock.clone());
+        self.finish(0, async move { Some(lock?.acquire(1).await) }).await.1
+    }
+
     /// Appends the parts at these positions. The results are in no particular order.
     pub async fn append(&self, positions: &[usize]) -> Vec<Outcome> {
         let (mut first_in_queue, mut queued) = (Vec::new(), Vec::new());
