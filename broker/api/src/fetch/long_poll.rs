@@ -6,7 +6,6 @@
 //! It also completes when more data exists than one read can return (because of the limits or a
 //! segment boundary), since waiting would not add to the response.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,8 +25,8 @@ use crate::shard::ApiShard;
 const LOAD_POLL_MIN: Duration = Duration::from_millis(2);
 const LOAD_POLL_MAX: Duration = Duration::from_millis(200);
 
-/// The parts of a fetch by owning shard.
-pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
+/// The parts of a fetch by owning shard, in the order of the shards.
+pub type Plan = [(ShardId, Vec<ReadPart>)];
 
 /// The result of a fetch.
 pub struct Fetched<'a> {
@@ -51,7 +50,7 @@ pub async fn fetch<'a>(
     gone: impl Future<Output = ()>,
 ) -> Fetched<'a> {
     let mut gone = std::pin::pin!(gone);
-    let parts = plan.values().flat_map(|parts| parts.iter());
+    let parts = plan.iter().flat_map(|(_, parts)| parts);
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
     let mut loading_since = None;
     loop {
@@ -134,21 +133,33 @@ async fn wait_for_update(
     results: &[ReadResult],
     wait: Duration,
 ) {
+    let watches = Watches { shard, plan, id: (shard.id, shard.watcher().next_watch()) };
+    if let [(to, parts)] = plan
+        && *to == shard.id
+    {
+        // The results of one shard are in the order of its parts.
+        let seen = parts.iter().zip(results).map(|(part, it)| (part.partition, high_watermark(it)));
+        let changed = shard.watcher().watch(watches.id, seen.collect());
+        let _ = runtime::time::timeout(wait, changed).await;
+        return;
+    }
     let slots = results.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
     let mut high_watermarks = vec![Offset::NONE; slots];
-    for (slot, result) in results {
-        high_watermarks[*slot as usize] =
-            result.as_ref().map_or(Offset::NONE, |read| read.high_watermark);
+    for result in results {
+        high_watermarks[result.0 as usize] = high_watermark(result);
     }
     let seen = |parts: &[ReadPart]| -> Vec<(PartitionId, Offset)> {
         parts.iter().map(|p| (p.partition, high_watermarks[p.slot as usize])).collect()
     };
-    let watches = Watches { shard, plan, id: (shard.id, shard.watcher().next_watch()) };
     let changed = plan.iter().map(|(to, parts)| {
         let (id, parts) = (watches.id, seen(parts));
         Box::pin(shard.on(*to, move |there| there.watcher().watch(id, parts)))
     });
     let _ = runtime::time::timeout(wait, select_all(changed)).await;
+}
+
+fn high_watermark((_, result): &ReadResult) -> Offset {
+    result.as_ref().map_or(Offset::NONE, |read| read.high_watermark)
 }
 
 /// Guard that ends the watches of one wait, however the wait ends.
@@ -161,7 +172,7 @@ struct Watches<'a> {
 impl Drop for Watches<'_> {
     fn drop(&mut self) {
         let id = self.id;
-        for to in self.plan.keys() {
+        for (to, _) in self.plan {
             self.shard.send_to(*to, move |there| there.watcher().end_watch(id));
         }
     }
@@ -179,7 +190,7 @@ mod tests {
     use super::*;
 
     /// Reads one partition on each of these shards, from offset 0.
-    fn plan(shards: &[u16]) -> Plan {
+    fn plan(shards: &[u16]) -> Vec<(ShardId, Vec<ReadPart>)> {
         let part = |shard: &u16| {
             let index = i32::from(*shard);
             let part = ReadPart {
@@ -191,7 +202,7 @@ mod tests {
                 last_fetched_epoch: LeaderEpoch::NONE,
                 preferred: None,
             };
-            (ShardId(*shard), Rc::from([part]))
+            (ShardId(*shard), vec![part])
         };
         shards.iter().map(part).collect()
     }

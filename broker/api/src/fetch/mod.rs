@@ -10,7 +10,7 @@ pub(crate) mod session_migration;
 mod session_partitions;
 mod shard_reads;
 
-pub use long_poll::{Fetched, Plan, fetch};
+pub use long_poll::{Fetched, fetch};
 pub use rack::{Reader, preferred_replica};
 pub use session::{FetchContext, FetchSessions, SESSION_PARTITION_BYTES, SessionError};
 pub use session_partitions::{CachedPartition, PartitionKey, Partitions, SentState};

@@ -15,7 +15,7 @@ use replica::{ReadBudget, ReadLimits, ReadPart, ReadResult, ReplicaShard};
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
 
-use super::Plan;
+use super::long_poll::Plan;
 
 /// Reads on all shards at once, each within `budget`. The results are in no particular order.
 pub(super) async fn read_all(
@@ -24,8 +24,7 @@ pub(super) async fn read_all(
     limits: ReadLimits,
     budget: ReadBudget,
 ) -> Vec<ReadResult> {
-    let mut only = plan.iter();
-    if let (Some((to, parts)), None) = (only.next(), only.next()) {
+    if let [(to, parts)] = plan {
         return read_on(shard, *to, parts, limits, budget).await;
     }
     let reads = plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits, budget));
@@ -35,7 +34,7 @@ pub(super) async fn read_all(
 async fn read_on(
     shard: &Rc<ReplicaShard>,
     to: ShardId,
-    parts: &Rc<[ReadPart]>,
+    parts: &[ReadPart],
     limits: ReadLimits,
     budget: ReadBudget,
 ) -> Vec<ReadResult> {
@@ -83,7 +82,7 @@ pub(super) async fn read_deferred(
                 by_shard.entry(parts[at].0).or_default().push(*parts[at].1);
                 wave_end = at + 1;
             }
-            let wave = by_shard.into_iter().map(|(to, parts)| (to, parts.into())).collect();
+            let wave = Vec::from_iter(by_shard);
             previous = Wave { len, bytes: 0 };
             for read in read_all(shard, &wave, limits, budget.at_most(shard_bytes_max)).await {
                 previous.bytes += read.1.as_ref().map_or(0, |read| read.bytes);

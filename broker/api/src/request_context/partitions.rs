@@ -13,10 +13,11 @@ use replica::{
 };
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
+use smallvec::SmallVec;
 
 use super::{Authorized, RequestContext};
 use crate::fetch::session_migration::migrate_session;
-use crate::fetch::{self, FetchSessions, Fetched, Plan};
+use crate::fetch::{self, FetchSessions, Fetched};
 
 /// An existing partition.
 #[derive(Clone, Copy, Debug)]
@@ -29,11 +30,11 @@ pub struct Partition {
 
 /// Work for authorized partitions, by owning shard. Almost always there is one shard, so this is a
 /// list instead of a map.
-pub struct ByShard<P>(pub(super) Vec<(ShardId, Vec<P>)>);
+pub struct ByShard<P>(pub(super) SmallVec<[(ShardId, Vec<P>); 1]>);
 
 impl<P> Default for ByShard<P> {
     fn default() -> Self {
-        ByShard(Vec::new())
+        ByShard(SmallVec::new())
     }
 }
 
@@ -94,7 +95,8 @@ impl RequestContext {
 
     /// Reads partitions, waiting as `limits` specifies or until the client disconnects.
     pub async fn read(&self, parts: ByShard<ReadPart>, limits: ReadLimits) -> Fetched<'_> {
-        let plan: Plan = parts.0.into_iter().map(|(to, parts)| (to, parts.into())).collect();
+        let mut plan = parts.0;
+        plan.sort_unstable_by_key(|(to, _)| *to);
         fetch::fetch(
             &self.shard,
             &plan,
