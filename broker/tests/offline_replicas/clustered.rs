@@ -9,7 +9,7 @@ use protocol::messages::create_topics_request::{
 };
 use protocol::messages::{BrokerId, CreateTopicsRequest};
 
-use super::fixtures::{Broken, bytes_in, read, send, spill_start, spilled_bytes, wait_described};
+use super::fixtures::{Broken, bytes_in, read, send, spilled_bytes, wait_described};
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::requests::{TOPIC, alter, name, text};
@@ -87,13 +87,12 @@ fn wait_offline(cluster: &Cluster, index: usize, offline: &[i32]) {
     }
 }
 
-/// Waits until a node has dropped most of fifty large records from its spill log. It drops all of
-/// them if its peers have checkpointed the last one by then.
+/// Waits until a node that has applied fifty large records has spilled them and dropped most of
+/// them again. It drops all if its peers have checkpointed the last one by then.
 fn wait_spill_trimmed(cluster: &Cluster, node: usize) {
-    let data = data(cluster, node);
-    eventually("the spill log is trimmed", || {
-        (spill_start(&data)? > 25 && spilled_bytes(&data) <= 2 * MIB).then_some(())
-    });
+    eventually("a flush", || (cluster.metric(node, "undestaged_bytes") == 0).then_some(()));
+    let spilled = || spilled_bytes(&data(cluster, node));
+    eventually("the spill log is trimmed", || (spilled() <= 2 * MIB).then_some(()));
 }
 
 /// Waits until a node's segments hold what another's do.

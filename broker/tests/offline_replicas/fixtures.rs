@@ -1,6 +1,5 @@
 //! Ways to break a partition's directory, and single requests without a client's retries.
 
-use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -112,27 +111,16 @@ pub fn read(node: &mut Connection, index: i32) -> Result<Vec<i64>, ErrorCode> {
     }
 }
 
-/// The files with this extension in the directories of `parent` named `prefix*`.
-fn files_in(parent: &Path, prefix: &str, extension: &str) -> Vec<DirEntry> {
+/// The bytes of all files with this extension in the directories of `parent` named `prefix*`.
+pub fn bytes_in(parent: &Path, prefix: &str, extension: &str) -> u64 {
     let list = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
     let dirs = list(parent).filter(|dir| dir.file_name().to_string_lossy().starts_with(prefix));
     let files = dirs.flat_map(|dir| list(&dir.path()));
-    files.filter(|file| file.file_name().to_string_lossy().ends_with(extension)).collect()
-}
-
-/// The bytes of all files with this extension in the directories of `parent` named `prefix*`.
-pub fn bytes_in(parent: &Path, prefix: &str, extension: &str) -> u64 {
-    let files = files_in(parent, prefix, extension).into_iter();
+    let files = files.filter(|file| file.file_name().to_string_lossy().ends_with(extension));
     files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
 }
 
 /// The bytes in a node's spill logs.
 pub fn spilled_bytes(data: &Path) -> u64 {
     bytes_in(&data.join(".millrace"), "spill-", ".log")
-}
-
-/// The base offset of the oldest segment in a node's spill logs, which may be empty.
-pub fn spill_start(data: &Path) -> Option<i64> {
-    let segments = files_in(&data.join(".millrace"), "spill-", ".log").into_iter();
-    segments.filter_map(|file| file.path().file_stem()?.to_str()?.parse().ok()).min()
 }
