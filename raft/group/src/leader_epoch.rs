@@ -8,14 +8,18 @@
 
 use crate::Term;
 
+/// No group has a leader before this term: its creation occupies term 1 (`LogStart::create`).
+const FIRST_LEADER_TERM: Term = Term(2);
+
 /// The offset added to a term to get a partition's leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochBase(pub i64);
 
 impl EpochBase {
-    /// For a partition that is created in `term`: its first epoch is 0, as in Kafka.
+    /// For a partition that is created in `term`: its first epoch is 0, as in Kafka. In a group
+    /// that has had no election yet, that is the epoch of the first leader.
     pub fn create(term: Term) -> EpochBase {
-        EpochBase(-signed(term))
+        EpochBase(-signed(term).max(signed(FIRST_LEADER_TERM)))
     }
 
     /// For a partition that moves into a group now in `term`: its epoch there is `last_epoch + 1`.
@@ -46,6 +50,16 @@ mod tests {
         assert_eq!(base.leader_epoch(Term(7)), Some(0));
         assert_eq!(base.leader_epoch(Term(9)), Some(2));
         assert_eq!(base.leader_epoch(Term(6)), None);
+    }
+
+    #[test]
+    fn the_first_leader_of_a_new_group_has_epoch_zero() {
+        let created = crate::group_state::LogStart::create(crate::Membership::of_voters([])).term;
+        for known in [Term(0), created] {
+            let epochs =
+                [1, 2].map(|it| EpochBase::create(known).leader_epoch(Term(created.0 + it)));
+            assert_eq!(epochs, [Some(0), Some(1)]);
+        }
     }
 
     #[test]
