@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Assigned, Client};
 use protocol::messages::elect_leaders_request::TopicPartitions;
-use protocol::messages::{AddRaftVoterRequest, ElectLeadersRequest, TopicName};
+use protocol::messages::{AddRaftVoterRequest, ElectLeadersRequest, MetadataRequest, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
 use record::BatchHeader;
 use rpc::{CallError, PeerId, Peers};
@@ -173,6 +173,34 @@ fn a_single_node_can_accept_other_nodes_after_a_restart() {
     assert_eq!(read(second, "t"), (0..10).collect());
     create(second, "u", 2, 2);
     write(second, "u", 0..10);
+    drop((one, two));
+}
+
+#[test]
+fn a_sole_listed_voter_behaves_like_a_single_kafka_node_until_another_node_joins() {
+    let dir = TempDir::new().expect("a directory");
+    let places = places(dir.path(), &[1, 2]);
+    let [first, second] = &places[..] else { unreachable!() };
+    let one = first.start(&voters(&places[..1]));
+    create(first, "t", 2, 1);
+    write(first, "t", 0..10);
+    let metadata = connect(first).call(&MetadataRequest::default().with_topics(None));
+    let partitions = &metadata.expect("a response").topics[0].partitions;
+    assert_eq!(Vec::from_iter(partitions.iter().map(|it| it.leader_epoch)), [0, 0]);
+    assert_eq!(add_voter(first, first), code(ErrorCode::UnsupportedVersion));
+    assert_eq!(remove_voter(first, first), code(ErrorCode::UnsupportedVersion));
+
+    let two = second.start(&servers(&[first]));
+    let stranger = AddRaftVoterRequest::default()
+        .with_timeout_ms(60_000)
+        .with_voter_id(9)
+        .with_voter_directory_id(Uuid::from_bytes([7; 16]))
+        .with_cluster_id(None);
+    let response = connect(first).call(&stranger).expect("a response");
+    assert_eq!(response.error_code, code(ErrorCode::RequestTimedOut));
+    assert!(response.error_message.is_some_and(|it| it.contains("has not contacted the cluster")));
+    assert_eq!(add_voter(first, second), NONE);
+    assert_eq!(members(second).0, BTreeSet::from([1, 2]));
     drop((one, two));
 }
 

@@ -27,6 +27,9 @@ use crate::shard::ClusterShard;
 
 /// Upper limit for the timeout of a voter change.
 pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(60);
+/// How long the addition of a voter waits for a node that has not contacted the cluster. It blocks
+/// other changes meanwhile.
+const UNKNOWN_NODE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Interval for polling the progress of a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a leader waits for its leadership transfer.
@@ -77,7 +80,7 @@ pub struct Voters<'a> {
 impl Voters<'_> {
     /// Changes the voters, forwarding to the metadata leader if necessary; on the metadata shard.
     pub async fn change_voters(self, change: VoterChange) -> Result<(), VoterChangeError> {
-        let Some(cluster) = self.shard.cluster().cloned() else {
+        let Some(cluster) = self.shard.cluster().filter(|_| !self.is_single_node()).cloned() else {
             return Err(VoterChangeError::Alone);
         };
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
@@ -108,6 +111,22 @@ impl Voters<'_> {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Whether this node is the only entry of `controller.quorum.voters` and no other node has
+    /// joined it. To clients it is then a standalone node.
+    fn is_single_node(self) -> bool {
+        let me = self.shard.node.node_id();
+        let named = self.shard.node.config.quorum.voters.iter().map(|voter| voter.node_id);
+        named.eq([me.0])
+            && self.shard.metadata_writer().latest().nodes.keys().all(|node| *node == me)
+            && self.shard.cluster().is_none_or(|cluster| cluster.joining.borrow().is_empty())
+    }
+
+    /// Whether a node is registered or is joining.
+    fn is_known(self, node: NodeId) -> bool {
+        self.shard.metadata_writer().latest().nodes.contains_key(&node)
+            || self.shard.cluster().is_some_and(|it| it.joining.borrow().contains_key(&node))
     }
 
     /// Adds this node to the voters, retrying until it succeeds. Runs once, so that a later removal
@@ -194,9 +213,16 @@ impl Voters<'_> {
             });
         }
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
-        let deadline = Instant::now() + limit.mul_f32(0.8);
+        let began = Instant::now();
         while !self.is_caught_up(change)? {
-            if Instant::now() >= deadline {
+            let waited = began.elapsed();
+            if waited >= UNKNOWN_NODE_WAIT_MAX && !self.is_known(change.node) {
+                return Err(VoterChangeError::TimedOut(format!(
+                    "node {} has not contacted the cluster; start it, and try again",
+                    change.node.0
+                )));
+            }
+            if waited >= limit.mul_f32(0.8) {
                 return Err(VoterChangeError::TimedOut(format!(
                     "node {} is not registered, or has not caught up on metadata yet; start it, \
                      and try again",
