@@ -13,8 +13,8 @@ use anyhow::{Context, Result};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Runs the test with this seed, or one from the clock, printing to standard output. Returns true
-/// if no response differs.
-pub fn run(brokers: &Brokers, jars: &Jars, seed: Option<u64>) -> Result<bool> {
+/// if no response differs. If `only` is not empty, an API's name must contain one of its words.
+pub fn run(brokers: &Brokers, jars: &Jars, seed: Option<u64>, only: &[String]) -> Result<bool> {
     let seed = match seed {
         Some(seed) => seed,
         None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
@@ -26,7 +26,7 @@ pub fn run(brokers: &Brokers, jars: &Jars, seed: Option<u64>) -> Result<bool> {
     let first = |node: &Node| node.bootstrap.split(',').next().unwrap_or_default().to_owned();
     let mut java = jars.java("differential.Differential");
     java.args([first(&reference), first(&tested)]);
-    java.args([seed.to_string(), brokers.nodes.to_string()]);
+    java.args([seed.to_string(), brokers.nodes.to_string()]).args(only);
     let status = java.status().context("cannot start java")?;
     tested.check_alive()?;
     Ok(status.success())

@@ -171,7 +171,7 @@ pub fn run(args: &Args) -> Result<bool> {
         return crate::access_differential::run(&brokers, &jars);
     }
     if args.differential {
-        return differential::run(&brokers, &jars, args.seed);
+        return differential::run(&brokers, &jars, args.seed, &args.only);
     }
     let suites = Suites { brokers, jars, cache };
     install(&chosen, &suites.cache);

@@ -14,9 +14,10 @@ import org.apache.kafka.common.protocol.types.Schema;
 import org.apache.kafka.common.protocol.types.Struct;
 
 /**
- * Differential REFERENCE TESTED SEED [NODES]: sends the same requests to two fresh brokers, or
+ * Differential REFERENCE TESTED SEED [NODES [NAME...]]: sends the same requests to two fresh brokers, or
  * clusters of NODES nodes, and compares the responses. A broker is given as host:port; for a
- * cluster, that of the node that receives the requests.
+ * cluster, that of the node that receives the requests. With NAMEs, only the APIs whose names
+ * contain one of them are compared.
  *
  * For every served API, in every version that Kafka has, it sends a valid scenario, the same
  * request truncated and empty, a declared length that exceeds the data, edge cases (traps), and
@@ -99,6 +100,9 @@ public final class Differential {
         Cluster.of(args.length > 3 ? Integer.parseInt(args[3]) : 1);
         run.prepare();
         for (ApiMessageType api : Cluster.isOne() ? Cases.APIS : Cluster.apis()) {
+            if (args.length > 4 && Stream.of(args).skip(4).noneMatch(api.name::contains)) {
+                continue;
+            }
             for (short version = api.lowestSupportedVersion(); version <= api.highestSupportedVersion(false); version++) {
                 run.story(api, version);
                 run.malformed(api, version);
@@ -110,7 +114,7 @@ public final class Differential {
         }
         System.out.println("seed " + seed);
         System.out.println(run.passed + " passed, " + run.failed + " failed");
-        System.exit(run.failed == 0 ? 0 : 1);
+        System.exit(run.failed == 0 && run.passed > 0 ? 0 : 1);
     }
 
     private static short highest(ApiMessageType api) {
