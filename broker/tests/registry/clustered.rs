@@ -61,7 +61,8 @@ fn concurrent_registrations_never_share_an_id_through_the_loss_of_the_leader() {
         let rejected = produce(&mut client, "t", partition, &[with_id(next)]);
         assert_eq!(rejected, Err(Some(ErrorCode::InvalidRecord)));
         let body = avro(&[&format!("third_{partition}?")]);
-        assert_eq!(rest(&cluster, 0).register("t-value", &body), Ok(next));
+        // The restarted node may be taking the leadership of `_schemas` back.
+        assert_eq!(eventually("an id", || rest(&cluster, 0).register("t-value", &body).ok()), next);
         assert_eq!(produce(&mut client, "t", partition, &[with_id(next)]), Ok(()));
     }
 }

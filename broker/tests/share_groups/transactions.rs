@@ -86,8 +86,12 @@ fn read_committed_waits_for_open_transactions_and_skips_aborted_ones() {
     assert_eq!(offsets, [0, 2, 4, 6]);
 
     let mut member = Consumer::new(node.connect(), "m");
-    assert_eq!(member.poll(0).acquired_records, []);
-    assert_eq!(eventually("a start offset", || position(&mut admin)), (0, 8));
+    // A fetch that precedes the initialization of the new group's state chooses no start offset.
+    let polled = || {
+        assert_eq!(member.poll(0).acquired_records, []);
+        position(&mut admin)
+    };
+    assert_eq!(eventually("a start offset", polled), (0, 8));
     assert_eq!(member.poll(0).acquired_records, [], "both transactions are open");
     committed.end(true);
     assert_eq!(member.acquire(), [(0, 1, 1)], "the other transaction holds back the rest");
