@@ -9,6 +9,7 @@ use hdrhistogram::Histogram;
 
 use crate::device::{large_writes, synced_writes};
 use crate::host::wait_for_idle_device;
+use crate::report::number;
 use crate::sample::Sample;
 use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, warm_up};
 use crate::systems::{Cluster, Durability, Place, System};
@@ -27,6 +28,16 @@ pub struct Plan {
     pub durabilities: Vec<Durability>,
     pub settings: Settings,
     pub place: Place,
+    /// Whether the host's own speed is measured before each block.
+    pub probes_host: bool,
+}
+
+impl Plan {
+    fn wait_for_device(&self) {
+        if self.settings.waits_for_device {
+            wait_for_idle_device(&self.place.dir, IDLE_DEVICE_TIMEOUT);
+        }
+    }
 }
 
 /// A sample with the side it was measured for; sides differ when a system runs against itself.
@@ -57,10 +68,12 @@ pub fn run(plan: &Plan) -> Result<RunResults> {
         }
         for side in order {
             let system = plan.sides[side];
-            wait_for_idle_device(&plan.place.dir, IDLE_DEVICE_TIMEOUT);
-            device.add(synced_writes(&plan.place.dir, DEVICE_WRITES)?)?;
-            device_rates.push(large_writes(&plan.place.dir)?);
-            wait_for_idle_device(&plan.place.dir, IDLE_DEVICE_TIMEOUT);
+            if plan.probes_host {
+                plan.wait_for_device();
+                device.add(synced_writes(&plan.place.dir, DEVICE_WRITES)?)?;
+                device_rates.push(large_writes(&plan.place.dir)?);
+            }
+            plan.wait_for_device();
             eprintln!("pair {} of {}: {}", pair + 1, plan.pairs, system.name());
             let samples = run_block(plan, system).with_context(|| system.name().to_owned())?;
             all.extend(samples.into_iter().map(|mut sample| {
@@ -100,7 +113,7 @@ fn run_shared_block(
     let place = &plan.place;
     let dir = tempfile::Builder::new().prefix("block-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;
-    wait_for_idle_device(dir.path(), IDLE_DEVICE_TIMEOUT);
+    plan.wait_for_device();
     cluster.start()?;
     let done = run_on_nodes(plan, system, scenarios, &mut cluster, samples);
     done.with_context(|| cluster.log_tail())
@@ -148,7 +161,9 @@ fn print(sample: &Sample) {
         "MB/s out",
         "CPU per request",
         "CPU per GB",
+        "broker CPU",
         "device bytes per byte",
+        "removed of the topic",
         "smallest replica",
         "resident",
         "stable after",
@@ -177,7 +192,8 @@ fn print(sample: &Sample) {
         "CPU over no authorizer",
     ];
     let found = shown.iter().filter_map(|name| Some((name, sample.metrics.get(*name)?)));
-    let text: Vec<String> = found.map(|(name, value)| format!("{name} {value:.1}")).collect();
+    let text: Vec<String> =
+        found.map(|(name, value)| format!("{name} {}", number(*value))).collect();
     let noisy = if sample.usage.is_noisy() { " NOISY" } else { "" };
     let errors = match sample.errors.is_empty() {
         true => String::new(),

@@ -105,6 +105,15 @@ struct Args {
     /// Seconds of load on a fresh JVM before its first point
     #[arg(long)]
     warm_up: Option<f64>,
+    /// Megabytes of the backlog in scenario 23; the deleted topic of 24 has twice as many
+    #[arg(long, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
+    backlog_mb: Option<u64>,
+    /// Do not wait for an idle device before a block, or for dirty pages after a point
+    #[arg(long)]
+    no_idle_wait: bool,
+    /// Do not measure the disk and the loopback interface before a block
+    #[arg(long)]
+    no_probes: bool,
     /// Only this system
     #[arg(long)]
     only: Option<Side>,
@@ -166,6 +175,9 @@ fn main() -> Result<()> {
         rates: args.rate.clone(),
         partitions: args.partitions.clone(),
         departures: args.departure.iter().map(|leave| leave.departure()).collect(),
+        backlog_bytes: args.backlog_mb.unwrap_or(if quick { 256 } else { 1_000 }) * 1_000_000,
+        ingest_bytes_max: u64::MAX,
+        waits_for_device: !args.no_idle_wait,
         quick,
     };
     match (args.hot_path, args.agreement) {
@@ -207,9 +219,21 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
         },
     };
     let durabilities = durabilities(args);
-    let plan = Plan { pairs: conditions.pairs, sides, scenarios, durabilities, settings, place };
+    let plan = Plan {
+        pairs: conditions.pairs,
+        probes_host: !args.no_probes,
+        sides,
+        scenarios,
+        durabilities,
+        settings,
+        place,
+    };
     let interleave::RunResults { measured, device, device_rates } = interleave::run(&plan)?;
-    conditions.facts.push(("device alone".to_owned(), device::describe(&device, &device_rates)));
+    if plan.probes_host {
+        conditions
+            .facts
+            .push(("device alone".to_owned(), device::describe(&device, &device_rates)));
+    }
     let rows = comparison::compare(&measured, &plan.sides);
     report::write(&args.out, &conditions, &rows, &measured)?;
     println!("{}", report::text(&conditions, &rows, &measured));

@@ -49,6 +49,7 @@ pub const METRICS: &[Metric] = &[
     lower("broker CPU", "%"),
     lower("device bytes per byte", ""),
     higher("smallest replica", "%"),
+    higher("removed of the topic", "%"),
     lower("resident", "MiB"),
     lower("resident, peak", "MiB"),
     lower("resident per partition", "B"),

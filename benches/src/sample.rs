@@ -75,6 +75,17 @@ impl Sample {
         self.errors = recorder.errors.clone();
     }
 
+    /// Sets the metrics of a run that only consumes.
+    pub fn take_reads(&mut self, recorder: &Recorder, usage: Usage) {
+        let gigabytes = recorder.consumed_bytes as f64 / 1e9;
+        self.set("MB/s out", gigabytes * 1e3 / recorder.window.seconds());
+        self.set("CPU per GB", usage.broker_cpu_s / gigabytes);
+        self.set("broker CPU", 100.0 * usage.broker_cpu_s / usage.seconds);
+        self.set("resident", usage.rss_bytes as f64 / (1 << 20) as f64);
+        self.usage = usage;
+        self.errors = recorder.errors.clone();
+    }
+
     /// Quantiles of a histogram in nanoseconds, and its buckets.
     pub fn latencies(&mut self, what: &str, histogram: &Histogram<u64>) {
         if histogram.is_empty() {

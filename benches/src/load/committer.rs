@@ -1,6 +1,7 @@
 //! A consumer that commits one offset after another, to find a broker's maximum commit rate.
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -46,7 +47,7 @@ impl Agent for Committer {
         Ok(())
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         let sent_ns = self.sent_ns.take().context("a response without a request")?;
         let response = parse_response::<OffsetCommitRequest>(frame, VERSION)?;
         match response

@@ -3,6 +3,7 @@
 //! The first record of each batch carries its intended time; with `every_record`, all records do.
 
 use anyhow::{Result, bail};
+use bytes::Bytes;
 
 use super::batch_maker::STAMP_BYTES;
 use super::{Agent, Recorder};
@@ -53,7 +54,7 @@ impl Agent for Consumer {
         self.connection.send(frame)
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         self.waiting = false;
         let mut failed = Ok(());
         let positions = &mut self.positions;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use rustix::event::epoll;
 
 use super::Recorder;
@@ -15,7 +16,7 @@ pub trait Agent {
     /// Called in every loop iteration to send the requests that are due.
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()>;
     /// Handles a complete response frame.
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()>;
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()>;
     /// Whether no more responses are expected.
     fn is_done(&self) -> bool;
 }
@@ -53,13 +54,13 @@ impl Engine {
         mut at_start: impl FnMut(),
         mut at_end: impl FnMut(),
     ) -> Result<()> {
-        let window = recorder.window;
         let (mut opened, mut closed) = (false, false);
         let mut events: Vec<epoll::Event> = Vec::with_capacity(256);
         let zero = rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 };
         let mut last = now_ns();
         loop {
-            let now = now_ns();
+            // The recorder may close the window early.
+            let (now, window) = (now_ns(), recorder.window);
             if window.contains(now) {
                 recorder.longest_iteration_ns = recorder.longest_iteration_ns.max(now - last);
             }
@@ -103,7 +104,7 @@ fn receive(agent: &mut dyn Agent, recorder: &mut Recorder) -> Result<()> {
         let mut received = agent.connection().take_received();
         let mut outcome = Ok(());
         while let Some(frame) = received.next_frame() {
-            outcome = agent.on_response(now, frame, recorder);
+            outcome = agent.on_response(now, &frame, recorder);
             if outcome.is_err() {
                 break;
             }

@@ -201,7 +201,7 @@ impl Agent for GroupMember {
         Ok(())
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         let (code, pause_ns) = self.receive(now, frame)?;
         let pause_ns = match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => pause_ns,

@@ -5,9 +5,11 @@
 //! from the *intended* time, so a broker that stalls pays for every record that should have been
 //! sent meanwhile (no coordinated omission).
 
+mod backlog_reader;
 mod batch_maker;
 mod committer;
 mod consumer;
+mod deleter;
 mod engine;
 mod group_member;
 mod open_loop;
@@ -17,9 +19,11 @@ mod recorder;
 mod saturate;
 mod share_consumer;
 
+pub use backlog_reader::BacklogReader;
 pub use batch_maker::{BatchTemplate, ProducerIdentity};
 pub use committer::Committer;
 pub use consumer::Consumer;
+pub use deleter::Deleter;
 pub use engine::{Agent, Engine};
 pub use group_member::{GroupMember, GroupProgress};
 pub use open_loop::{OpenLoop, OpenLoopProducer};

@@ -139,7 +139,7 @@ impl Agent for OpenLoopProducer {
         Ok(())
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         let mut rejected = false;
         parse_produce(frame, |error| {
             rejected |= error != 0;

@@ -2,6 +2,7 @@
 //! response shows the longest time for which the broker served no other client.
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use protocol::messages::ApiVersionsRequest;
 
 use super::{Agent, Recorder};
@@ -35,7 +36,7 @@ impl Agent for Probe {
         Ok(())
     }
 
-    fn on_response(&mut self, now: u64, _: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, _: &Bytes, recorder: &mut Recorder) -> Result<()> {
         let sent_ns = self.sent_ns.take().context("a response without a request")?;
         recorder.acked(now, sent_ns, 0, 0);
         self.due_ns = now + PAUSE_NS;

@@ -33,6 +33,9 @@ pub struct Recorder {
     pub acked_requests: u64,
     /// Acknowledged requests, inside or outside the window.
     pub all_requests: u64,
+    /// The window closes early when this many bytes have been acknowledged, inside or before it.
+    pub bytes_max: u64,
+    all_bytes: u64,
     pub acked_records: u64,
     pub acked_bytes: u64,
     pub consumed_records: u64,
@@ -60,6 +63,8 @@ impl Recorder {
             intended_records: 0,
             acked_requests: 0,
             all_requests: 0,
+            bytes_max: u64::MAX,
+            all_bytes: 0,
             acked_records: 0,
             acked_bytes: 0,
             consumed_records: 0,
@@ -82,6 +87,15 @@ impl Recorder {
         if self.window.contains(sent_ns) {
             self.produce.saturating_record(now - sent_ns);
         }
+        self.all_bytes += bytes;
+        if self.is_full() && now < self.window.end_ns {
+            self.window = Window { start_ns: self.window.start_ns.min(now), end_ns: now };
+        }
+    }
+
+    /// Whether [`Recorder::bytes_max`] is reached.
+    pub fn is_full(&self) -> bool {
+        self.all_bytes >= self.bytes_max
     }
 
     pub fn produce_latency(&mut self, now: u64, intended_ns: u64) {

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use anyhow::Result;
+use bytes::Bytes;
 
 use super::{Agent, BatchTemplate, ProducerIdentity, Recorder};
 use crate::wire::{Connection, PartitionBatch, encode_produce, parse_produce};
@@ -72,14 +73,15 @@ impl Agent for SaturatingProducer {
         &mut self.connection
     }
 
-    fn tick(&mut self, now: u64, _: &mut Recorder) -> Result<()> {
-        while now < self.plan.end_ns && self.in_flight.len() < self.plan.in_flight_max {
+    fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()> {
+        let is_running = now < self.plan.end_ns && !recorder.is_full();
+        while is_running && self.in_flight.len() < self.plan.in_flight_max {
             self.send(now)?;
         }
         Ok(())
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         let mut rejected = false;
         parse_produce(frame, |error| {
             rejected |= error != 0;

@@ -62,7 +62,7 @@ impl Agent for ShareConsumer {
         self.connection.send(vec![protocol::encode_request(&header, &self.request)?])
     }
 
-    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
         self.is_waiting = false;
         let (_, response): (_, ShareFetchResponse) =
             protocol::decode_response(Bytes::copy_from_slice(frame), VERSION)?;

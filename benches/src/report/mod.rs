@@ -7,4 +7,4 @@ mod plots;
 mod table;
 
 pub use files::{Conditions, write};
-pub use table::text;
+pub use table::{number, text};

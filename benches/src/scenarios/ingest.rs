@@ -1,12 +1,10 @@
 //! Scenarios 4 and 5: a broker's maximum ingest rate, and its cost per gigabyte.
 
-use std::path::Path;
-
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::Stage;
 use crate::host::Usage;
-use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer};
+use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer, Window};
 use crate::sample::Sample;
 
 pub struct Ingest {
@@ -24,6 +22,7 @@ pub const SMALL_RECORDS: Ingest =
 
 pub const PARTITIONS: i32 = 16;
 const PRODUCERS: usize = 4;
+const FILL_SECONDS_MAX: f64 = 300.0;
 
 pub fn run(stage: &mut Stage<'_>, kind: &Ingest) -> Result<Vec<Sample>> {
     let topic = stage.topic("ingest", PARTITIONS)?;
@@ -31,35 +30,47 @@ pub fn run(stage: &mut Stage<'_>, kind: &Ingest) -> Result<Vec<Sample>> {
     let mut sample = stage.sample(kind.scenario, "maximum");
     sample.take_load(&recorder, usage);
     if stage.place.nodes > 1 {
-        sample.set("smallest replica", smallest_replicas(stage, &topic));
+        sample.set("smallest replica", smallest_replicas(stage, &topic)?);
     }
     Ok(vec![sample])
 }
 
 /// Total size of each partition's smallest replica, as a percentage of the largest. A majority
 /// acknowledges writes, so a lagging replica leaves its share of disk and CPU to the others.
-fn smallest_replicas(stage: &Stage<'_>, topic: &str) -> f64 {
-    let (mut least, mut most) = (0, 0);
-    for partition in 0..PARTITIONS {
-        let dir = format!("data/{topic}-{partition}");
-        let members = stage.cluster.members().iter();
-        let stored: Vec<u64> = members.map(|it| segment_bytes(&it.dir.join(&dir))).collect();
-        least += stored.iter().min().unwrap_or(&0);
-        most += stored.iter().max().unwrap_or(&0);
-    }
-    100.0 * least as f64 / most as f64
-}
-
-fn segment_bytes(dir: &Path) -> u64 {
-    let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let segments = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
-    segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+fn smallest_replicas(stage: &mut Stage<'_>, topic: &str) -> Result<f64> {
+    let sizes = stage.admin.replica_sizes(topic, PARTITIONS)?;
+    let replicas = usize::from(stage.place.nodes);
+    let complete = sizes.values().filter(|sizes| sizes.len() >= replicas);
+    let least: i64 = complete.filter_map(|sizes| sizes.iter().min()).sum();
+    let most: i64 = sizes.values().filter_map(|sizes| sizes.iter().max()).sum();
+    Ok(100.0 * least as f64 / most as f64)
 }
 
 /// Four producers write to all partitions of `topic` as fast as possible.
 pub fn saturate(stage: &mut Stage<'_>, topic: &str, kind: &Ingest) -> Result<(Recorder, Usage)> {
-    let mut payload = Payload::new(u64::from(kind.scenario));
     let window = stage.window(stage.settings.seconds);
+    let mut engine = producers(stage, topic, kind, window)?;
+    let mut recorder = Recorder::new(window);
+    recorder.bytes_max = stage.settings.ingest_bytes_max;
+    let usage = stage.run(&mut engine, &mut recorder)?;
+    Ok((recorder, usage))
+}
+
+/// Creates a topic that holds `bytes` in large batches, written to the device.
+pub fn fill(stage: &mut Stage<'_>, purpose: &str, bytes: u64) -> Result<String> {
+    let topic = stage.topic(purpose, PARTITIONS)?;
+    let mut recorder = Recorder::new(stage.window(FILL_SECONDS_MAX));
+    recorder.bytes_max = bytes;
+    let mut engine = producers(stage, &topic, &BIG_BATCHES, recorder.window)?;
+    engine.run(&mut recorder, stage.settings.nap, || (), || ())?;
+    let errors = &recorder.errors;
+    ensure!(recorder.is_full(), "{topic} did not accept {bytes} bytes; error codes: {errors:?}");
+    rustix::fs::sync();
+    Ok(topic)
+}
+
+fn producers(stage: &mut Stage<'_>, topic: &str, kind: &Ingest, window: Window) -> Result<Engine> {
+    let mut payload = Payload::new(u64::from(kind.scenario));
     let mut engine = Engine::new()?;
     for producer in 0..PRODUCERS {
         let template = BatchTemplate::fill(&mut payload, kind.record_bytes, kind.batch_bytes)?;
@@ -79,7 +90,5 @@ pub fn saturate(stage: &mut Stage<'_>, topic: &str, kind: &Ingest) -> Result<(Re
             engine.add(Box::new(SaturatingProducer::new(plan, connection, identity, template)))?;
         }
     }
-    let mut recorder = Recorder::new(window);
-    let usage = stage.run(&mut engine, &mut recorder)?;
-    Ok((recorder, usage))
+    Ok(engine)
 }

@@ -26,9 +26,11 @@ const TOPIC: &str = "backlog";
 const COPY_LIMIT: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(5);
 const MIRROR_MAKER: &str = "org.apache.kafka.connect.mirror.MirrorMaker";
-/// Tuned for throughput, with larger batches and polls than the defaults.
+/// Tuned for throughput, with larger batches and polls than the defaults. Checkpoints stay enabled:
+/// MirrorMaker always creates their connector, which rejects `emit.checkpoints.enabled=false`. The
+/// source has no groups, so the connector runs no task.
 const MIRROR_MAKER_SETTINGS: &str = "clusters=source,target\nsource->target.enabled=true\n\
-    topics=backlog\ntasks.max=1\nemit.heartbeats.enabled=false\nemit.checkpoints.enabled=false\n\
+    topics=backlog\ntasks.max=1\nemit.heartbeats.enabled=false\n\
     sync.topic.acls.enabled=false\nplugin.discovery=service_load\nreplication.factor=1\n\
     config.storage.replication.factor=1\noffset.storage.replication.factor=1\n\
     status.storage.replication.factor=1\noffset-syncs.topic.replication.factor=1\n\

@@ -10,7 +10,7 @@ use crate::sample::Sample;
 use crate::systems::{Durability, Place, System};
 
 /// Scenarios that share the running nodes of a block.
-pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
+pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
     10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
@@ -38,6 +38,8 @@ pub fn title(number: u8) -> &'static str {
         18 => "groups: offset commits, and 100 and 1 000 members until they are stable",
         20 => "a replica catches up while 2 000 records of 1 KiB a second come in",
         21 => "share group: 8 consumers accept a backlog of 100 B records in one partition",
+        23 => "backlog: 4 consumers read 16 partitions from the page cache; nothing else runs",
+        24 => "deletion: scenario 1 at 20 000 records a second while a large topic is deleted",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         32 => "large assignment: 1 000 members, 10 000 partitions; the longest hold of the shard",
@@ -85,6 +87,8 @@ pub fn run_shared(number: u8, stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
         17 => transactions::run(stage),
         18 => groups::run(stage),
         21 => share_group::run(stage),
+        23 => super::backlog::run(stage),
+        24 => super::deletion::run(stage),
         32 if stage.system == System::Millrace => groups::run_large_assignment(stage),
         _ => Ok(vec![]),
     }

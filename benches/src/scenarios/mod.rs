@@ -1,12 +1,14 @@
 //! The scenarios, numbered as in `docs/benchmarks.md`.
 
 mod acls;
+mod backlog;
 mod catch_up;
 mod checkpoints;
 mod cold_start;
 mod compaction;
 mod console_search;
 mod curve;
+mod deletion;
 mod drives;
 mod encryption;
 mod failover;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::Stage;
+use crate::host::Usage;
 use crate::load::{Engine, OpenLoop, Recorder};
 use crate::sample::Sample;
 
@@ -15,6 +16,18 @@ pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
 }
 
 pub fn run_rate(stage: &mut Stage<'_>, rate: u32) -> Result<Sample> {
+    let (recorder, usage) = run_beside(stage, rate, Engine::new()?)?;
+    let mut sample = stage.sample(1, &format!("{rate}/s"));
+    sample.take_load(&recorder, usage);
+    Ok(sample)
+}
+
+/// Runs the producer and the consumer together with the agents that `engine` already has.
+pub fn run_beside(
+    stage: &mut Stage<'_>,
+    rate: u32,
+    mut engine: Engine,
+) -> Result<(Recorder, Usage)> {
     let topic = stage.topic("ping", 1)?;
     let window = stage.window(stage.settings.seconds);
     let plan = OpenLoop {
@@ -28,12 +41,9 @@ pub fn run_rate(stage: &mut Stage<'_>, rate: u32) -> Result<Sample> {
         begin_ns: crate::clock::now_ns() + 100_000_000,
         end_ns: window.end_ns,
     };
-    let mut engine = Engine::new()?;
     stage.add_open_loop(&mut engine, &plan)?;
     stage.add_consumer(&mut engine, &topic, true, window.end_ns)?;
     let mut recorder = Recorder::new(window);
     let usage = stage.run(&mut engine, &mut recorder)?;
-    let mut sample = stage.sample(1, &format!("{rate}/s"));
-    sample.take_load(&recorder, usage);
-    Ok(sample)
+    Ok((recorder, usage))
 }

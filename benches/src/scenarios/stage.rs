@@ -34,6 +34,12 @@ pub struct Settings {
     pub partitions: Vec<i32>,
     /// How leaders fail in scenario 14.
     pub departures: Vec<Departure>,
+    /// The size of the backlog in scenario 23.
+    pub backlog_bytes: u64,
+    /// An ingest point ends early after this many bytes, to bound the disk space.
+    pub ingest_bytes_max: u64,
+    /// Whether blocks wait for an idle device, and points for their dirty pages.
+    pub waits_for_device: bool,
     /// Fewer and smaller points.
     pub quick: bool,
 }
@@ -166,7 +172,9 @@ impl<'a> Stage<'a> {
             || start = Snapshot::take(&pids, data),
             || end = Snapshot::take(&pids, data),
         )?;
-        settle(Duration::from_secs_f64(self.settings.seconds));
+        if self.settings.waits_for_device {
+            settle(Duration::from_secs_f64(self.settings.seconds));
+        }
         Ok(start.until(&end))
     }
 }

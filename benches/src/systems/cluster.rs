@@ -4,7 +4,9 @@
 //! the first; the port after each is its peer port (Kafka's controller listener, which is also
 //! Millrace's peer listener).
 
+use std::fs::DirEntry;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -69,6 +71,11 @@ fn command(system: System, member: &Member, cpus: &str, nodes: usize) -> Result<
         System::Kafka => kafka::command(member, cpus, nodes),
         System::Millrace => millrace::command(member, cpus),
     }
+}
+
+/// A directory that a node has removed meanwhile counts as empty.
+fn entries(dir: &Path) -> Vec<DirEntry> {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().collect()
 }
 
 impl Cluster {
@@ -182,6 +189,20 @@ impl Cluster {
 
     pub fn members(&self) -> &[Member] {
         &self.members
+    }
+
+    /// The partition directories of all nodes whose names begin with `prefix`, including those of
+    /// deleted topics.
+    pub fn partition_dirs(&self, prefix: &str) -> Vec<PathBuf> {
+        let all = self.members.iter().flat_map(|member| entries(&member.data()));
+        let named = all.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        named.map(|entry| entry.path()).collect()
+    }
+
+    /// The size of the files in [`Cluster::partition_dirs`], without holes.
+    pub fn stored_bytes(&self, prefix: &str) -> u64 {
+        let files = self.partition_dirs(prefix).into_iter().flat_map(|dir| entries(&dir));
+        files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
     }
 
     /// The last log lines of every node.

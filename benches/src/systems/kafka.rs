@@ -14,6 +14,8 @@ const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
                    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent";
+/// By default Kafka removes no files in its first 30 seconds.
+const FIRST_TASK_DELAY: &str = "log.initial.task.delay.ms=500\n";
 
 /// The sizes of Kafka's thread pools. Which is faster depends on the load.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -108,9 +110,9 @@ pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Res
     }
     std::fs::create_dir_all(member.data())?;
     let properties = member.kafka_properties(&testkit::voters(members));
-    member.configure(
-        &(properties + &testkit::internal_topics(members.len(), 1) + threads.properties()),
-    )?;
+    let internal = testkit::internal_topics(members.len(), 1);
+    let settings = [super::DELETE_DELAY, FIRST_TASK_DELAY, threads.properties()].concat();
+    member.configure(&(properties + &internal + &settings))?;
     let output = java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC")?
         .args(["format", "-t", CLUSTER_ID, "-c"])
         .arg(member.config_file())

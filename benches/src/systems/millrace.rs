@@ -22,7 +22,7 @@ pub fn binary() -> Result<PathBuf> {
 
 fn settings() -> String {
     let added = std::env::var("MILLRACE_SET").unwrap_or_default();
-    format!("{SETTINGS}{}", added.replace(';', "\n"))
+    format!("{SETTINGS}{}{}", super::DELETE_DELAY, added.replace(';', "\n"))
 }
 
 pub fn describe(nodes: usize) -> String {

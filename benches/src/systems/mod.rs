@@ -15,6 +15,10 @@ use std::process::Command;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+/// Both systems remove a deleted topic's files within the window of scenario 24, instead of after
+/// their default of a minute.
+const DELETE_DELAY: &str = "log.segment.delete.delay.ms=500\n";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum System {

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use tls::rustls::{ClientConfig, ClientConnection};
 
 const READ_CHUNK: usize = 256 << 10;
@@ -20,7 +20,7 @@ pub struct Connection {
     tls: Option<Box<ClientConnection>>,
     /// Unsent frame segments; the first one excludes the bytes already sent.
     out: VecDeque<Bytes>,
-    incoming: Vec<u8>,
+    incoming: BytesMut,
     filled: usize,
     next_correlation: i32,
 }
@@ -34,7 +34,7 @@ impl Connection {
             stream,
             tls: None,
             out: VecDeque::new(),
-            incoming: vec![0; READ_CHUNK],
+            incoming: BytesMut::zeroed(READ_CHUNK),
             filled: 0,
             next_correlation: 0,
         })
@@ -130,16 +130,17 @@ impl Connection {
 
     /// Takes the receive buffer, so that frames can be parsed while requests are sent.
     pub fn take_received(&mut self) -> Received {
-        Received { bytes: std::mem::take(&mut self.incoming), filled: self.filled, at: 0 }
+        Received { bytes: std::mem::take(&mut self.incoming).freeze(), filled: self.filled, at: 0 }
     }
 
-    /// Restores the receive buffer, without the frames that were consumed.
-    pub fn restore_received(&mut self, mut received: Received) {
+    /// Restores the receive buffer, without the frames that were consumed. This copies the whole
+    /// buffer if a frame is still referenced.
+    pub fn restore_received(&mut self, received: Received) {
+        self.incoming = received.bytes.into();
         if received.at > 0 {
-            received.bytes.copy_within(received.at..received.filled, 0);
+            self.incoming.copy_within(received.at..received.filled, 0);
         }
         self.filled = received.filled - received.at;
-        self.incoming = received.bytes;
     }
 }
 
@@ -157,24 +158,21 @@ fn decrypt(
 
 /// Bytes from a connection, with a cursor after the frames already consumed.
 pub struct Received {
-    bytes: Vec<u8>,
+    bytes: Bytes,
     filled: usize,
     at: usize,
 }
 
 impl Received {
-    /// The next complete frame without its length prefix. Grows the buffer for an incomplete frame.
-    pub fn next_frame(&mut self) -> Option<&[u8]> {
+    /// The next complete frame without its length prefix. It shares the buffer.
+    pub fn next_frame(&mut self) -> Option<Bytes> {
         let length = self.bytes[self.at..self.filled].first_chunk::<4>()?;
         let length = u32::from_be_bytes(*length) as usize;
         let end = self.at + 4 + length;
         if end > self.filled {
-            if 4 + length > self.bytes.len() {
-                self.bytes.resize((4 + length).next_power_of_two(), 0);
-            }
             return None;
         }
         let start = std::mem::replace(&mut self.at, end) + 4;
-        Some(&self.bytes[start..end])
+        Some(self.bytes.slice(start..end))
     }
 }

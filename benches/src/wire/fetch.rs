@@ -45,7 +45,7 @@ pub fn encode_fetch(
 }
 
 /// Calls `each` with every partition's result; returns the top-level error code.
-pub fn parse_fetch(frame: &[u8], each: impl FnMut(FetchResult)) -> Result<i16> {
-    let (_, error, _) = read_fetch_response(&Bytes::copy_from_slice(frame), VERSION, each)?;
+pub fn parse_fetch(frame: &Bytes, each: impl FnMut(FetchResult)) -> Result<i16> {
+    let (_, error, _) = read_fetch_response(frame, VERSION, each)?;
     Ok(error)
 }

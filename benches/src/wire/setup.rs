@@ -1,12 +1,16 @@
 //! Blocking requests with which scenarios prepare and inspect large amounts of data.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use protocol::messages::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::{
+    ApiVersionsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, TopicName,
+};
 
 use super::{
     Admin, FetchPosition, PartitionBatch, encode_fetch, encode_produce, parse_fetch, parse_produce,
@@ -59,6 +63,22 @@ impl Admin {
             ensure!(offset > asked, "a fetch of {topic} at offset {asked} returned no batch");
         }
         Ok(count)
+    }
+
+    /// The bytes of each replica by partition, as every node reports its own.
+    pub fn replica_sizes(&mut self, topic: &str, count: i32) -> Result<BTreeMap<i32, Vec<i64>>> {
+        let wanted = DescribableLogDirTopic::default()
+            .with_topic(TopicName(text(topic)))
+            .with_partitions((0..count).collect());
+        let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
+        let mut sizes: BTreeMap<i32, Vec<i64>> = BTreeMap::new();
+        for node in self.brokers()?.into_values() {
+            let dirs = Admin::connect(node)?.call(2, &request)?.results;
+            for replica in dirs.iter().flat_map(|dir| &dir.topics).flat_map(|it| &it.partitions) {
+                sizes.entry(replica.partition_index).or_default().push(replica.partition_size);
+            }
+        }
+        Ok(sizes)
     }
 
     /// Pauses briefly, and returns the round trip of a request that needs no work.

@@ -74,7 +74,7 @@ fn fetch(
         let mut end = None;
         if let Some(frame) = received.next_frame() {
             let mut records = None;
-            parse_fetch(frame, |part| records = Some((part.high_watermark, part.records)))?;
+            parse_fetch(&frame, |part| records = Some((part.high_watermark, part.records)))?;
             let (high_watermark, records) = records.unwrap_or_default();
             for batch in record::batches(&records) {
                 let Ok(batch) = batch else { break };

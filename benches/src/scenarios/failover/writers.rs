@@ -184,7 +184,7 @@ impl Writer {
         let mut received = connection.take_received();
         while let Some(frame) = received.next_frame() {
             let mut error = 0;
-            parse_produce(frame, |code| error = code)?;
+            parse_produce(&frame, |code| error = code)?;
             if let Some(number) = self.sent.take().filter(|_| error == 0) {
                 let at_ns = now_ns();
                 acks.push((Ack { node: self.node, partition: self.partition, at_ns }, number));

@@ -1,0 +1,92 @@
+//! Reads the same range of some partitions again and again, with one fetch in flight.
+//!
+//! It parses only batch headers, in the receive buffer, so a byte costs the load one copy out of
+//! the socket.
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use protocol::fetch::FetchResult;
+
+use super::{Agent, Recorder};
+use crate::wire::{Connection, FetchPosition, encode_fetch, parse_fetch};
+
+/// Kafka's default `max.partition.fetch.bytes`.
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+
+pub struct BacklogReader {
+    connection: Connection,
+    topic: String,
+    positions: Vec<FetchPosition>,
+    /// A partition restarts from offset 0 after this percentage of its records.
+    read_percent: i64,
+    /// The partitions that have not been read to that point yet.
+    unread: Vec<i32>,
+    waiting: bool,
+}
+
+impl BacklogReader {
+    /// Reads until the window has closed and every partition has been read once.
+    pub fn new(connection: Connection, topic: &str, partitions: &[i32], read_percent: i64) -> Self {
+        let start = |partition: &i32| FetchPosition { partition: *partition, offset: 0 };
+        BacklogReader {
+            connection,
+            topic: topic.to_owned(),
+            positions: partitions.iter().map(start).collect(),
+            read_percent,
+            unread: partitions.to_vec(),
+            waiting: false,
+        }
+    }
+
+    fn advance(&mut self, now: u64, part: &FetchResult, recorder: &mut Recorder) -> Result<()> {
+        let (topic, index) = (&self.topic, part.index);
+        ensure!(part.error_code == 0, "fetching {topic}-{index}: error {}", part.error_code);
+        let Some(position) = self.positions.iter_mut().find(|it| it.partition == index) else {
+            return Ok(());
+        };
+        // The last batch may be cut off at the size limit.
+        for header in record::batches(&part.records).map_while(Result::ok).map(|it| it.header) {
+            ensure!(
+                header.base_offset == position.offset,
+                "{topic}-{index} returned offset {} instead of {}",
+                header.base_offset,
+                position.offset
+            );
+            recorder.consumed(now, header.records_count as u64, header.size as u64);
+            position.offset = header.next_offset();
+        }
+        if position.offset * 100 >= part.high_watermark * self.read_percent {
+            position.offset = 0;
+            self.unread.retain(|partition| *partition != index);
+        }
+        Ok(())
+    }
+}
+
+impl Agent for BacklogReader {
+    fn connection(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+
+    fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()> {
+        if self.waiting || now >= recorder.window.end_ns && self.unread.is_empty() {
+            return Ok(());
+        }
+        self.waiting = true;
+        let correlation = self.connection.correlation();
+        let frame = encode_fetch(correlation, &self.topic, &self.positions, PARTITION_BYTES_MAX)?;
+        self.connection.send(frame)
+    }
+
+    fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()> {
+        self.waiting = false;
+        let mut parts = Vec::with_capacity(self.positions.len());
+        let error = parse_fetch(frame, |part| parts.push(part))?;
+        ensure!(error == 0, "fetching {}: error {error}", self.topic);
+        parts.iter().try_for_each(|part| self.advance(now, part, recorder))
+    }
+
+    fn is_done(&self) -> bool {
+        !self.waiting && self.unread.is_empty()
+    }
+}

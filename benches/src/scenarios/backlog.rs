@@ -1,0 +1,57 @@
+//! Scenario 23: consumers read a backlog from a warm page cache while nothing else runs.
+//!
+//! Four connections keep the broker busy while the load copies a response. The result is the
+//! broker's limit if *broker CPU* is near 100%.
+
+use anyhow::Result;
+
+use super::{Stage, ingest};
+use crate::clock::now_ns;
+use crate::load::{BacklogReader, Engine, Recorder, Window};
+use crate::sample::Sample;
+
+const PARTITIONS_PER_CONNECTION: usize = 4;
+/// The rest is left unread, because Millrace serves the newest batches from its own memory.
+const READ_PERCENT: i64 = 75;
+/// A first pass from a slow disk can outlast the engine's wait for it.
+const WARMING_PASSES: usize = 2;
+
+pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
+    let topic = write(stage)?;
+    Ok(vec![read(stage, &topic)?])
+}
+
+/// Creates the backlog and returns its topic.
+pub fn write(stage: &mut Stage<'_>) -> Result<String> {
+    ingest::fill(stage, "backlog", stage.settings.backlog_bytes)
+}
+
+/// Loads the backlog into the page cache, then reads it repeatedly for a window.
+pub fn read(stage: &mut Stage<'_>, topic: &str) -> Result<Sample> {
+    for _ in 0..WARMING_PASSES {
+        let closed = Window { start_ns: now_ns(), end_ns: now_ns() };
+        readers(stage, topic)?.run(&mut Recorder::new(closed), stage.settings.nap, || (), || ())?;
+    }
+    let mut engine = readers(stage, topic)?;
+    let mut recorder = Recorder::new(stage.window(stage.settings.seconds));
+    let usage = stage.run(&mut engine, &mut recorder)?;
+    let mut sample = stage.sample(23, "page cache");
+    sample.take_reads(&recorder, usage);
+    Ok(sample)
+}
+
+fn readers(stage: &mut Stage<'_>, topic: &str) -> Result<Engine> {
+    let mut engine = Engine::new()?;
+    for (leader, led) in stage.leaders(topic)? {
+        for partitions in led.chunks(PARTITIONS_PER_CONNECTION) {
+            let connection = stage.connect(leader)?;
+            engine.add(Box::new(BacklogReader::new(
+                connection,
+                topic,
+                partitions,
+                READ_PERCENT,
+            )))?;
+        }
+    }
+    Ok(engine)
+}
