@@ -54,6 +54,7 @@ mod released_data;
 mod removal;
 mod replication;
 mod restart;
+mod routing;
 mod running;
 mod security;
 mod share_groups;

@@ -11,7 +11,7 @@ use client::Connection;
 
 const CONNECTIONS: usize = 10_000;
 /// The node's own memory; kernel socket memory is not counted.
-const BYTES_EACH_MAX: u64 = 8_400;
+const BYTES_EACH_MAX: u64 = 8 << 10;
 const PLENTY: [&str; 3] = [
     "max.connections=20000",
     "max.connections.per.ip=20000",

@@ -3,6 +3,7 @@
 
 mod client_telemetry;
 mod codec;
+mod connection_moves;
 mod error_codes;
 mod fetch;
 mod handlers;

@@ -25,6 +25,7 @@ pub struct Key {
     pub version: i16,
     pub authorized_operations: i32,
     pub listener: Rc<str>,
+    pub shows_shards: bool,
 }
 
 /// Topics of one image, in the order of their names.

@@ -35,6 +35,16 @@ impl QuotaState {
             && self.counted.borrow_mut().insert(connection.id)
     }
 
+    /// Forgets a connection that moves to another shard. Returns whether it has been counted.
+    pub fn left(&self, id: ConnectionId) -> bool {
+        self.counted.borrow_mut().remove(&id)
+    }
+
+    /// Takes over a connection that another shard has counted.
+    pub fn arrived(&self, id: ConnectionId) {
+        self.counted.borrow_mut().insert(id);
+    }
+
     /// Forgets a connection.
     pub fn closed(&self, connection: &ConnectionInfo) {
         self.counted.borrow_mut().remove(&connection.id);

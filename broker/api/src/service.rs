@@ -7,13 +7,14 @@ use std::rc::Rc;
 use context::excerpt;
 use protocol::{ApiKey, ErrorCode, RequestHeader};
 use runtime::load::named;
+use runtime::shards::ShardId;
 use security::{Identity, Principal};
-use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
+use server::{ConnectionInfo, MovingConnection, Pipelining, Reply, Request, Service};
 
 use crate::fetch::response_budget::listing_delay;
 use crate::request_context::RequestContext;
 use crate::shard::ApiShard;
-use crate::{rejections, table, unsupported};
+use crate::{connection_moves, rejections, table, unsupported};
 
 /// Serves Kafka requests on one shard.
 pub struct KafkaService {
@@ -61,6 +62,15 @@ impl Service for KafkaService {
     fn closed(&self, connection: &ConnectionInfo) {
         self.shard.share.connection_closed(connection.id.0);
         self.shard.quotas.closed(connection);
+    }
+
+    /// Before the node is ready, and once it stops, the other shard may have no server.
+    fn may_move(&self) -> bool {
+        self.shard.node.is_ready()
+    }
+
+    fn transfer(&self, to: ShardId, connection: MovingConnection) {
+        connection_moves::transfer(&self.shard, to, connection);
     }
 
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {

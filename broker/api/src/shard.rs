@@ -16,6 +16,7 @@ use server::RunningServer;
 use share::ShareShard;
 
 use crate::client_telemetry::ClientTelemetry;
+use crate::connection_moves::MovePolicy;
 use crate::fetch::{FetchSessions, SESSION_PARTITION_BYTES};
 use crate::handlers::AutoCreations;
 use crate::metadata_cache::MetadataCache;
@@ -54,7 +55,7 @@ pub struct ApiShard {
     pub(crate) telemetry: RefCell<ClientTelemetry>,
     /// The listeners, while they accept connections.
     pub server: RefCell<Option<RunningServer>>,
-    /// Fetch sessions of connections accepted here.
+    /// Fetch sessions of this shard's connections.
     pub(crate) sessions: RefCell<FetchSessions>,
     /// Bytes reserved for the responses that fetches are currently reading.
     pub(crate) response_bytes_reserved: Cell<usize>,
@@ -63,6 +64,7 @@ pub struct ApiShard {
     pub(crate) listings: Semaphore,
     pub(crate) auto_creations: AutoCreations,
     pub(crate) quotas: QuotaState,
+    pub(crate) move_policy: MovePolicy,
     pub(crate) rejections: RefCell<RejectionLimiter>,
     /// On shard 0: rate-limits the log of unsupported requests.
     pub(crate) unsupported: RefCell<UnsupportedLog>,
@@ -95,6 +97,7 @@ impl ApiShard {
             listings: Semaphore::new(LISTINGS_MAX),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),
+            move_policy: MovePolicy::default(),
             rejections: RefCell::default(),
             unsupported: RefCell::default(),
         })

@@ -113,22 +113,25 @@ impl Startup<'_> {
         changed.map_err(|e| StartError::Metadata(e.to_string()))
     }
 
-    /// Advertised endpoints: as configured, else the bound address, else this host's name.
+    /// Advertised endpoints: as configured, else the bound address, else this host's name. A
+    /// shard-direct listener has one for each shard, in the order of the shards.
     async fn endpoints(self, bound: &[Listener]) -> Vec<(String, String, String, u16)> {
         let mut endpoints = Vec::new();
-        for (listener, bound) in self.shard.node.config.listeners.iter().zip(bound) {
+        for (listener, first) in self.shard.node.config.listeners.iter().zip(bound) {
             let advertised = listener.advertised.as_ref();
-            let port =
-                advertised.map(|a| a.port).filter(|p| *p != 0).unwrap_or(bound.address.port());
             let host = match advertised {
                 Some(endpoint) if endpoint.host.is_empty() => host_name().await,
                 Some(endpoint) => endpoint.host.clone(),
-                None if listener.bind.host.is_empty() || bound.address.ip().is_unspecified() => {
+                None if listener.bind.host.is_empty() || first.address.ip().is_unspecified() => {
                     host_name().await
                 }
                 None => listener.bind.host.clone(),
             };
-            endpoints.push((listener.name.clone(), "PLAINTEXT".to_owned(), host, port));
+            let first_port = advertised.map(|a| a.port).filter(|p| *p != 0);
+            for (shard, bound) in (0..).zip(bound.iter().filter(|it| it.name == listener.name)) {
+                let port = first_port.map_or(bound.address.port(), |port| port + shard);
+                endpoints.push((listener.name.clone(), "PLAINTEXT".to_owned(), host.clone(), port));
+            }
         }
         endpoints
     }

@@ -61,7 +61,7 @@ pub use error::{ConfigError, InvalidConfig};
 pub use group_config::{GroupConfig, GroupOverrides};
 pub use group_keys::{group_key, group_keys};
 pub use key::{Importance, Key, KeyType, Meaning};
-pub use listeners::{Endpoint, Listener};
+pub use listeners::{Endpoint, Listener, SHARD_ID_STEP};
 pub use loader::Loader;
 pub use metrics_config::MetricsConfig;
 pub use node_config::{CpuLatency, Limits, LogFormat, NodeConfig, Realtime, WalBackend};

@@ -48,11 +48,18 @@ pub struct Listener {
     pub bind: Endpoint,
     /// `None` advertises the bound address, or the machine's host name for a wildcard address.
     pub advertised: Option<Endpoint>,
+    /// Each shard has its own port, counted up from those of `bind` and `advertised`.
+    pub is_shard_direct: bool,
 }
+
+/// On a shard-direct listener, shard N of a node has the broker id `node.id + N * SHARD_ID_STEP`.
+/// With 1,024 shards that stays below 2^30: Java's clients use the upper half for coordinators.
+pub const SHARD_ID_STEP: i32 = 1_000_000;
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const INTER_BROKER: &str = "inter.broker.listener.name";
+const SHARD_DIRECT: &str = "millrace.shard.direct.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
 pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigError> {
@@ -99,8 +106,9 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
             return Err(bad("each listener must have a different port".to_owned()));
         }
         let advertised = advertised.remove(&name).map(|(endpoint, _)| endpoint);
-        listeners.push(Listener { name, bind, advertised });
+        listeners.push(Listener { name, bind, advertised, is_shard_direct: false });
     }
+    mark_shard_direct(values, &mut listeners)?;
     if let Some((name, (_, value))) = advertised.into_iter().next() {
         let reason = format!("listeners has no {name}");
         return Err(ConfigError::BadListener { name: ADVERTISED, value, reason });
@@ -118,6 +126,23 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         return Err(ConfigError::BadListener { name: LISTENERS, value, reason });
     }
     Ok(listeners)
+}
+
+fn mark_shard_direct(values: &BrokerValues, listeners: &mut [Listener]) -> Result<(), ConfigError> {
+    // A dedicated controller may share its settings with the brokers.
+    let names = values.list(SHARD_DIRECT).into_iter().filter(|_| crate::quorum::is_broker(values));
+    for name in names {
+        let bad =
+            |reason| ConfigError::BadListener { name: SHARD_DIRECT, value: name.clone(), reason };
+        let listener = listeners.iter_mut().find(|it| it.name.eq_ignore_ascii_case(&name));
+        let unknown = || bad(format!("listeners has no client listener {name}"));
+        listener.ok_or_else(unknown)?.is_shard_direct = true;
+        if values.integer("node.id").is_some_and(|id| id >= SHARD_ID_STEP.into()) {
+            let reason = format!("the ids of shards need a node.id below {SHARD_ID_STEP}");
+            return Err(bad(reason));
+        }
+    }
+    Ok(())
 }
 
 /// The bind address of the controller listener, if one is configured.
@@ -235,6 +260,18 @@ mod tests {
         let found = listeners(text).unwrap();
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].advertised.as_ref().unwrap().to_string(), "localhost:9092");
+    }
+
+    #[test]
+    fn a_shard_direct_listener_must_exist_and_leave_room_for_the_ids_of_shards() {
+        let with = |id: i32, name: &str| {
+            let both = "listeners=PLAINTEXT://:1,SSL://:2";
+            listeners(&format!("node.id={id}\n{both}\nmillrace.shard.direct.listeners={name}"))
+        };
+        let found = with(999_999, "ssl").unwrap();
+        assert_eq!((found[0].is_shard_direct, found[1].is_shard_direct), (false, true));
+        assert!(with(1, "OTHER").unwrap_err().to_string().contains("no client listener OTHER"));
+        assert!(with(1_000_000, "SSL").unwrap_err().to_string().contains("node.id below"));
     }
 
     #[test]

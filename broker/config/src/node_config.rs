@@ -101,6 +101,8 @@ pub struct NodeConfig {
     /// Consumers are sent to a replica in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
     pub listeners: Vec<Listener>,
+    /// Connections move to the shard that owns most of their traffic.
+    pub moves_connections: bool,
     /// The metadata voters and this node's peer addresses.
     pub quorum: Quorum,
     /// Whether a new format version may be finalized without a request.
@@ -211,6 +213,7 @@ impl NodeConfig {
             replica_lag_bytes_max: v.size("millrace.replica.lag.max.bytes"),
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
             listeners,
+            moves_connections: values.boolean("millrace.connection.move.enable"),
             data_dir: data_dir(&values)?,
             drives: DrivesConfig::of(&values),
             // The metadata group, which is all that a dedicated controller hosts, uses one shard.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use config::{Endpoint, NodeConfig};
 use futures_util::FutureExt;
 use runtime::net;
+use runtime::shards::ShardId;
 use server::Listener;
 
 const PEERS: &str = "for other nodes";
@@ -31,6 +32,12 @@ pub enum ListenError {
          own, unless one has an IPv4 address and the other an IPv6 address"
     )]
     Overlap { first: String, second: String, port: u16 },
+    /// The ports of a shard-direct listener do not fit.
+    #[error(
+        "shard-direct listener {listener} needs one port for each of {shards} shards, from {first} \
+         up, but {problem}; change its port"
+    )]
+    ShardPorts { listener: String, shards: usize, first: u16, problem: String },
     /// The operating system rejects the address.
     #[error("{address} of listener {listener} {}", advice(source))]
     Bind { listener: String, address: SocketAddr, source: io::Error },
@@ -55,6 +62,8 @@ fn advice(error: &io::Error) -> String {
 pub struct Addresses {
     /// In the order of `listeners`.
     pub clients: Vec<Listener>,
+    /// The shard-direct listeners of the shards after the first, whose ports are in `clients`.
+    pub shard_ports: Vec<(ShardId, Listener)>,
     /// Absent in a cluster of one.
     pub peers: Option<Listener>,
     /// Absent unless `millrace.metrics.listen` is set.
@@ -110,13 +119,54 @@ impl Addresses {
         let mut clients = widen(&resolved, has_ipv6)?;
         let metrics = metrics.and_then(|_| clients.pop());
         let peers = peers.and_then(|_| clients.pop());
-        Ok(Addresses { clients, peers, metrics })
+        Ok(Addresses { clients, shard_ports: Vec::new(), peers, metrics })
+    }
+
+    /// Gives each of `shards` shards its port on the shard-direct listeners.
+    pub fn with_shard_ports(
+        mut self,
+        config: &NodeConfig,
+        shards: usize,
+    ) -> Result<Addresses, ListenError> {
+        let listeners = config.listeners.iter().zip(self.clients.clone());
+        for (configured, mut listener) in listeners.filter(|(it, _)| it.is_shard_direct) {
+            let error = |first, problem| {
+                let listener = configured.name.clone();
+                Err(ListenError::ShardPorts { listener, shards, first, problem })
+            };
+            let first = listener.address.port();
+            let highest = first.max(configured.advertised.as_ref().map_or(0, |it| it.port));
+            if usize::from(highest) + shards - 1 > usize::from(u16::MAX) {
+                return error(highest, "ports end at 65535".to_owned());
+            }
+            for shard in 1..shards as u16 {
+                // With port 0 the system chooses the port of each shard.
+                listener.address.set_port(if first == 0 { 0 } else { first + shard });
+                if let Some(other) = self.all().find(|it| overlap(it.address, listener.address)) {
+                    let (name, port) = (&other.name, other.address.port());
+                    return error(first, format!("listener {name} uses {port}"));
+                }
+                self.shard_ports.push((ShardId(shard), listener.clone()));
+            }
+        }
+        Ok(self)
     }
 
     /// Every listener of the node.
     pub fn all(&self) -> impl Iterator<Item = &Listener> {
-        self.clients.iter().chain(&self.peers).chain(&self.metrics)
+        self.for_clients().chain(&self.peers).chain(&self.metrics)
     }
+
+    /// The listeners that serve Kafka clients, with the ports of all shards.
+    pub fn for_clients(&self) -> impl Iterator<Item = &Listener> {
+        self.clients.iter().chain(self.shard_ports.iter().map(|(_, listener)| listener))
+    }
+}
+
+/// Whether a client could reach both addresses with one connection attempt.
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let is_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() != 0 && one.port() == other.port() && (is_wildcard || one.ip() == other.ip())
 }
 
 /// Resolves the address of a port that a side thread serves. Blocks.

@@ -136,6 +136,10 @@ shard_metrics! {
     counters:
         /// Requests handled.
         requests,
+        /// Produce, Fetch and ShareFetch requests for a partition of another shard than the connection's.
+        cross_shard_requests,
+        /// Partitions rejected because their request came to the shard-direct port of another shard.
+        shard_direct_redirects,
         /// Produce requests.
         produce_requests,
         /// Bytes of record batches appended.

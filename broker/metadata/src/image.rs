@@ -21,6 +21,7 @@ use runtime::time::Instant;
 use security::SecurityImage;
 
 use crate::capacity::CapacityRecord;
+use crate::client_listener::endpoints_max;
 use crate::config_changes;
 use crate::format_version::FormatVersion;
 use crate::group_leaders::RaftGroupView;
@@ -75,6 +76,8 @@ pub struct Image {
     pub links: crate::Links,
     /// The cluster's directory in the object store, once it has had a tiered topic.
     pub remote_directory: Option<Arc<str>>,
+    /// Some node has registered a shard-direct listener. Spares other clusters the lookups.
+    pub(crate) has_shard_endpoints: bool,
     format_version: FormatVersion,
     security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
@@ -163,6 +166,7 @@ impl Image {
             balancer: Default::default(),
             links: Default::default(),
             remote_directory: None,
+            has_shard_endpoints: false,
             format_version: FormatVersion::V1,
             security: Arc::default(),
             topics: Topics::new(defaults.clone()),
@@ -319,6 +323,7 @@ impl Image {
                     link: None,
                     is_broker: true,
                 };
+                self.has_shard_endpoints |= endpoints_max(endpoints) > 1;
                 self.nodes.insert(*node, registered);
             }
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),

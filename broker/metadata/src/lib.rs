@@ -7,6 +7,7 @@
 
 mod balancer_state;
 mod capacity;
+mod client_listener;
 mod config_changes;
 mod delta;
 mod drives;
@@ -35,6 +36,7 @@ pub mod visits;
 
 pub use balancer_state::{BalancerRecord, BalancerState};
 pub use capacity::{CapacityRecord, PartitionLimitError, PartitionRoom};
+pub use client_listener::{Broker, ClientListener, broker_id, shard_with_id};
 pub use delta::{ImageDelta, TopicChange};
 pub use drives::DriveRecord;
 pub use extensions::{Extensions, FormatError};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::client_listener::endpoints_max;
 use crate::ids::{NodeId, TopicId};
 use crate::image::Image;
 use crate::record::{BrokerRecord, MetadataRecord};
@@ -11,7 +12,7 @@ use crate::record::{BrokerRecord, MetadataRecord};
 pub struct RegisteredNode {
     /// `broker.rack`.
     pub rack: Option<Arc<str>>,
-    /// Listener name, security protocol, host, port.
+    /// Listener name, security protocol, host, port. A shard-direct listener has one per shard.
     pub endpoints: Arc<[(String, String, String, u16)]>,
     /// Its session has timed out: it is hidden from clients and gets no new replicas.
     pub fenced: bool,
@@ -98,6 +99,7 @@ impl Image {
             link: Some(link),
             is_broker,
         };
+        self.has_shard_endpoints |= endpoints_max(&broker.endpoints) > 1;
         self.nodes.insert(broker.node, registered);
         self.removed.remove(&broker.node);
     }

@@ -1,5 +1,6 @@
 //! Routes share session requests to the shard that the member id selects, so that a session works
-//! from any connection. Closing a session releases the member's records.
+//! from any connection, or to the shard of a shard-direct port. Closing a session releases
+//! the member's records.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -25,7 +26,6 @@ impl ShareShard {
         if epoch == INITIAL_EPOCH {
             self.session_connections.borrow_mut().insert(connection_id);
         }
-        let connection = (self.replicas.id, connection_id);
         let key = (member.group_id.clone(), member.member_id.clone());
         let update = move |there: Rc<Self>| {
             let mut sessions = there.sessions.borrow_mut();
@@ -35,7 +35,7 @@ impl ShareShard {
             let shards = there.replicas.node.metrics.shards.iter();
             let on_node: usize = shards.map(|it| it.share_sessions.get() as usize).sum();
             let sessions_max = there.config.sessions_max.saturating_sub(on_node - sessions.count());
-            let opened = sessions.open(key, connection, requested, sessions_max);
+            let opened = sessions.open(key, connection_id, requested, sessions_max);
             there.metrics.share_sessions.set(sessions.count() as u64);
             std::future::ready(opened)
         };
@@ -64,24 +64,34 @@ impl ShareShard {
         });
     }
 
+    /// Forgets a connection that moves to another shard. Returns whether it has opened a session.
+    pub fn connection_left(&self, connection_id: u64) -> bool {
+        self.session_connections.borrow_mut().remove(&connection_id)
+    }
+
+    /// Takes over a connection that has opened a session on another shard.
+    pub fn connection_arrived(&self, connection_id: u64) {
+        self.session_connections.borrow_mut().insert(connection_id);
+    }
+
     /// Closes the sessions that one of this shard's connections has opened.
     pub fn connection_closed(self: &Rc<Self>, connection_id: u64) {
         if !self.session_connections.borrow_mut().remove(&connection_id) {
             return;
         }
-        let connection = (self.replicas.id, connection_id);
         for to in self.shards() {
             self.send_to(to, move |there| {
-                let closed = there.sessions.borrow_mut().close_all_of(&connection);
+                let closed = there.sessions.borrow_mut().close_all_of(&connection_id);
                 for ((group_id, member_id), partitions) in closed {
-                    release(there, &Member { group_id, member_id }, partitions);
+                    release(there, &Member { group_id, member_id, direct_shard: None }, partitions);
                 }
             });
         }
     }
 
     fn session_shard(&self, member: &Member) -> ShardId {
-        ShardId(partition_of(&member.member_id, self.replicas.count as i32) as u16)
+        let by_id = || ShardId(partition_of(&member.member_id, self.replicas.count as i32) as u16);
+        member.direct_shard.unwrap_or_else(by_id)
     }
 }
 

@@ -24,6 +24,9 @@ type HostedKey = (PartitionId, Arc<str>);
 pub struct Member {
     pub group_id: Arc<str>,
     pub member_id: Arc<str>,
+    /// The shard whose shard-direct port the member is talking to. To the client each such port is
+    /// a broker, with a session of its own.
+    pub direct_shard: Option<ShardId>,
 }
 
 /// The share partitions and share sessions of one shard.
@@ -35,8 +38,8 @@ pub struct ShareShard {
     pub(crate) metrics: Arc<ShardMetrics>,
     pub(crate) config: ShareNodeConfig,
     pub(crate) hosted: RefCell<BTreeMap<HostedKey, Rc<Hosted>>>,
-    /// Each session has the shard and id of the connection that opened it.
-    pub(crate) sessions: RefCell<ShareSessions<(ShardId, u64)>>,
+    /// Each session has the id of the connection that opened it.
+    pub(crate) sessions: RefCell<ShareSessions<u64>>,
     /// This shard's connections that have opened a session.
     pub(crate) session_connections: RefCell<BTreeSet<u64>>,
     pub(crate) dead_letter_log: LogRateLimiter,

@@ -78,7 +78,9 @@ pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<
     let host = HostMemory::detect();
     let options = shard_options(&config, host);
     super::object_store::check(&config)?;
-    let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
+    let addresses = Addresses::resolve_blocking(&config)
+        .and_then(|addresses| addresses.with_shard_ports(&config, options.count))
+        .map_err(|e| e.to_string())?;
     let context = NodeContext::new(config, options.count, on_ready);
     let _ = context.addresses.set(addresses.clone());
     context.load_authentication().map_err(|e| e.to_string())?;

@@ -332,10 +332,8 @@ async fn coordinate_boot(
     }
     let is_new = shard.cluster.startup().bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;
-    let _ = shard
-        .node
-        .bound
-        .set(bound.iter().map(|listener| (listener.name.clone(), listener.address)).collect());
+    let configured = bound.iter().take(shard.node.config.listeners.len());
+    let _ = shard.node.bound.set(configured.map(|it| (it.name.clone(), it.address)).collect());
     shard.cluster.startup().register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
     let image = shard.cluster.metadata_writer().latest();

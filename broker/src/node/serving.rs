@@ -17,7 +17,9 @@ async fn resolved(node: &NodeContext) -> Result<&Addresses, String> {
     if let Some(addresses) = node.addresses.get() {
         return Ok(addresses);
     }
-    let addresses = Addresses::resolve(&node.config).await.map_err(|e| e.to_string())?;
+    let addresses = (Addresses::resolve(&node.config).await)
+        .and_then(|addresses| addresses.with_shard_ports(&node.config, node.metrics.shards.len()))
+        .map_err(|e| e.to_string())?;
     Ok(node.addresses.get_or_init(|| addresses))
 }
 
@@ -58,11 +60,25 @@ fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
 
 impl Shard {
     /// Opens the first sockets of the node, unless another process has the ports. Clients
-    /// wait until `Shard::open_listeners`.
-    pub(super) async fn bind_first(&self) -> Result<Vec<Listener>, String> {
-        let listeners = &resolved(&self.node).await?.clients;
-        let _claim = addresses::claim(listeners).await.map_err(|e| e.to_string())?;
-        self.bind(listeners)
+    /// wait until `Shard::open_listeners`. Returns the addresses of shard 0, followed by the
+    /// shard-direct ones of each further shard.
+    pub(super) async fn bind_first(self: &Rc<Self>) -> Result<Vec<Listener>, String> {
+        let addresses = resolved(&self.node).await?;
+        let all: Vec<Listener> = addresses.for_clients().cloned().collect();
+        let _claim = addresses::claim(&all).await.map_err(|e| e.to_string())?;
+        let mut bound = self.bind(&addresses.clients)?;
+        let is_direct =
+            |it: &Listener| addresses.shard_ports.iter().any(|(_, of)| of.name == it.name);
+        let shared: Vec<Listener> = bound.iter().filter(|it| !is_direct(it)).cloned().collect();
+        // The node's registration needs these ports, and the system may choose them.
+        for to in self.shards().skip(1).filter(|_| !addresses.shard_ports.is_empty()) {
+            let own = addresses.shard_ports.iter().filter(|(shard, _)| *shard == to);
+            let listeners: Vec<Listener> =
+                shared.iter().chain(own.map(|it| &it.1)).cloned().collect();
+            let there = self.on(to, move |there| async move { there.bind(&listeners) }).await?;
+            bound.extend(there.into_iter().skip(shared.len()));
+        }
+        Ok(bound)
     }
 
     fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
@@ -84,7 +100,10 @@ impl Shard {
         }
         let server = self.bound_server.take();
         if let Some(mut server) = server {
-            for Listener { name, .. } in &bound {
+            for config::Listener { name, is_shard_direct, .. } in &self.node.config.listeners {
+                if *is_shard_direct {
+                    server.mark_shard_port(name);
+                }
                 let accounts = super::security::accounts(&self);
                 if let Some(authenticator) = self.node.authentication().listener(name, accounts) {
                     server.secure(name, authenticator);

@@ -1,8 +1,9 @@
 //! Accepts connections on one listening socket, rejects those above a limit, and serves the rest.
+//! Also resumes the connections of its listener that move here from other shards.
 
 use std::{future::Future, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use runtime::{
     net::{TcpListener, TcpStream},
     task::{Class, spawn},
@@ -15,9 +16,10 @@ use crate::{
     accept_rate::AcceptRate,
     authenticator::Authenticator,
     connection::Connection,
-    connection_info::ConnectionInfo,
-    connection_limits::{ConnectionLimits, Rejection},
+    connection_info::{ConnectionInfo, Entrance},
+    connection_limits::{Admission, ConnectionLimits, Rejection},
     login_gate::LoginGate,
+    moving_connection::MovingConnection,
     request_queue::RequestSlots,
     service::{Reply, Request, Service},
     shard_state::ShardState,
@@ -31,6 +33,7 @@ pub struct Acceptor<S, C, F> {
     pub shard: Rc<ShardState>,
     pub limits: Arc<ConnectionLimits>,
     pub name: Rc<str>,
+    pub entrance: Entrance,
     /// `None` on a plaintext listener.
     pub authenticator: Option<Rc<dyn Authenticator>>,
     pub service: Rc<S>,
@@ -45,7 +48,7 @@ where
     F: Future<Output = Reply> + 'static,
 {
     /// Accepts connections until the future is dropped.
-    pub async fn run(self, listener: TcpListener) {
+    pub async fn run(self: Rc<Self>, listener: TcpListener) {
         let mut rate = AcceptRate::new(self.shard.accepts_per_second.get(), Instant::now());
         loop {
             rate.set_per_second(self.shard.accepts_per_second.get());
@@ -85,9 +88,30 @@ where
             return error!(listener = %self.name, "cannot start a TLS session: {error}");
         }
         self.shard.counters.accepted.add(1);
-        let (id, deadlines) = self.shard.enter();
-        let info = ConnectionInfo::new(id, Rc::clone(&self.name), peer);
-        let connection = Connection {
+        let info = ConnectionInfo::new(admission.id(), Rc::clone(&self.name), peer, self.entrance);
+        let connection = self.register(info, transport, admission);
+        // Boxed, because a task stores the future that it is given twice.
+        spawn(Class::Latency, Box::pin(connection.serve(BytesMut::new(), None))).detach();
+    }
+
+    /// Serves a connection that another shard has served so far.
+    pub fn adopt(&self, moving: MovingConnection) {
+        let info = ConnectionInfo::moved(moving.id(), Rc::clone(&self.name), moving.info);
+        let connection = self.register(info, Stream::attach(moving.transport), moving.admission);
+        connection.deadlines.active.set(moving.active);
+        connection.gate.resume(moving.session_expiry);
+        let serve = connection.serve(moving.received, moving.muted_until);
+        spawn(Class::Latency, Box::pin(serve)).detach();
+    }
+
+    fn register(
+        &self,
+        info: Rc<ConnectionInfo>,
+        transport: Stream,
+        admission: Admission,
+    ) -> Connection<S, C, F> {
+        let deadlines = self.shard.enter(info.id);
+        Connection {
             shard: Rc::clone(&self.shard),
             service: Rc::clone(&self.service),
             start: Rc::clone(&self.start),
@@ -97,8 +121,7 @@ where
             transport,
             admission,
             slots: Rc::clone(&self.slots),
-        };
-        spawn(Class::Latency, connection.serve()).detach();
+        }
     }
 
     fn reject(&self, rejection: &Rejection, peer: SocketAddr) {

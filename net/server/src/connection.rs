@@ -5,52 +5,45 @@
 //! not a waker. Each round reads the socket at most once, starts all complete requests, and sends
 //! all ready responses in one write.
 //!
-//! Reading pauses while requests wait to start, the byte budget is used up, too many responses are
-//! unsent, or the connection is muted. A large request after a barrier is read only in part. The
-//! task ends when the writing half has ended and all started requests have completed.
+//! The task ends when the writing half has ended and all started requests have completed, or when
+//! the connection moves to another shard. It moves only while no request runs and no response is
+//! unsent, so the order of requests and responses needs no agreement between the shards.
 
 use std::{
     cell::{Cell, RefCell},
     future::{Future, poll_fn},
     pin::pin,
     rc::Rc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
-use protocol::RequestHeader;
-use runtime::{
-    task::yield_if_needed,
-    time::{Instant, sleep_until},
-};
+use bytes::BytesMut;
+use runtime::{Mutant, shards::ShardId, task::yield_if_needed, time::Instant};
 use tracing::{debug, warn};
 use transport::Stream;
 
 use crate::{
-    byte_budget::{Account, SMALL_BYTES_MAX, Want},
+    byte_budget::Account,
     close_reason::CloseReason,
     connection_info::ConnectionInfo,
     connection_limits::Admission,
     deadlines::ConnectionDeadlines,
-    frame::LENGTH_BYTES,
     linger::linger,
     login_gate::LoginGate,
+    moving_connection::MovingConnection,
     read_buffer::ReadBuffer,
     request_queue::{RequestQueue, RequestSlots},
+    request_reader::RequestReader,
     request_waker::RequestWaker,
     responses::ResponseQueue,
-    service::{Pipelining, Reply, Request, Service},
+    service::{Reply, Request, Service},
     shard_state::ShardState,
     write_batch::write_batch,
 };
 
-/// Rounds before the task yields to the shard's other tasks, and requests per round.
+/// Rounds before the task yields to the shard's other tasks.
 const ROUNDS_MAX: usize = 16;
-const REQUESTS_PER_ROUND_MAX: usize = 64;
-
-/// Barriers up to this size are copied, so that a long poll does not pin a shared read chunk.
-const COPIED_REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// The parts of a connection. `start` passes a request to the service `S` and returns a future `F`.
 pub struct Connection<S, C, F> {
@@ -71,8 +64,9 @@ where
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
     F: Future<Output = Reply>,
 {
-    /// Serves the connection until it is closed and all its requests have completed.
-    pub async fn serve(self) {
+    /// Serves the connection until it has moved, or is closed and all its requests have completed.
+    /// A connection from another shard brings the bytes that it has `received`, and may be muted.
+    pub async fn serve(self, received: BytesMut, muted_until: Option<Instant>) {
         let slots = Rc::clone(&self.slots);
         let in_flight_max = self.shard.options.in_flight_max;
         let session = Session {
@@ -81,11 +75,18 @@ where
             requests: RefCell::new(RequestQueue::new(slots, in_flight_max)),
             request_waker: RefCell::default(),
             responses: RefCell::default(),
-            muted_until: Cell::new(None),
+            muted_until: Cell::new(muted_until),
+            holds_frame: Cell::new(false),
             reading_ended: RefCell::default(),
             progress: Cell::new(false),
         };
-        let reason = session.run().await;
+        let mut buffer = ReadBuffer::holding(received, &session.account);
+        let end = session.run(&mut buffer).await;
+        let reason = match end {
+            End::Move(to) => return session.move_to(to, buffer),
+            End::Close(reason) => reason,
+        };
+        drop(buffer);
         session.end(&reason);
         session.finish_requests().await;
         if reason.follows_responses() {
@@ -96,19 +97,27 @@ where
     }
 }
 
+/// Why a shard stops serving a connection.
+enum End {
+    Close(CloseReason),
+    Move(ShardId),
+}
+
 /// A connection that is being served.
-struct Session<S, C, F> {
-    connection: Connection<S, C, F>,
-    account: Rc<Account>,
-    requests: RefCell<RequestQueue<F>>,
+pub struct Session<S, C, F> {
+    pub connection: Connection<S, C, F>,
+    pub account: Rc<Account>,
+    pub requests: RefCell<RequestQueue<F>>,
     /// Set once a request has started.
-    request_waker: RefCell<Option<RequestWaker>>,
-    responses: RefCell<ResponseQueue>,
-    muted_until: Cell<Option<Instant>>,
+    pub request_waker: RefCell<Option<RequestWaker>>,
+    pub responses: RefCell<ResponseQueue>,
+    pub muted_until: Cell<Option<Instant>>,
+    /// A frame has left the read buffer, and its request has not started.
+    pub holds_frame: Cell<bool>,
     /// Why reading ended.
-    reading_ended: RefCell<Option<CloseReason>>,
+    pub reading_ended: RefCell<Option<CloseReason>>,
     /// Something changed that the other half may wait for.
-    progress: Cell<bool>,
+    pub progress: Cell<bool>,
 }
 
 impl<S, C, F> Session<S, C, F>
@@ -117,8 +126,9 @@ where
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
     F: Future<Output = Reply>,
 {
-    async fn run(&self) -> CloseReason {
-        let mut reading = pin!(self.read_requests());
+    async fn run(&self, buffer: &mut ReadBuffer) -> End {
+        let reader = RequestReader { session: self };
+        let mut reading = pin!(reader.run(buffer));
         let mut writing = pin!(self.write_responses());
         let mut reading_done = false;
         poll_fn(|cx| {
@@ -126,7 +136,7 @@ where
             self.poll_requests(cx);
             for _ in 0..ROUNDS_MAX {
                 if let Some(reason) = self.connection.deadlines.take_close_reason() {
-                    return Poll::Ready(reason);
+                    return Poll::Ready(End::Close(reason));
                 }
                 self.progress.set(false);
                 if !reading_done {
@@ -134,7 +144,10 @@ where
                 }
                 self.queue_responses();
                 if let Poll::Ready(reason) = writing.as_mut().poll(cx) {
-                    return Poll::Ready(reason);
+                    return Poll::Ready(End::Close(reason));
+                }
+                if !reading_done && let Some(to) = self.ready_to_move() {
+                    return Poll::Ready(End::Move(to));
                 }
                 if !self.progress.get() {
                     return Poll::Pending;
@@ -146,207 +159,68 @@ where
         .await
     }
 
-    /// The reading half. Sets `reading_ended` when it ends; started requests still get responses.
-    async fn read_requests(&self) {
-        let mut buffer = ReadBuffer::default();
-        let mut begun = self.connection.gate.begin(&self.connection.transport).await.err();
-        let reason = loop {
-            if let Some(reason) = begun.take() {
-                break reason;
-            }
-            if let Err(reason) = self.start_requests(&mut buffer).await {
-                break reason;
-            }
-            self.end_round().await;
-            match self.receive(&mut buffer).await {
-                Ok(0) => break CloseReason::Client,
-                Ok(_) => {}
-                Err(reason) => break reason,
-            }
-        };
-        buffer.clear(&self.connection.shard.pool, &self.account);
-        self.end_reading();
-        *self.reading_ended.borrow_mut() = Some(reason);
+    /// The shard to move to, once the connection is idle. Gives up a move that is not possible then.
+    fn ready_to_move(&self) -> Option<ShardId> {
+        let Connection { shard, service, info, deadlines, gate, .. } = &self.connection;
+        let to = info.destination()?;
+        if self.holds_frame.get()
+            || !self.requests.borrow().is_empty()
+            || deadlines.unsent.get() > 0
+        {
+            return None;
+        }
+        if gate.is_open() && !shard.is_stopping() && service.may_move() {
+            return Some(to);
+        }
+        info.cancel_move();
         self.progress.set(true);
+        None
+    }
+
+    /// Passes the connection to the service, which sends it to shard `to`.
+    fn move_to(self, to: ShardId, mut buffer: ReadBuffer) {
+        let Session { connection, account, muted_until, .. } = self;
+        let Connection { shard, service, info, deadlines, transport, gate, admission, .. } =
+            connection;
+        let mut received = buffer.take_copy(&shard.pool, &account);
+        if Mutant::MoveDropsReceivedBytes.is_on() {
+            received.clear();
+        }
+        drop(account);
+        shard.leave(info.id);
+        match transport.detach() {
+            Ok(transport) => {
+                debug!(peer = %info.peer, listener = %info.listener, %to, "moved to another shard");
+                shard.counters.moved.add(1);
+                let moving = MovingConnection {
+                    transport,
+                    admission,
+                    info: info.to_sendable(),
+                    received,
+                    active: deadlines.active.get(),
+                    muted_until: muted_until.get(),
+                    session_expiry: gate.session_expiry(),
+                };
+                service.transfer(to, moving);
+            }
+            Err(error) => {
+                warn!(peer = %info.peer, %error, "closed a connection that failed to move");
+                shard.counters.count_closed(&error.into());
+                service.closed(&info);
+            }
+        }
     }
 
     /// Releases all memory except that of running requests, and tells long polls to finish.
-    fn end_reading(&self) {
+    pub fn end_reading(&self) {
         let Connection { deadlines, info, .. } = &self.connection;
         self.account.stop_reading();
         deadlines.partial_frame.set(None);
         info.set_gone();
     }
 
-    /// Starts each complete request in `buffer` as soon as it is allowed to.
-    async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
-        let Connection { shard, deadlines, gate, .. } = &self.connection;
-        let received = deadlines.active.get();
-        let mut started = 0;
-        while let Some(frame) = buffer.split(&gate.splitter())? {
-            deadlines.partial_frame.set(None);
-            self.account.end_overdraft();
-            self.start_request(frame.freeze(), received).await?;
-            started += 1;
-            if started % REQUESTS_PER_ROUND_MAX == 0 {
-                self.end_round().await;
-            }
-            yield_if_needed().await;
-        }
-        buffer.release_if_empty(&shard.pool, &self.account);
-        Ok(())
-    }
-
-    async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
-        let Connection { shard, service, start, info, gate, .. } = &self.connection;
-        let request_bytes = frame.len() + LENGTH_BYTES;
-        let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
-        if gate.intercepts(api_key, received) {
-            return Box::pin(self.log_in(frame)).await;
-        }
-        let pipelining = api_key.map_or(Pipelining::Barrier, |api_key| service.pipelining(api_key));
-        let may_wait_long = pipelining == Pipelining::Barrier;
-        let mut body = match may_wait_long && frame.len() <= COPIED_REQUEST_BYTES_MAX {
-            true => Bytes::copy_from_slice(&frame),
-            false => frame,
-        };
-        let header = RequestHeader::parse(&mut body)?;
-        self.may_start(pipelining).await;
-        let overhead = shard.options.request_overhead_bytes;
-        self.account.charge(overhead);
-        let permit = self.account.issue_permit(request_bytes + overhead);
-        let request = Request { header, body, received, permit };
-        let mut future = Some(start(Rc::clone(service), Rc::clone(info), request));
-        shard.counters.requests.add(1);
-        poll_fn(|cx| {
-            let future = future.take().expect("polled once");
-            self.renew_request_waker(cx);
-            let waker = self.request_waker.borrow();
-            let waker = waker.as_ref().expect("just renewed").waker();
-            let cx = &mut Context::from_waker(waker);
-            self.requests.borrow_mut().start(future, pipelining, cx);
-            Poll::Ready(())
-        })
-        .await;
-        self.queue_responses();
-        Ok(())
-    }
-
-    /// Passes a frame to the login gate, as a barrier.
-    async fn log_in(&self, frame: Bytes) -> Result<(), CloseReason> {
-        self.may_start(Pipelining::Barrier).await;
-        let _permit = self.account.issue_permit(frame.len() + LENGTH_BYTES);
-        let (response, verdict) = self.connection.gate.handle(frame).await;
-        if let Some(response) = response {
-            self.requests.borrow_mut().push_completed(Reply::frame(response));
-            self.queue_responses();
-        }
-        verdict
-    }
-
-    /// Waits until a request of this kind may be started.
-    async fn may_start(&self, pipelining: Pipelining) {
-        loop {
-            poll_fn(|_| match self.has_room_for_request(pipelining) {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            })
-            .await;
-            match self.muted_until.take() {
-                Some(until) => sleep_until(until).await,
-                None => return,
-            }
-        }
-    }
-
-    fn has_room_for_request(&self, pipelining: Pipelining) -> bool {
-        let Connection { shard, deadlines, .. } = &self.connection;
-        let unsent = deadlines.unsent.get();
-        self.requests.borrow().may_start(pipelining)
-            && (self.requests.borrow().running() == 0 || !shard.budget.is_used_up())
-            && unsent < shard.options.unsent_bytes_max
-            && !(unsent > 0 && shard.is_over_unsent_limit())
-            && self.responses.borrow().end().is_none()
-    }
-
-    /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
-    async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
-        let Connection { shard, deadlines, transport, gate, .. } = &self.connection;
-        match buffer.want(&gate.splitter())? {
-            None => self.set_partial_frame(buffer),
-            Some(want @ Want::Fresh) => self.may_take(want).await,
-            Some(want @ Want::Growth(growth)) => {
-                if growth > SMALL_BYTES_MAX {
-                    self.is_not_barred().await;
-                }
-                self.may_take(want).await;
-                buffer.grow(growth, &shard.pool, &self.account);
-                self.set_partial_frame(buffer);
-            }
-        }
-        let count = poll_fn(|cx| {
-            if shard.is_stopping() {
-                return Poll::Ready(Err(CloseReason::Stopped));
-            }
-            let read = |into: &mut BytesMut| transport.poll_read(into, cx);
-            let count = ready!(buffer.poll_fill(&shard.pool, &self.account, read))?;
-            Poll::Ready(Ok(count))
-        })
-        .await?;
-        deadlines.active.set(Instant::now());
-        shard.counters.bytes_in.add(count);
-        Ok(count)
-    }
-
-    /// Waits until no barrier runs; a large request read earlier would hold memory during a long
-    /// poll.
-    async fn is_not_barred(&self) {
-        poll_fn(|_| {
-            if !self.requests.borrow().is_barred() {
-                return Poll::Ready(());
-            }
-            // Another connection may complete its frame meanwhile.
-            self.account.end_overdraft();
-            self.connection.deadlines.partial_frame.set(None);
-            Poll::Pending
-        })
-        .await;
-    }
-
-    /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
-    async fn may_take(&self, want: Want) {
-        let Connection { shard, deadlines, .. } = &self.connection;
-        poll_fn(|cx| {
-            let admitted = self.account.poll_admit(want, cx);
-            if admitted.is_pending() {
-                deadlines.partial_frame.set(None);
-            }
-            if shard.is_stopping() { Poll::Ready(()) } else { admitted }
-        })
-        .await;
-    }
-
-    fn set_partial_frame(&self, buffer: &ReadBuffer) {
-        let partial_frame = &self.connection.deadlines.partial_frame;
-        let since = partial_frame.get().map_or_else(Instant::now, |(since, _)| since);
-        partial_frame.set(Some((since, buffer.partial_bytes())));
-    }
-
-    /// Yields to the writing half and the running requests.
-    async fn end_round(&self) {
-        let mut ended = false;
-        poll_fn(|_| match std::mem::replace(&mut ended, true) {
-            true => Poll::Ready(()),
-            false => {
-                self.progress.set(true);
-                Poll::Pending
-            }
-        })
-        .await;
-    }
-
     /// Returns true if the requests must be polled to register a new waker.
-    fn renew_request_waker(&self, cx: &Context<'_>) -> bool {
+    pub fn renew_request_waker(&self, cx: &Context<'_>) -> bool {
         let mut waker = self.request_waker.borrow_mut();
         let is_new = !waker.as_ref().is_some_and(|waker| waker.is_of(cx));
         if is_new {
@@ -371,7 +245,7 @@ where
     }
 
     /// Moves the responses that are next in order to the writing half.
-    fn queue_responses(&self) {
+    pub fn queue_responses(&self) {
         let Connection { shard, deadlines, .. } = &self.connection;
         let mut requests = self.requests.borrow_mut();
         while let Some(reply) = requests.pop() {

@@ -1,7 +1,7 @@
 //! The information that a service has about a request's connection.
 //!
 //! One per connection, shared by reference count with the requests in flight. Owned by the shard
-//! that accepted the connection.
+//! that serves the connection; a move makes a copy.
 
 use std::{
     any::Any,
@@ -11,18 +11,29 @@ use std::{
     time::Duration,
 };
 
-use runtime::{sync::Notify, time::Instant};
+use runtime::{shards::ShardId, sync::Notify, time::Instant};
 
-use crate::{identity::Identity, response_room::ReadPace};
+use crate::{identity::Identity, response_room::ReadPace, shard_affinity::ShardAffinity};
 
 /// A client that keeps one write waiting for this long is a slow reader.
 const SLOW_WRITE_MIN: Duration = Duration::from_millis(250);
 /// It stays one for this long, because the next writes only refill the socket's buffer.
 const SLOW_READER_TIME: Duration = Duration::from_secs(30);
 
-/// Identifies a connection; never reused within a shard.
+/// Identifies a connection; never reused within a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
+
+/// How a connection came to the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entrance {
+    /// A port that all shards listen on.
+    SharedPort,
+    /// A port of this shard alone.
+    ShardPort,
+    /// A side thread sent the request without a socket.
+    InProcess,
+}
 
 /// The properties of one connection.
 pub struct ConnectionInfo {
@@ -31,6 +42,7 @@ pub struct ConnectionInfo {
     pub listener: Rc<str>,
     /// The client's address.
     pub peer: SocketAddr,
+    pub entrance: Entrance,
     pub accepted: Instant,
     /// The software name and version from the client's first ApiVersions request that has them.
     pub client_software: std::cell::OnceCell<(String, String)>,
@@ -40,24 +52,91 @@ pub struct ConnectionInfo {
     converted: RefCell<Option<Rc<dyn Any>>>,
     /// When the last slow write ended.
     slow_write: Cell<Option<Instant>>,
+    affinity: Cell<ShardAffinity>,
     gone: Cell<bool>,
     gone_notify: Notify,
 }
 
+/// What a [`ConnectionInfo`] takes along to another shard.
+pub(crate) struct SendableInfo {
+    pub listener: String,
+    peer: SocketAddr,
+    accepted: Instant,
+    client_software: std::cell::OnceCell<(String, String)>,
+    identity: Option<Identity>,
+    slow_write: Option<Instant>,
+    affinity: ShardAffinity,
+}
+
 impl ConnectionInfo {
-    pub(crate) fn new(id: ConnectionId, listener: Rc<str>, peer: SocketAddr) -> Rc<ConnectionInfo> {
+    pub(crate) fn new(
+        id: ConnectionId,
+        listener: Rc<str>,
+        peer: SocketAddr,
+        entrance: Entrance,
+    ) -> Rc<ConnectionInfo> {
         Rc::new(ConnectionInfo {
             id,
             listener,
             peer,
+            entrance,
             accepted: Instant::now(),
             client_software: Default::default(),
             identity: RefCell::default(),
             converted: RefCell::default(),
             slow_write: Cell::new(None),
+            affinity: Cell::default(),
             gone: Cell::new(false),
             gone_notify: Notify::new(),
         })
+    }
+
+    pub(crate) fn to_sendable(&self) -> SendableInfo {
+        SendableInfo {
+            listener: self.listener.to_string(),
+            peer: self.peer,
+            accepted: self.accepted,
+            client_software: self.client_software.clone(),
+            identity: self.identity().as_deref().cloned(),
+            slow_write: self.slow_write.get(),
+            affinity: self.affinity.get(),
+        }
+    }
+
+    /// The information of a connection that has moved to this shard.
+    pub(crate) fn moved(id: ConnectionId, listener: Rc<str>, sent: SendableInfo) -> Rc<Self> {
+        let info = ConnectionInfo {
+            id,
+            listener,
+            peer: sent.peer,
+            entrance: Entrance::SharedPort,
+            accepted: sent.accepted,
+            client_software: sent.client_software,
+            identity: RefCell::new(sent.identity.map(Rc::new)),
+            converted: RefCell::default(),
+            slow_write: Cell::new(sent.slow_write),
+            affinity: Cell::new(sent.affinity),
+            gone: Cell::new(false),
+            gone_notify: Notify::new(),
+        };
+        info.cancel_move();
+        Rc::new(info)
+    }
+
+    /// Lets a running request count its traffic, and ask for a move to another shard.
+    pub fn update_affinity(&self, update: impl FnOnce(&mut ShardAffinity)) {
+        let mut affinity = self.affinity.get();
+        update(&mut affinity);
+        self.affinity.set(affinity);
+    }
+
+    /// The shard that the connection is waiting to move to.
+    pub(crate) fn destination(&self) -> Option<ShardId> {
+        self.affinity.get().destination()
+    }
+
+    pub(crate) fn cancel_move(&self) {
+        self.update_affinity(ShardAffinity::reset);
     }
 
     /// The authenticated client in the service's own form, or `None` for an anonymous one.

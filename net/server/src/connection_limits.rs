@@ -17,6 +17,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use crate::connection_info::ConnectionId;
+
 /// Why a new connection was closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
@@ -45,6 +47,8 @@ struct State {
     per_address_max: usize,
     overrides: BTreeMap<IpAddr, usize>,
     total: usize,
+    /// The number of connections ever admitted, which is the id of the next.
+    admitted: u64,
     by_address: BTreeMap<IpAddr, usize>,
 }
 
@@ -65,6 +69,7 @@ impl ConnectionLimits {
             per_address_max,
             overrides: canonical(overrides),
             total: 0,
+            admitted: 0,
             by_address: BTreeMap::new(),
         };
         Arc::new(ConnectionLimits { state: Mutex::new(state) })
@@ -109,8 +114,10 @@ impl ConnectionLimits {
         }
         state.total += 1;
         *state.by_address.entry(address).or_insert(0) += 1;
+        let id = ConnectionId(state.admitted);
+        state.admitted += 1;
         drop(state);
-        Ok(Admission { limits: Arc::clone(self), address })
+        Ok(Admission { limits: Arc::clone(self), address, id })
     }
 
     /// How many connections the node has.
@@ -133,6 +140,13 @@ fn canonical(overrides: impl IntoIterator<Item = (IpAddr, usize)>) -> BTreeMap<I
 pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
+    id: ConnectionId,
+}
+
+impl Admission {
+    pub fn id(&self) -> ConnectionId {
+        self.id
+    }
 }
 
 impl Drop for Admission {

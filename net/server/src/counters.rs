@@ -34,6 +34,8 @@ pub struct Counters {
     pub accept_errors: Count,
     /// Times the accept loop waited because of `accepts_per_second`.
     pub accepts_delayed: Count,
+    /// Connections that this shard passed to another one.
+    pub moved: Count,
     pub requests: Count,
     pub bytes_in: Count,
     pub bytes_out: Count,
@@ -77,6 +79,11 @@ impl Counters {
                 "connections_delayed",
                 "Times that a listener paused for max.connection.creation.rate",
                 self.accepts_delayed.get(),
+            ),
+            (
+                "connection_moves",
+                "Times that a client connection moved to another shard",
+                self.moved.get(),
             ),
             (
                 "accept_errors",

@@ -5,7 +5,8 @@
 //! Bind a [`Server`], start it with a [`Service`], and stop it. The sans-I/O parts (`frame`,
 //! `read_buffer`, `request_queue`, `responses`, `byte_budget`, `deadlines`, `accept_rate`,
 //! `connection_limits`) have unit tests; `connection` drives them on a socket. On a listener with an
-//! [`Authenticator`], `login_gate` runs TLS and SASL before the service sees a request.
+//! [`Authenticator`], `login_gate` runs TLS and SASL before the service sees a request. A service
+//! can have a connection moved to the server of another shard ([`ShardAffinity`]).
 //!
 //! Source: Kafka's `SocketServer`, `Processor`, `Selector` and `ConnectionQuotas`.
 
@@ -24,27 +25,32 @@ mod identity;
 pub mod in_process;
 mod linger;
 mod login_gate;
+mod moving_connection;
 mod options;
 mod read_buffer;
 mod request_queue;
+mod request_reader;
 mod request_waker;
 mod response_room;
 mod responses;
 mod sasl_session;
 mod server;
 mod service;
+mod shard_affinity;
 mod shard_state;
 mod write_batch;
 
 pub use authenticator::{Authenticator, LoginLimits};
 pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
-pub use connection_info::{ConnectionId, ConnectionInfo};
+pub use connection_info::{ConnectionId, ConnectionInfo, Entrance};
 pub use connection_limits::{ConnectionLimits, Rejection};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use identity::Identity;
+pub use moving_connection::MovingConnection;
 pub use options::{Listener, Options};
 pub use response_room::{ReadPace, ResponseRoom};
 pub use server::{BindError, RunningServer, Server};
 pub use service::{Pipelining, Reply, Request, Service};
+pub use shard_affinity::ShardAffinity;

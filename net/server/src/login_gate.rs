@@ -37,6 +37,8 @@ const SESSION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    /// The connection has just been accepted on a secured listener.
+    Accepted,
     /// Requests pass.
     Open,
     /// Requests pass until the session expires.
@@ -70,10 +72,28 @@ impl LoginGate {
             shard: Rc::clone(shard),
             info: Rc::clone(info),
             deadlines: Rc::clone(deadlines),
+            phase: Cell::new(if authenticator.is_some() { Phase::Accepted } else { Phase::Open }),
             authenticator,
-            phase: Cell::new(Phase::Open),
             splitter: Cell::new(shard.splitter),
             attempt: RefCell::default(),
+        }
+    }
+
+    /// Opens the gate for a client that has logged in on another shard.
+    pub fn resume(&self, session_expiry: Option<Instant>) {
+        self.phase.set(session_expiry.map_or(Phase::Open, Phase::OpenUntil));
+    }
+
+    /// Whether the client has logged in and is not re-authenticating.
+    pub fn is_open(&self) -> bool {
+        matches!(self.phase.get(), Phase::Open | Phase::OpenUntil(_))
+    }
+
+    /// When the client must have re-authenticated, if ever.
+    pub fn session_expiry(&self) -> Option<Instant> {
+        match self.phase.get() {
+            Phase::OpenUntil(expiry) => Some(expiry),
+            _ => None,
         }
     }
 
@@ -85,8 +105,10 @@ impl LoginGate {
     /// Runs before the first read: starts the login deadline and completes the TLS handshake.
     pub async fn begin(&self, stream: &Stream) -> Result<(), CloseReason> {
         match &self.authenticator {
-            None => Ok(()),
-            Some(authenticator) => Box::pin(self.secure(&**authenticator, stream)).await,
+            Some(authenticator) if self.phase.get() == Phase::Accepted => {
+                Box::pin(self.secure(&**authenticator, stream)).await
+            }
+            _ => Ok(()),
         }
     }
 
@@ -124,7 +146,10 @@ impl LoginGate {
             return Ok(());
         }
         match certificate.map(|certificate| authenticator.certificate_name(&certificate)) {
-            None => self.deadlines.login.set(None),
+            None => {
+                self.deadlines.login.set(None);
+                self.phase.set(Phase::Open);
+            }
             Some(Ok(name)) => {
                 let identity = Identity { name, groups: Vec::new(), token_id: None, method: "SSL" };
                 self.admit(authenticator, identity, None);
@@ -141,7 +166,7 @@ impl LoginGate {
             Phase::Open => is_sasl,
             Phase::OpenUntil(expiry) => is_sasl || received >= expiry,
             Phase::AwaitingHandshake => api_key != Some(ApiKey::ApiVersions as i16),
-            Phase::Authenticating => true,
+            Phase::Accepted | Phase::Authenticating => true,
         }
     }
 

@@ -142,6 +142,19 @@ pub struct ReadBuffer {
 }
 
 impl ReadBuffer {
+    /// A buffer that starts with bytes which another shard has received.
+    pub fn holding(data: BytesMut, account: &Account) -> ReadBuffer {
+        account.charge(data.len());
+        ReadBuffer { data, ..ReadBuffer::default() }
+    }
+
+    /// Empties the buffer, and returns its bytes in memory that this shard does not reuse.
+    pub fn take_copy(&mut self, pool: &ReadPool, account: &Account) -> BytesMut {
+        let copy = BytesMut::from(&self.data[..]);
+        self.clear(pool, account);
+        copy
+    }
+
     /// The bytes received of the partial frame.
     pub fn partial_bytes(&self) -> usize {
         self.data.len()

@@ -1,6 +1,13 @@
 //! The server of one shard: listening sockets, the deadline sweeper, and shutdown.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::SocketAddr,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use runtime::{
     net::TcpListener,
@@ -11,9 +18,10 @@ use runtime::{
 use crate::{
     acceptor::Acceptor,
     authenticator::Authenticator,
-    connection_info::ConnectionInfo,
+    connection_info::{ConnectionInfo, Entrance},
     connection_limits::ConnectionLimits,
     counters::Counters,
+    moving_connection::MovingConnection,
     options::{Listener, Options},
     request_queue::RequestSlots,
     response_room::ResponseRoom,
@@ -36,11 +44,12 @@ pub struct Server {
     limits: Arc<ConnectionLimits>,
     sockets: Vec<(Rc<str>, TcpListener, SocketAddr)>,
     authenticators: BTreeMap<String, Rc<dyn Authenticator>>,
+    shard_ports: BTreeSet<String>,
 }
 
 impl Server {
-    /// Opens every listener on this shard. All shards of a node bind the same addresses and share
-    /// `limits`.
+    /// Opens every listener on this shard. All shards of a node share `limits`, and bind the same
+    /// addresses except for a [shard port](Self::mark_shard_port).
     pub fn bind(
         options: Options,
         limits: Arc<ConnectionLimits>,
@@ -64,12 +73,18 @@ impl Server {
             limits,
             sockets,
             authenticators: BTreeMap::new(),
+            shard_ports: BTreeSet::new(),
         })
     }
 
     /// Makes the clients of `listener` pass TLS or SASL, as `authenticator` decides.
     pub fn secure(&mut self, listener: &str, authenticator: Rc<dyn Authenticator>) {
         self.authenticators.insert(listener.to_owned(), authenticator);
+    }
+
+    /// Declares that no other shard listens on this shard's port of `listener`.
+    pub fn mark_shard_port(&mut self, listener: &str) {
+        self.shard_ports.insert(listener.to_owned());
     }
 
     /// The bound listeners, in their original order, with the actual ports.
@@ -96,8 +111,13 @@ impl Server {
         F: Future<Output = Reply> + 'static,
     {
         let (start, slots) = (Rc::new(start), RequestSlots::new());
+        let mut acceptors = Vec::new();
         let accepting = self.sockets.into_iter().map(|(name, socket, _)| {
-            let acceptor = Acceptor {
+            let acceptor = Rc::new(Acceptor {
+                entrance: match self.shard_ports.contains(&*name) {
+                    true => Entrance::ShardPort,
+                    false => Entrance::SharedPort,
+                },
                 shard: Rc::clone(&self.shard),
                 limits: Arc::clone(&self.limits),
                 authenticator: self.authenticators.get(&*name).cloned(),
@@ -105,11 +125,20 @@ impl Server {
                 service: Rc::clone(&service),
                 start: Rc::clone(&start),
                 slots: Rc::clone(&slots),
-            };
+            });
+            // Weak, because the service may own the running server.
+            acceptors.push(Rc::downgrade(&acceptor));
             spawn(Class::Latency, acceptor.run(socket))
         });
+        let accepting = accepting.collect();
+        let adopt = move |moving: MovingConnection| {
+            let mut running = acceptors.iter().filter_map(|acceptor| acceptor.upgrade());
+            let acceptor = running.find(|acceptor| *acceptor.name == *moving.info.listener);
+            acceptor.map(|acceptor| acceptor.adopt(moving)).is_some()
+        };
         RunningServer {
-            accepting: accepting.collect(),
+            accepting,
+            adopt: Box::new(adopt),
             sweeping: spawn(Class::Latency, sweep(Rc::clone(&self.shard))),
             shard: self.shard,
         }
@@ -121,12 +150,19 @@ impl Server {
 pub struct RunningServer {
     shard: Rc<ShardState>,
     accepting: Vec<Task<()>>,
+    adopt: Box<dyn Fn(MovingConnection) -> bool>,
     sweeping: Task<()>,
 }
 
 impl RunningServer {
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.shard.counters)
+    }
+
+    /// Serves a connection of another shard from now on. Closes it and returns false if this shard
+    /// does not have its listener.
+    pub fn adopt(&self, connection: MovingConnection) -> bool {
+        (self.adopt)(connection)
     }
 
     /// How many more bytes of responses may be unsent before this shard stops serving slow readers.

@@ -18,9 +18,11 @@ use std::{borrow::Cow, future::Future, rc::Rc, time::Duration};
 
 use bytes::Bytes;
 use protocol::RequestHeader;
-use runtime::time::Instant;
+use runtime::{shards::ShardId, time::Instant};
 
-use crate::{byte_budget::MemoryPermit, connection_info::ConnectionInfo};
+use crate::{
+    byte_budget::MemoryPermit, connection_info::ConnectionInfo, moving_connection::MovingConnection,
+};
 
 /// Handles the requests of a shard's connections.
 pub trait Service: 'static {
@@ -37,6 +39,15 @@ pub trait Service: 'static {
 
     /// The connection is closed and all its requests have finished.
     fn closed(&self, _connection: &ConnectionInfo) {}
+
+    /// Whether other shards can adopt a connection now. [`Service::transfer`] follows at once.
+    fn may_move(&self) -> bool {
+        false
+    }
+
+    /// Passes a connection to the server of shard `to`, as one of its requests has asked
+    /// ([`ConnectionInfo::update_affinity`]). This shard does not call [`Service::closed`] for it.
+    fn transfer(&self, _to: ShardId, _connection: MovingConnection) {}
 }
 
 /// How a request is ordered relative to the others on its connection.

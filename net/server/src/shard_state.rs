@@ -37,7 +37,6 @@ pub struct ShardState {
     /// As configured now; may change while the server runs.
     pub accepts_per_second: Cell<u32>,
     connections: RefCell<BTreeMap<ConnectionId, Rc<ConnectionDeadlines>>>,
-    next_id: Cell<u64>,
     stopping: Cell<bool>,
     abandoned: Cell<bool>,
     /// Notified when the first connection opens, the last one closes, or the server stops.
@@ -57,7 +56,6 @@ impl ShardState {
             counters,
             accepts_per_second: Cell::new(options.accepts_per_second),
             connections: RefCell::default(),
-            next_id: Cell::new(0),
             stopping: Cell::new(false),
             abandoned: Cell::new(false),
             changed: Notify::new(),
@@ -66,9 +64,8 @@ impl ShardState {
         })
     }
 
-    /// Registers a new connection until `leave` is called.
-    pub fn enter(&self) -> (ConnectionId, Rc<ConnectionDeadlines>) {
-        let id = ConnectionId(self.next_id.replace(self.next_id.get() + 1));
+    /// Registers a connection until `leave` is called.
+    pub fn enter(&self, id: ConnectionId) -> Rc<ConnectionDeadlines> {
         let deadlines = Rc::new(ConnectionDeadlines::new(Instant::now()));
         let mut connections = self.connections.borrow_mut();
         connections.insert(id, Rc::clone(&deadlines));
@@ -76,7 +73,7 @@ impl ShardState {
         if connections.len() == 1 {
             self.changed.notify_waiters();
         }
-        (id, deadlines)
+        deadlines
     }
 
     pub fn leave(&self, id: ConnectionId) {

@@ -1,6 +1,6 @@
 //! A fetch across shards: read from all of them, then respond, or wait and read again.
 //!
-//! Runs on the shard that accepted the connection. A tail read costs one message per shard; a wait costs
+//! Runs on the shard that serves the connection. A tail read costs one message per shard; a wait costs
 //! one per remote shard, and one more to end it. The fetch completes when Kafka's `DelayedFetch`
 //! would: on enough bytes, any error, a diverging epoch, a preferred read replica, or the deadline.
 //! It also completes when more data exists than one read can return (because of the limits or a

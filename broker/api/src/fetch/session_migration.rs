@@ -1,10 +1,10 @@
 //! Migrates fetch sessions between shards to follow their clients.
 //!
 //! A session id is valid on every connection of a node (KIP-227), but the kernel decides which
-//! shard accepts a connection. A request whose session is not on this shard therefore asks the
-//! others for it. That costs one message per shard, and only in the first request of a connection
-//! that resumes an older session. Ids are 31 random bits; if two shards draw the same id, each
-//! keeps its own session.
+//! shard accepts a connection, and a connection may move. A request whose session is not on this
+//! shard therefore asks the others for it. That costs one message per shard, and only in the first
+//! request after a move or of a connection that resumes an older session. Ids are 31 random bits;
+//! if two shards draw the same id, each keeps its own session.
 
 use std::rc::Rc;
 
@@ -22,7 +22,10 @@ pub async fn migrate_session(shard: &Rc<ApiShard>, id: i32) {
     let others = shard.shards().filter(|to| *to != shard.id);
     let lookups = others.map(|to| {
         shard.on(to, move |there| async move {
-            there.sessions.borrow_mut().take(id).map(Session::into_parts)
+            let mut sessions = there.sessions.borrow_mut();
+            let parts = sessions.take(id).map(Session::into_parts);
+            there.metrics.fetch_sessions.set(sessions.len() as u64);
+            parts
         })
     });
     let found = join_all(lookups).await.into_iter().flatten().next();

@@ -1,6 +1,6 @@
 //! One read of a fetch's partitions on the shards that own them.
 //!
-//! Runs on the shard that accepted the connection. If everything requested fits the response, all
+//! Runs on the shard that serves the connection. If everything requested fits the response, all
 //! shards read at once. Otherwise each would fill a whole response from its files, and most of that
 //! would be dropped. So the shards first read only their tail caches, which costs no copy. The
 //! partitions with older data are then read in request order, in waves sized to the room that is

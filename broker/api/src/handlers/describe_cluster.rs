@@ -1,6 +1,7 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
 //! KIP-919, KIP-1073).
 
+use metadata::Broker;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, StrBytes};
@@ -29,17 +30,15 @@ pub async fn handle(
         }
     }
     let view = ctx.metadata();
-    let brokers = view.nodes().filter(|(_, node)| !node.fenced || request.include_fenced_brokers);
-    let brokers = brokers.filter_map(|(id, node)| {
-        let (host, port) = node.endpoint(&ctx.connection.listener)?;
+    let brokers = view.brokers().filter(|it| !it.node.fenced || request.include_fenced_brokers);
+    let brokers = brokers.map(|Broker { id, node, host, port }| {
         let rack = node.rack.as_deref();
-        let broker = DescribeClusterBroker::default()
+        DescribeClusterBroker::default()
             .with_broker_id(BrokerId(id.0))
             .with_host(StrBytes::from_string(host.to_owned()))
             .with_port(port.into())
             .with_is_fenced(node.fenced)
-            .with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned())));
-        Some(broker)
+            .with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned())))
     });
     let mut response = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(view.cluster_id().to_owned()))

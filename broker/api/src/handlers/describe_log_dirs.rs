@@ -19,7 +19,7 @@ use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicN
 use protocol::{ErrorCode, StrBytes};
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Operation, RequestContext, Routing};
 use crate::shard::ApiShard;
 
 /// First version with a top-level error code. Before it, a denied client gets no directories.
@@ -44,7 +44,7 @@ pub async fn handle(
             .flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.topic, *index)));
         pairs.collect()
     });
-    let mut topics = topics(shard, requested).await;
+    let mut topics = topics(shard, Routing::of(&ctx), requested).await;
     let mut results = Vec::new();
     for drive in shard.node.drives.listed() {
         let path = StrBytes::from_string(drive.path.display().to_string());
@@ -74,14 +74,16 @@ struct Replica {
     records: i64,
 }
 
-/// The topics of each drive.
+/// The topics that the client's broker has on each drive.
 async fn topics(
     shard: &Rc<ApiShard>,
+    routing: Routing<'_>,
     requested: Option<BTreeSet<(&str, i32)>>,
 ) -> BTreeMap<TopicId, Vec<DescribeLogDirsTopic>> {
     // Read first, so that a move that ends meanwhile is listed in its target once.
     let (image, moves) = (shard.image(), shard.node.drives.moves());
-    let replicas = shard.shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
+    let replicas =
+        routing.own_shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
     let mut partitions: BTreeMap<(TopicId, &str), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for Replica { id, drive, bytes, records } in join_all(replicas).await.into_iter().flatten() {
         runtime::task::yield_if_slice_used().await;

@@ -20,7 +20,7 @@ use runtime::task::{collect_sliced, yield_if_slice_used};
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{
-    AuthorizedTopic, MetadataView, Operation, RequestContext, Resource, TopicError,
+    AuthorizedTopic, MetadataView, Operation, RequestContext, Resource, Routing, TopicError,
 };
 
 /// Handles a DescribeTopicPartitions request.
@@ -107,7 +107,7 @@ async fn page<'a>(
         let end = topic.partitions.len().min(begin.saturating_add(room));
         response
             .topics
-            .push(describe(topic, begin..end).with_topic_authorized_operations(operations));
+            .push(describe(ctx, topic, begin..end).with_topic_authorized_operations(operations));
         room -= end.saturating_sub(begin);
         if end < topic.partitions.len() {
             return response.with_next_cursor(Some(at(name, end as i32)));
@@ -123,11 +123,13 @@ fn at(name: &str, partition_index: i32) -> Cursor {
 }
 
 fn describe(
+    ctx: &RequestContext,
     topic: AuthorizedTopic<'_>,
     indexes: std::ops::Range<usize>,
 ) -> DescribeTopicPartitionsResponseTopic {
     let partition = |index: usize| {
-        let state = topic.partition_state(index as i32)?;
+        let mut state = topic.partition_state(index as i32)?;
+        topic.name_brokers(&mut state, Routing::of(ctx).listener());
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
         let error = match state.leader {

@@ -28,7 +28,8 @@ use crate::fetch::{
 };
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
-    AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext, TopicError,
+    AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext, Routing,
+    TopicError,
 };
 
 /// Consumers may read from followers from this version on.
@@ -76,6 +77,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions()).await;
     let (by_id, authorized_at) = (request.names_topics_by_id(), plan.authorized_at);
     drop(request);
+    Routing::of(&ctx).record(&plan.parts);
     ctx.header.detach();
     permit.shrink(context.partitions().len() * PARTITION_BYTES);
     let Some(_budget) = read(&ctx, plan.parts, limits, context.partitions(), &mut results).await
@@ -150,8 +152,9 @@ async fn prepare(
         false => ctx.metadata(),
     };
     let denied = is_follower && ctx.cluster(Operation::ClusterAction).is_err();
-    let mut parts = ByShard::default();
+    let (mut parts, mut is_redirected) = (ByShard::default(), false);
     let mut results = Vec::with_capacity(partitions.len());
+    let routing = Routing::of(ctx);
     let reader = Reader { rack: request.rack_id(), listener: &ctx.connection.listener };
     let selects = ctx.config().rack_aware_reads && !reader.rack.is_empty();
     // A topic's partitions are mostly adjacent, and share one lookup and access check.
@@ -163,9 +166,9 @@ async fn prepare(
             _ => find_topic(&view, request.names_topics_by_id(), key),
         };
         previous = Some((key, topic));
-        let located = topic.map_err(|error| error.code()).and_then(|topic| {
-            Ok((topic, topic.partition(key.index).ok_or(ErrorCode::UnknownTopicOrPartition)?))
-        });
+        let located = topic
+            .map_err(|error| error.code())
+            .and_then(|topic| Ok((topic, routing.locate(&topic, key.index)?)));
         let result = match located {
             // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if is_follower => Err(ErrorCode::NotLeaderOrFollower),
@@ -173,7 +176,8 @@ async fn prepare(
                 let part = ReadPart {
                     preferred: selects
                         .then(|| topic.preferred_replica(key.index, &reader))
-                        .flatten(),
+                        .flatten()
+                        .map(|node| topic.broker_id(key.index, node, routing.listener())),
                     slot: slot as u32,
                     partition: partition.id,
                     offset: Offset(requested.fetch_offset),
@@ -184,7 +188,10 @@ async fn prepare(
                 parts.push(partition, part);
                 Err(ErrorCode::UnknownServerError)
             }
-            Err(code) => Err(code),
+            Err(code) => {
+                is_redirected |= code == ErrorCode::NotLeaderOrFollower;
+                Err(code)
+            }
         };
         results.push(PartitionResponse { key: key.clone(), result });
         pace(slot).await;
@@ -202,7 +209,7 @@ async fn prepare(
         bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max),
         read_committed: request.isolation_level == 1,
         from_any_replica: request.version() >= ANY_REPLICA_FROM,
-        deadline: ctx.received + wait,
+        deadline: if is_redirected { ctx.received } else { ctx.received + wait },
     };
     (results, plan, limits)
 }
@@ -316,7 +323,7 @@ async fn write_response(
         session_id,
         topics,
     );
-    let mut hints = LeaderHints::new(view, &ctx.connection.listener);
+    let mut hints = LeaderHints::new(view);
     let (mut rejections, mut written) = (Rejections::of(ctx), 0);
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;

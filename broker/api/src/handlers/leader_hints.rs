@@ -1,9 +1,9 @@
 //! Current-leader hints (KIP-951), sent with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH in
 //! Produce and Fetch responses so that clients need not refresh metadata first. No hint is sent if
 //! this node knows no other leader, except that a node that leads again in a later epoch names
-//! itself.
+//! itself. On a shard-direct listener the leader may be another shard of this node.
 
-use metadata::NodeId;
+use metadata::Broker;
 use protocol::ErrorCode;
 use protocol::produce::{CurrentLeader, NodeEndpoint};
 
@@ -12,14 +12,13 @@ use crate::request_context::{AuthorizedTopic, MetadataView};
 /// Collects the leaders named in one response.
 pub struct LeaderHints<'a> {
     view: &'a MetadataView<'a>,
-    listener: &'a str,
-    named: Vec<NodeId>,
+    named: Vec<Broker<'a>>,
 }
 
 impl<'a> LeaderHints<'a> {
-    /// Creates the hints for a response on a connection to `listener`.
-    pub fn new(view: &'a MetadataView<'a>, listener: &'a str) -> LeaderHints<'a> {
-        LeaderHints { view, listener, named: Vec::new() }
+    /// Creates the hints for one response.
+    pub fn new(view: &'a MetadataView<'a>) -> LeaderHints<'a> {
+        LeaderHints { view, named: Vec::new() }
     }
 
     /// The leader to send with `code`, if a hint would help the client.
@@ -39,23 +38,22 @@ impl<'a> LeaderHints<'a> {
             return None;
         }
         let leads_again = code == ErrorCode::FencedLeaderEpoch;
-        let leader = placement.leader.filter(|it| leads_again || *it != image.node)?;
-        let node = image.nodes.get(&leader).filter(|node| !node.fenced)?;
-        node.endpoint(self.listener)?;
-        if !self.named.contains(&leader) {
+        let leader = self.view.live_broker(placement.leader?, placement.group);
+        let leader = leader.filter(|it| leads_again || it.id != self.view.own_broker_id())?;
+        if self.named.iter().all(|named| named.id != leader.id) {
             self.named.push(leader);
         }
-        Some(CurrentLeader { leader_id: leader.0, leader_epoch: placement.leader_epoch })
+        Some(CurrentLeader { leader_id: leader.id.0, leader_epoch: placement.leader_epoch })
     }
 
     /// The endpoints of the leaders named so far.
     pub fn endpoints(&self) -> Vec<NodeEndpoint<'a>> {
-        let endpoint = |id: &NodeId| {
-            let node = self.view.node(*id)?;
-            let (host, port) = node.endpoint(self.listener)?;
-            let (port, rack) = (i32::from(port), node.rack.as_deref());
-            Some(NodeEndpoint { node_id: id.0, host, port, rack })
+        let endpoint = |&Broker { id, node, host, port }: &Broker<'a>| NodeEndpoint {
+            node_id: id.0,
+            host,
+            port: port.into(),
+            rack: node.rack.as_deref(),
         };
-        self.named.iter().filter_map(endpoint).collect()
+        self.named.iter().map(endpoint).collect()
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use metadata::{INTERNAL_TOPICS, NodeId, RegisteredNode};
+use metadata::{Broker, INTERNAL_TOPICS};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
@@ -49,7 +49,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         }
     };
     let mut response = MetadataResponse::default()
-        .with_brokers(brokers(view.nodes(), &ctx.connection.listener))
+        .with_brokers(brokers(view.brokers()))
         .with_cluster_id(Some(StrBytes::from_string(view.cluster_id().to_owned())))
         .with_controller_id(BrokerId(view.controller().0))
         .with_throttle_time_ms(ctx.throttle_time_ms());
@@ -179,21 +179,16 @@ async fn push_by_name<'a>(
     view
 }
 
-/// The brokers as seen from one listener.
-fn brokers<'a>(
-    nodes: impl Iterator<Item = (NodeId, &'a RegisteredNode)>,
-    listener: &str,
-) -> Vec<MetadataResponseBroker> {
-    let brokers =
-        nodes.filter(|(_, node)| node.is_broker && !node.fenced).filter_map(|(id, node)| {
-            let (host, port) = node.endpoint(listener)?;
-            let broker = MetadataResponseBroker::default()
-                .with_node_id(BrokerId(id.0))
-                .with_host(StrBytes::from_string(host.to_owned()))
-                .with_port(port.into());
-            let rack = node.rack.as_deref();
-            Some(broker.with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned()))))
-        });
+/// The brokers that a client may use.
+fn brokers<'a>(all: impl Iterator<Item = Broker<'a>>) -> Vec<MetadataResponseBroker> {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
+    let brokers = all.filter(|it| it.node.is_broker && !it.node.fenced).map(|broker| {
+        MetadataResponseBroker::default()
+            .with_node_id(BrokerId(broker.id.0))
+            .with_host(text(broker.host))
+            .with_port(broker.port.into())
+            .with_rack(broker.node.rack.as_deref().map(text))
+    });
     brokers.collect()
 }
 
@@ -202,7 +197,7 @@ mod tests {
     use std::sync::Arc;
 
     use config::NodeConfig;
-    use metadata::{Image, TopicId};
+    use metadata::{ClientListener, Image, NodeId, TopicId};
 
     use super::*;
     use crate::request_context::decoded_topics;
@@ -260,7 +255,8 @@ mod tests {
     fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
         let reported = |listener, version| {
-            let brokers = brokers(image.nodes.iter().map(|(id, node)| (*id, node)), listener);
+            let brokers =
+                brokers(ClientListener { name: listener, shows_shards: true }.brokers(&image));
             let brokers = brokers.into_iter().map(|b| format!("{}:{}", b.host, b.port));
             let partition =
                 decoded_topics(image.clone(), listener, version).topics[0].partitions.remove(0);

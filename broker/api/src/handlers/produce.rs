@@ -27,6 +27,7 @@ use crate::error_codes::KafkaCode;
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
     Authorized, AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext,
+    Routing,
 };
 
 /// From this version on topics are named by their ids.
@@ -62,6 +63,7 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     }
     let transaction = transaction_of(&ctx, &request);
     let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
+    Routing::of(&ctx).record(&parts);
     permit.grow(outcomes.len() * PARTITION_BYTES);
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
@@ -146,9 +148,7 @@ fn plan(
             let located = match (&rejected, &found) {
                 (Some(code), _) => Err(*code),
                 (None, Err(code)) => Err(*code),
-                (None, Ok(topic)) => {
-                    topic.partition(partition.index).ok_or(ErrorCode::UnknownTopicOrPartition)
-                }
+                (None, Ok(topic)) => Routing::of(ctx).locate(topic, partition.index),
             };
             let records = partition.records.unwrap_or_default();
             let at = || match request.version() >= IDS_FROM {
@@ -159,6 +159,7 @@ fn plan(
                 Err(code) => {
                     if code.is_retriable() {
                         ctx.retries().record_unplaced(at(), &records);
+                        Routing::of(ctx).stay();
                     }
                     Outcome::Rejected(code)
                 }
@@ -251,7 +252,7 @@ fn write_response(
     let mut writer = ProduceResponseWriter::new(ctx.version(), correlation_id, topics);
     let mut outcomes = outcomes.iter();
     let view = ctx.metadata();
-    let mut hints = LeaderHints::new(&view, &ctx.connection.listener);
+    let mut hints = LeaderHints::new(&view);
     let mut record_errors_left = record::RECORD_ERRORS_MAX;
     for topic in request.topics() {
         writer.topic(topic.name, topic.topic_id, topic.partition_count());
@@ -283,7 +284,8 @@ fn write_partition(
         }
         Outcome::Done(Err(rejected)) => rejected,
         Outcome::Rejected(code) => {
-            return writer.partition(&PartitionOutcome::failure(index, *code));
+            let failure = PartitionOutcome::failure(index, *code);
+            return writer.partition(&PartitionOutcome { current_leader, ..failure });
         }
         Outcome::Sent => unreachable!("a shard returns a result for every part"),
     };

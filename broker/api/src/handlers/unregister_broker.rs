@@ -6,7 +6,7 @@
 
 use cluster::unregister;
 use context::Sharded;
-use metadata::{METADATA_SHARD, NodeId};
+use metadata::{METADATA_SHARD, NodeId, shard_with_id};
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use protocol::{ErrorCode, StrBytes};
 
@@ -27,6 +27,14 @@ pub async fn handle(
         }
     };
     let node = NodeId(request.broker_id.0);
+    if let Some((NodeId(of), shard)) = shard_with_id(&cluster.image(), node) {
+        let id = node.0;
+        let message =
+            format!("Broker {id} is shard {shard} of node {of}; unregister {of} instead.");
+        return UnregisterBrokerResponse::default()
+            .with_error_code(ErrorCode::InvalidRequest.code())
+            .with_error_message(Some(StrBytes::from_string(message)));
+    }
     let outcome = cluster
         .shard()
         .cluster

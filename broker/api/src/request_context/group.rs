@@ -6,12 +6,12 @@ use cluster::ChangeError;
 use context::Sharded;
 use coordinator::{GroupError, Request, Response};
 use futures_util::future::join_all;
-use metadata::NodeId;
+use metadata::PartitionPlacement;
 use runtime::task::yield_if_slice_used;
 use security::{Operation, Resource};
 use server::MemoryPermit;
 
-use super::{Authorized, Denied, RequestContext};
+use super::{Authorized, Denied, RequestContext, Routing};
 use crate::shard::ApiShard;
 
 /// A group, which need not exist.
@@ -35,13 +35,13 @@ impl RequestContext {
         self.shard.groups.ensure_topic().await
     }
 
-    /// Asks every coordinator on this node for its groups, and keeps those that the client may see:
+    /// Asks every coordinator of this broker for its groups, and keeps those that the client may see:
     /// all with DESCRIBE on the cluster, otherwise those that it may describe.
     pub async fn list_groups(
         &self,
         request: coordinator::ListGroupsRequest,
     ) -> Vec<Result<Response, GroupError>> {
-        let calls = self.shard.shards().map(|to| {
+        let calls = Routing::of(self).own_shards().map(|to| {
             let request = Request::ListGroups(request.clone());
             self.shard.on(to, move |there| async move {
                 there.groups.call_local_coordinators(request).await
@@ -83,8 +83,8 @@ impl Group<'_> {
         Some(self.shard.groups.placement_of(self.id)?.id.index)
     }
 
-    /// The node that coordinates the group, or `None` while that is unknown.
-    pub fn coordinator(&self) -> Option<NodeId> {
-        self.shard.groups.coordinator_leader(self.id)
+    /// The partition whose leader coordinates the group, once its topic exists.
+    pub fn coordinator(&self) -> Option<PartitionPlacement> {
+        self.shard.groups.placement_of(self.id)
     }
 }

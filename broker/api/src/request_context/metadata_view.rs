@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::{FormatVersion, Image, NodeId, RegisteredNode, Topic, TopicId};
+use metadata::{Broker, FormatVersion, Image, NodeId, RaftGroupId, Topic, TopicId};
 use protocol::Uuid;
 use security::{Operation, Resource};
 
 use super::topic::TopicRef;
-use super::{Authorized, AuthorizedTopic, Denied, RequestContext};
+use super::{Authorized, AuthorizedTopic, Denied, RequestContext, Routing};
 use crate::handlers::topics::partition_limit::auto_creation_error;
 
 /// Why a client does not get a topic.
@@ -180,14 +180,20 @@ impl MetadataView<'_> {
         self.image.controller_node(&self.ctx.connection.listener)
     }
 
-    /// A registered node.
-    pub fn node(&self, id: NodeId) -> Option<&RegisteredNode> {
-        self.image.nodes.get(&id)
+    /// The brokers that have an endpoint on the client's listener, including fenced ones.
+    pub fn brokers(&self) -> impl Iterator<Item = Broker<'_>> {
+        Routing::of(self.ctx).listener().brokers(&self.image)
     }
 
-    /// All registered nodes, by id.
-    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &RegisteredNode)> {
-        self.image.nodes.iter().map(|(id, node)| (*id, node))
+    /// The broker that serves `group` on `node`, if the client can be sent there.
+    pub fn live_broker(&self, node: NodeId, group: RaftGroupId) -> Option<Broker<'_>> {
+        let broker = Routing::of(self.ctx).listener().broker(&self.image, node, group);
+        broker.filter(|broker| !broker.node.fenced)
+    }
+
+    /// The id of the broker that the client is connected to.
+    pub fn own_broker_id(&self) -> NodeId {
+        Routing::of(self.ctx).own_broker_id()
     }
 
     fn wrap<'a>(&'a self, topic: &'a Topic) -> AuthorizedTopic<'a> {

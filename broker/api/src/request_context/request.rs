@@ -21,7 +21,7 @@ use crate::topic_rights::Key;
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
 pub struct RequestContext {
-    /// The shard that accepted the connection.
+    /// The shard that serves the connection.
     pub(super) shard: Rc<ApiShard>,
     /// The request's row in the API table.
     pub(super) row: usize,

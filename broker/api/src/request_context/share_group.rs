@@ -11,7 +11,7 @@ use security::{Operation, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
-use super::{Authorized, Denied, Partition, RequestContext};
+use super::{Authorized, Denied, Partition, RequestContext, Routing};
 use crate::fetch::response_budget::{response_budget, wait_for_room};
 
 /// A share group, which need not exist.
@@ -49,7 +49,8 @@ impl ShareGroup<'_> {
 
     /// One of the group's members.
     pub fn member(&self, member_id: &str) -> Member {
-        Member { group_id: self.id.clone(), member_id: member_id.into() }
+        let direct_shard = Routing::of(self.ctx).direct_shard();
+        Member { group_id: self.id.clone(), member_id: member_id.into(), direct_shard }
     }
 
     /// Opens or advances a member's session for a fetch.

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use metadata::{Image, NodeId, Topic};
+use metadata::{ClientListener, Image, NodeId, PartitionId, Topic};
 
 use super::{Authorized, Partition};
 use crate::fetch::{Reader, preferred_replica};
@@ -60,6 +60,24 @@ impl TopicRef<'_> {
             offline: self.image.offline_replicas(&placement),
             in_sync: placement.in_sync,
         })
+    }
+
+    /// Replaces the nodes in `state` with the brokers that stand for them on `listener`.
+    pub fn name_brokers(&self, state: &mut PartitionState, listener: ClientListener<'_>) {
+        if !listener.may_show_shards(self.image) {
+            return;
+        }
+        let index = state.index;
+        let broker = |node: &NodeId| self.broker_id(index, *node, listener);
+        state.leader = state.leader.as_ref().map(broker);
+        state.replicas = state.replicas.iter().map(broker).collect();
+        state.in_sync = state.in_sync.iter().map(broker).collect();
+        state.offline = state.offline.iter().map(broker).collect();
+    }
+
+    /// The broker that stands for a partition's replica on `node`.
+    pub fn broker_id(&self, index: i32, node: NodeId, listener: ClientListener<'_>) -> NodeId {
+        listener.replica_id(self.image, PartitionId { topic: self.id, index }, node)
     }
 
     /// Whether a node has an endpoint for this listener.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::{Image, NodeId, Topic};
+use metadata::{ClientListener, Image, NodeId, Topic};
 use protocol::metadata_response::{OPERATIONS_OMITTED, PartitionEntry, TopicHead, TopicWriter};
 use protocol::{ErrorCode, Uuid};
 use runtime::sync::Permit;
@@ -16,7 +16,7 @@ use runtime::task::yield_if_slice_used;
 use security::{Operation, OperationSet, Resource, ResourceType};
 
 use super::topic::TopicRef;
-use super::{AuthorizedTopic, MetadataView, PartitionState, RequestContext};
+use super::{AuthorizedTopic, MetadataView, PartitionState, RequestContext, Routing};
 use crate::metadata_cache::{EncodedTopic, EncodedTopics, Key};
 use crate::rejections::Rejections;
 
@@ -51,7 +51,7 @@ impl<'a> TopicList<'a> {
         let writer = TopicWriter { version: ctx.version() };
         TopicList {
             ctx,
-            encoder: Encoder { writer, listener: &ctx.connection.listener },
+            encoder: Encoder { writer, listener: Routing::of(ctx).listener() },
             with_operations,
             segments: Vec::new(),
             out: Vec::new(),
@@ -176,6 +176,7 @@ impl<'a> TopicList<'a> {
             version: self.encoder.writer.version,
             authorized_operations: self.operations(OperationSet::ALL),
             listener: Rc::clone(&self.ctx.connection.listener),
+            shows_shards: self.encoder.listener.shows_shards,
         }
     }
 
@@ -194,7 +195,7 @@ impl<'a> TopicList<'a> {
 #[derive(Clone, Copy)]
 struct Encoder<'a> {
     writer: TopicWriter,
-    listener: &'a str,
+    listener: ClientListener<'a>,
 }
 
 impl Encoder<'_> {
@@ -224,8 +225,10 @@ impl Encoder<'_> {
             .head(out, TopicHead { error: first_error, name, id, is_internal, partition_count });
         for index in 0..partition_count as i32 {
             yield_if_slice_used().await;
-            let state = topic.partition_state(index).unwrap_or_else(|| without_replicas(index));
-            let (error, leader_id) = self.leader(topic, &state);
+            let mut state = topic.partition_state(index).unwrap_or_else(|| without_replicas(index));
+            let error = self.leader_error(topic, &state);
+            topic.name_brokers(&mut state, self.listener);
+            let leader_id = state.leader.filter(|_| !error.is_error()).map_or(-1, |it| it.0);
             let [replicas, in_sync, offline] =
                 [&*state.replicas, &*state.in_sync, &*state.offline].map(node_ids);
             let leader_epoch = state.leader_epoch;
@@ -246,15 +249,13 @@ impl Encoder<'_> {
         first_error
     }
 
-    fn leader(self, topic: TopicRef<'_>, state: &PartitionState) -> (ErrorCode, i32) {
+    fn leader_error(self, topic: TopicRef<'_>, state: &PartitionState) -> ErrorCode {
         match state.leader {
-            Some(leader) if topic.is_reachable(leader, self.listener) => {
-                (ErrorCode::None, leader.0)
-            }
+            Some(leader) if topic.is_reachable(leader, self.listener.name) => ErrorCode::None,
             Some(_) if self.writer.version >= LISTENER_NOT_FOUND_FROM => {
-                (ErrorCode::ListenerNotFound, -1)
+                ErrorCode::ListenerNotFound
             }
-            _ => (ErrorCode::LeaderNotAvailable, -1),
+            _ => ErrorCode::LeaderNotAvailable,
         }
     }
 }
@@ -278,6 +279,7 @@ pub(crate) fn decoded_topics(
 ) -> protocol::messages::MetadataResponse {
     use protocol::ApiResponse;
 
+    let listener = ClientListener { name: listener, shows_shards: true };
     let encoder = Encoder { writer: TopicWriter { version }, listener };
     let all = runtime::block_on(async move {
         let image = Arc::new(image);

@@ -9,10 +9,10 @@ use coordinator_core::Marker;
 use coordinator_runtime::{MarkerError, TransactionShard, write_local_markers};
 use coordinator_transaction::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
 use futures_util::future::join_all;
-use metadata::{FormatVersion, NodeId};
+use metadata::{FormatVersion, PartitionPlacement};
 use security::{Operation, Resource};
 
-use super::{Authorized, Cluster, Denied, Partition, RequestContext};
+use super::{Authorized, Cluster, Denied, Partition, RequestContext, Routing};
 use crate::shard::ApiShard;
 
 /// A transactional id, which need not exist.
@@ -52,7 +52,7 @@ impl RequestContext {
         filter: ListFilter,
     ) -> Result<Vec<Listing>, TransactionError> {
         let (shard, request) = (coordinators(&self.shard), Request::List(Arc::new(filter)));
-        let calls = shard.shards().map(|to| {
+        let calls = Routing::of(self).own_shards().map(|to| {
             let request = request.clone();
             shard.on(to, move |there| async move { there.call_local_coordinators(request).await })
         });
@@ -103,9 +103,9 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// The node that coordinates the id, or `None` while that is unknown.
-    pub fn coordinator(&self) -> Option<NodeId> {
-        self.coordinators.coordinator_leader(self.id)
+    /// The partition whose leader coordinates the id, once its topic exists.
+    pub fn coordinator(&self) -> Option<PartitionPlacement> {
+        self.coordinators.placement_of(self.id)
     }
 
     async fn call(&self, request: Request) -> txn::Response {

@@ -1,6 +1,6 @@
 //! Millrace's own keys. Sizes are bytes, times carry their unit in the name.
 
-use crate::key::{Key, boolean, int, long, password, string};
+use crate::key::{Key, boolean, int, list, long, password, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf};
 
 /// The simulator's workloads are too small to reach the limits of a real budget.
@@ -90,6 +90,10 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Maximum time to receive a request frame after its first byte."),
     int("millrace.connection.requests.max").default("64").valid(AtLeast(1))
         .applied("Maximum requests in flight per connection; further requests are not read until one completes."),
+    boolean("millrace.connection.move.enable").default("true")
+        .applied("Whether a client connection moves to the shard that owns most of the partitions that it writes and reads, which saves each request a hop between cores. Clients do not notice a move."),
+    list("millrace.shard.direct.listeners").default("")
+        .applied("Names of the listeners on which each shard is advertised as a broker of its own, so that clients connect to the core that owns a partition. Shard N listens on the listener's port plus N, and has the broker id node.id plus N times 1,000,000."),
     long("millrace.connection.unsent.bytes").default("16777216").valid(AtLeast(65_536))
         .applied("Maximum unsent response bytes per connection; above it the connection's requests are not read."),
     long("millrace.request.memory.bytes").default("268435456").valid(AtLeast(1 << 20)).high()

@@ -2,7 +2,7 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::poll_fn,
     net::SocketAddr,
     rc::Rc,
@@ -12,10 +12,10 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use runtime::{net::TcpStream, sync::Notify, time::sleep};
+use runtime::{net::TcpStream, shards::ShardId, sync::Notify, time::sleep};
 use server::{
-    Authenticator, ConnectionInfo, ConnectionLimits, Counters, Listener, Options, Pipelining,
-    Reply, Request, RunningServer, Server, Service,
+    Authenticator, ConnectionInfo, ConnectionLimits, Counters, Listener, MovingConnection, Options,
+    Pipelining, Reply, Request, RunningServer, Server, Service,
 };
 use transport::{ClientConfig, Stream};
 
@@ -51,6 +51,11 @@ pub struct Gated {
     pub left_waker: RefCell<Option<Waker>>,
     pub started: RefCell<Vec<i32>>,
     pub finished: RefCell<Vec<i32>>,
+    /// The requests with these correlation ids ask for a move.
+    pub moves_at: RefCell<BTreeSet<i32>>,
+    moving: RefCell<Option<MovingConnection>>,
+    /// The principal of the last request.
+    pub principal: RefCell<Option<Rc<String>>>,
 }
 
 impl Gated {
@@ -78,9 +83,22 @@ impl Service for Gated {
         if api_key == Api::Overlap as i16 { Pipelining::Overlap } else { Pipelining::Barrier }
     }
 
+    fn may_move(&self) -> bool {
+        true
+    }
+
+    fn transfer(&self, _: ShardId, connection: MovingConnection) {
+        self.moving.replace(Some(connection));
+    }
+
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, mut request: Request) -> Reply {
         let id = request.header.correlation_id;
         self.started.borrow_mut().push(id);
+        self.principal.replace(connection.authenticated_as(|login| login.name.clone()));
+        if self.moves_at.borrow().contains(&id) {
+            connection
+                .update_affinity(|it| it.request_move(ShardId(0), ShardId(1), request.received));
+        }
         let gate = self.closed_gates.borrow().get(&id).cloned();
         if let Some(gate) = gate {
             gate.notified().await;
@@ -162,6 +180,12 @@ impl Fixture {
         let service = Rc::<Gated>::default();
         let server = server.start(Rc::clone(&service));
         Fixture { service, counters: server.counters(), server, address }
+    }
+
+    /// Waits until a connection leaves this server, and has `to` adopt it.
+    pub async fn pass_to(&self, to: &Fixture) {
+        until("a connection leaves", || self.service.moving.borrow().is_some()).await;
+        assert!(to.server.adopt(self.service.moving.take().expect("it has left")));
     }
 
     pub async fn client(&self) -> Client {

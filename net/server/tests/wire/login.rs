@@ -296,3 +296,50 @@ fn tls_carries_requests_of_any_size_and_survives_a_stalled_reader() {
         assert!(client.receive().await == Some((3, vec![7; 32 << 20].into())));
     });
 }
+
+#[test]
+fn a_move_keeps_the_tls_session_and_the_login_and_allows_re_authentication() {
+    block_on(async {
+        let (from, users) = open(|users, _| {
+            users.tls = Some(stores());
+            users.limits.sessions_max = vec![(Mechanism::Plain, LONG)];
+        });
+        let to = Fixture::secured(Options::default(), users.clone());
+        from.service.moves_at.borrow_mut().insert(1);
+        let mut client = from.client().await;
+        client.start_tls(users.tls.as_ref().unwrap().client().unwrap()).await;
+        assert_eq!(log_in(&mut client, "\0ada\0right").await, ErrorCode::None);
+        let body = vec![7; 40_000];
+        client.send_raw(&[request(Api::Echo, 1, b""), request(Api::Echo, 2, &body)].concat()).await;
+        from.pass_to(&to).await;
+        client.expect(&[1]).await;
+        assert!(client.receive().await == Some((2, body.into())));
+        assert_eq!(to.service.principal.take(), Some(Rc::new("ada".to_owned())));
+        assert_eq!(log_in(&mut client, "\0ada\0right").await, ErrorCode::None);
+        assert_eq!(log_in(&mut client, "\0bob\0right").await, ErrorCode::SaslAuthenticationFailed);
+    });
+}
+
+#[test]
+fn a_session_expires_after_a_move_too() {
+    block_on(async {
+        let lifetime = 10 * SHORT;
+        let (from, users) =
+            open(|users, _| users.limits.sessions_max = vec![(Mechanism::Plain, lifetime)]);
+        let to = Fixture::secured(Options::default(), users);
+        from.service.moves_at.borrow_mut().insert(1);
+        let mut client = from.client().await;
+        // Received together with the login, so that it is within the session on any machine.
+        let echo = request(Api::Echo, 1, b"").into();
+        client
+            .send_raw(&[handshake("PLAIN", 1), authenticate("\0ada\0right"), echo].concat())
+            .await;
+        from.pass_to(&to).await;
+        let moved = Instant::now();
+        client.expect(&[0, 0, 1]).await;
+        until("the session has expired", || moved.elapsed() > lifetime).await;
+        client.send(Api::Echo, 2, b"").await;
+        assert_eq!(client.receive().await, None);
+        assert_eq!(to.counters.closed(&CloseReason::SessionExpired), 1);
+    });
+}

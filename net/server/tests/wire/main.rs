@@ -6,5 +6,6 @@ mod bad_input;
 mod deadlines;
 mod limits;
 mod login;
+mod moves;
 mod order;
 mod stop;

@@ -140,7 +140,7 @@ fn entries(
             let topic = resource::topic(image, name)?;
             Ok(topic.overrides.describe(image.defaults()))
         }
-        resource::BROKER => match resource::broker(name)? {
+        resource::BROKER => match resource::broker(image, name)? {
             None => Ok(image.defaults().describe_cluster_default()),
             Some(id) if id == image.node => Ok(image.defaults().describe()),
             Some(id) => Err(ApiError::invalid_request(format!(
@@ -159,7 +159,7 @@ fn entries(
         resource::BROKER_LOGGER if name.is_empty() => {
             Err(ApiError::invalid_request("Broker id must not be empty"))
         }
-        resource::BROKER_LOGGER => match resource::broker(name)? {
+        resource::BROKER_LOGGER => match resource::broker(image, name)? {
             Some(id) if id == image.node => Ok(loggers::describe(levels)),
             _ => Err(ApiError::invalid_request(format!(
                 "Unexpected broker id, expected {} but received {name}",

@@ -40,7 +40,7 @@ pub(super) fn alter(
     let alterations = alterations.map_err(|error| ApiError::invalid_request(error.to_string()))?;
     config::check_shape(alterations)?;
     let (node, name) = (ctx.config().node_id, &requested.name);
-    if resource::broker(name)?.is_none_or(|id| id.0 != node) {
+    if resource::broker(ctx.metadata().image_for(requested), name)?.is_none_or(|id| id.0 != node) {
         let message = format!("Unexpected node id. Expected {node}, but received {name}");
         return Err(ApiError::invalid_request(message));
     }

@@ -1,7 +1,7 @@
 //! Config resources, which requests identify by a type code and a name.
 
 use config::KeyType;
-use metadata::{ConfigResource, Image, NodeId, Topic};
+use metadata::{ConfigResource, Image, NodeId, Topic, shard_with_id};
 use protocol::ErrorCode;
 
 use super::api_error::ApiError;
@@ -39,12 +39,14 @@ pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ApiEr
     }
 }
 
-/// Parses a broker id; an empty name means the cluster-wide default.
-pub(super) fn broker(name: &str) -> Result<Option<NodeId>, ApiError> {
+/// Parses a broker id; an empty name means the cluster-wide default. A shard has the configs of its
+/// node.
+pub(super) fn broker(image: &Image, name: &str) -> Result<Option<NodeId>, ApiError> {
     if name.is_empty() {
         return Ok(None);
     }
-    let id = name.parse().map(|id| Some(NodeId(id)));
+    let id = name.parse().map(NodeId);
+    let id = id.map(|id| Some(shard_with_id(image, id).map_or(id, |(node, _)| node)));
     id.map_err(|_| {
         ApiError::invalid_request(format!("Broker id must be an integer, but it is: {name}"))
     })
@@ -80,7 +82,7 @@ pub(super) fn to_alter(image: &Image, kind: i8, name: &str) -> Result<ConfigReso
             Err(ApiError::invalid_request("Default topic resources are not allowed."))
         }
         TOPIC => topic(image, name).map(|topic| ConfigResource::Topic(topic.id)),
-        BROKER => match broker(name)? {
+        BROKER => match broker(image, name)? {
             Some(id) if !image.nodes.contains_key(&id) => {
                 let message = format!("Unexpected broker id {}: no such node", id.0);
                 Err(ApiError::invalid_request(message))

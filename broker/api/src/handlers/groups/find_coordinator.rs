@@ -82,7 +82,7 @@ fn coordinator(key: &str, found: Found) -> Coordinator {
 
 fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
     let deny = |denied: Denied| (denied.code(), denied.message());
-    let leader = match key_type {
+    let placement = match key_type {
         KEY_TYPE_GROUP => ctx.group(Operation::Describe, key).map_err(deny)?.coordinator(),
         KEY_TYPE_TRANSACTION => {
             let transaction = ctx.transaction(Operation::Describe, key).map_err(deny)?;
@@ -96,8 +96,7 @@ fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
         _ => return Err((ErrorCode::InvalidRequest, "the key type is not supported")),
     };
     let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
-    let (view, leader) = (ctx.metadata(), leader.ok_or(unavailable)?);
-    let node = view.node(leader).filter(|node| !node.fenced).ok_or(unavailable)?;
-    let (host, port) = node.endpoint(&ctx.connection.listener).ok_or(unavailable)?;
-    Ok((leader, host.to_owned(), port))
+    let view = ctx.metadata();
+    let broker = placement.and_then(|it| view.live_broker(it.leader?, it.group));
+    broker.map(|it| (it.id, it.host.to_owned(), it.port)).ok_or(unavailable)
 }

@@ -48,7 +48,7 @@ async fn acknowledge(
     }
 
     let view = ctx.metadata();
-    let mut hints = LeaderHints::new(&view, &ctx.connection.listener);
+    let mut hints = LeaderHints::new(&view);
     let partitions = results.into_iter().map(|(key, result)| {
         let (error_code, error_message) = result.err().map(Failure::fields).unwrap_or_default();
         let (leader_id, leader_epoch) = leader_hint(&mut hints, &view, key, error_code);

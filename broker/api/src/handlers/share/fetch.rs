@@ -27,7 +27,7 @@ use super::member_request::{
 use crate::codec::{decode, subject_of};
 use crate::handlers::leader_hints::LeaderHints;
 use crate::rejections::{Rejectable, Rejections};
-use crate::request_context::{RequestContext, ShareGroup};
+use crate::request_context::{ByShard, RequestContext, Routing, ShareGroup};
 
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
@@ -75,10 +75,19 @@ async fn serve(
     let session = session?;
 
     let (view, mut partitions, mut parts) = (ctx.metadata(), Partitions::new(), Vec::new());
+    let (routing, mut owners) = (Routing::of(ctx), ByShard::default());
     for key in session.partitions.into_iter().filter(|_| !is_renewal) {
         let is_new = session.added.contains(&key);
         match readable(&view, key) {
-            Ok(partition) => parts.push(partition.map(|it| FetchPart { id: it.id, is_new })),
+            Ok(partition) if routing.redirects(&partition) => {
+                let message = "Another shard of this node owns the partition.";
+                let failure = Failure::new(ErrorCode::NotLeaderOrFollower, message);
+                set_result(entry(&mut partitions, key), Err(failure));
+            }
+            Ok(partition) => {
+                owners.push(partition, ());
+                parts.push(partition.map(|it| FetchPart { id: it.id, is_new }));
+            }
             Err(error) => set_result(entry(&mut partitions, key), Err(error.into())),
         }
         if is_new {
@@ -86,6 +95,7 @@ async fn serve(
         }
     }
     drop(view);
+    routing.record(&owners);
     let deadline = if partitions.values().any(|it| it.error_code != 0) {
         ctx.received
     } else {
@@ -204,7 +214,7 @@ fn set_result(data: &mut PartitionData, result: Result<Acquired, Failure>) {
 
 fn response(ctx: &RequestContext, mut partitions: Partitions) -> ShareFetchResponse {
     let view = ctx.metadata();
-    let mut hints = LeaderHints::new(&view, &ctx.connection.listener);
+    let mut hints = LeaderHints::new(&view);
     for (key, data) in &mut partitions {
         let code = if data.error_code != 0 { data.error_code } else { data.acknowledge_error_code };
         let (leader_id, leader_epoch) = leader_hint(&mut hints, &view, *key, code);

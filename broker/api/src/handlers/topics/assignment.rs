@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{Image, NodeId, PartitionRecord, Placer};
+use metadata::{Image, NodeId, PartitionRecord, Placer, shard_with_id};
 use protocol::ErrorCode;
 use protocol::messages::BrokerId;
 
@@ -62,6 +62,12 @@ pub(super) fn check_replicas(
     }
     let mut seen = BTreeSet::new();
     for BrokerId(id) in list {
+        if let Some((NodeId(node), shard)) = shard_with_id(image, NodeId(*id)) {
+            return reject(format!(
+                "broker {id}, which is shard {shard} of node {node}. Replicas are assigned to \
+                 nodes, so name broker {node} instead."
+            ));
+        }
         if !image.nodes.get(&NodeId(*id)).is_some_and(|node| node.is_broker) {
             return reject(format!("broker {id}, but no such broker is registered."));
         }

@@ -4,7 +4,7 @@
 //! being reassigned, are omitted. Source: Kafka's
 //! `ReplicationControlManager.listPartitionReassignments`.
 
-use metadata::{Image, NodeId, PartitionId, Topic};
+use metadata::{ClientListener, Image, NodeId, PartitionId, Topic};
 use protocol::StrBytes;
 use protocol::balancing::Query;
 use protocol::messages::list_partition_reassignments_response::{
@@ -16,7 +16,7 @@ use protocol::messages::{
 use runtime::task::compute;
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Operation, RequestContext, Routing};
 
 /// Handles a ListPartitionReassignments request.
 pub async fn handle(
@@ -29,11 +29,36 @@ pub async fn handle(
                 return super::balancing::respond(cluster.shard(), query).await;
             }
             let image = cluster.image();
-            compute(move || list(&image, &request)).await
+            let ClientListener { name, shows_shards } = Routing::of(&ctx).listener();
+            let name = name.to_owned();
+            compute(move || {
+                let mut response = list(&image, &request);
+                name_brokers(&image, ClientListener { name: &name, shows_shards }, &mut response);
+                response
+            })
+            .await
         }
         Err(denied) => ListPartitionReassignmentsResponse::default()
             .with_error_code(denied.code().code())
             .with_error_message(denied.wire_message()),
+    }
+}
+
+/// Replaces the nodes in `response` with the brokers that Metadata reports on `listener`.
+fn name_brokers(
+    image: &Image,
+    listener: ClientListener<'_>,
+    response: &mut ListPartitionReassignmentsResponse,
+) {
+    for listed in response.topics.iter_mut().filter(|_| listener.may_show_shards(image)) {
+        let Some(topic) = image.topic(&listed.name) else { continue };
+        for it in &mut listed.partitions {
+            let partition = PartitionId { topic: topic.id, index: it.partition_index };
+            let lists = [&mut it.replicas, &mut it.adding_replicas, &mut it.removing_replicas];
+            for BrokerId(id) in lists.into_iter().flatten() {
+                *id = listener.replica_id(image, partition, NodeId(*id)).0;
+            }
+        }
     }
 }
 

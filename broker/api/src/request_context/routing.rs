@@ -1,0 +1,91 @@
+//! How a request's connection relates to the shards: which brokers its client sees, which
+//! partitions its port serves, and whether it should move.
+
+use context::Sharded;
+use metadata::{ClientListener, NodeId, broker_id};
+use protocol::ErrorCode;
+use runtime::shards::ShardId;
+use server::{Entrance, ShardAffinity};
+
+use super::{Authorized, AuthorizedTopic, ByShard, Partition, RequestContext};
+
+/// The routing of one request.
+#[derive(Clone, Copy)]
+pub struct Routing<'a>(&'a RequestContext);
+
+impl<'a> Routing<'a> {
+    pub fn of(ctx: &'a RequestContext) -> Routing<'a> {
+        Routing(ctx)
+    }
+
+    /// The source of the broker ids and addresses in the response.
+    pub fn listener(self) -> ClientListener<'a> {
+        let connection = &self.0.connection;
+        let shows_shards = connection.entrance != Entrance::InProcess;
+        ClientListener { name: &connection.listener, shows_shards }
+    }
+
+    /// This shard, if the client connected to its shard-direct port.
+    pub fn direct_shard(self) -> Option<ShardId> {
+        (self.0.connection.entrance == Entrance::ShardPort).then_some(self.0.shard.id)
+    }
+
+    /// The id of the broker that the client is connected to.
+    pub fn own_broker_id(self) -> NodeId {
+        broker_id(self.0.shard.node.node_id(), self.direct_shard().unwrap_or(ShardId(0)))
+    }
+
+    /// The shards that make up that broker. Clients add up the listings of all brokers.
+    pub fn own_shards(self) -> impl Iterator<Item = ShardId> + use<> {
+        let only = self.direct_shard();
+        self.0.shard.shards().filter(move |shard| only.is_none_or(|only| only == *shard))
+    }
+
+    /// Whether the client must send its writes and reads of a partition to the port of another
+    /// shard. Serving them here would leave it on the wrong port until its next metadata refresh.
+    pub fn redirects(self, partition: &Partition) -> bool {
+        let redirects = self.direct_shard().is_some_and(|shard| shard != partition.shard);
+        if redirects {
+            self.0.metrics().shard_direct_redirects.add(1);
+        }
+        redirects
+    }
+
+    /// The partition that a Produce or Fetch request names, if this port serves it.
+    pub fn locate(
+        self,
+        topic: &AuthorizedTopic<'_>,
+        index: i32,
+    ) -> Result<Authorized<Partition>, ErrorCode> {
+        let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if self.redirects(&partition) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(partition) }
+    }
+
+    /// Counts a request that writes or reads `parts`, and moves the connection if that is due.
+    pub fn record<P>(self, parts: &ByShard<P>) {
+        let RequestContext { shard, connection, received, .. } = self.0;
+        if shard.count == 1 || parts.0.is_empty() {
+            return;
+        }
+        if parts.0.iter().any(|(owner, _)| *owner != shard.id) {
+            shard.metrics.cross_shard_requests.add(1);
+        }
+        if connection.entrance != Entrance::SharedPort || !shard.node.config.moves_connections {
+            return;
+        }
+        let total: usize = parts.0.iter().map(|(_, parts)| parts.len()).sum();
+        let owner = parts.0.iter().find(|(_, parts)| 2 * parts.len() > total).map(|it| it.0);
+        let busy = |of: ShardId| {
+            let load = shard.node.metrics.shards[of.index()].load.get();
+            load.map(|load| load.busy()).unwrap_or_default()
+        };
+        connection.update_affinity(|affinity| {
+            shard.move_policy.record(affinity, (shard.id, owner), *received, busy);
+        });
+    }
+
+    /// Keeps the connection here for the requests in flight, which need state of this shard.
+    pub fn stay(self) {
+        self.0.connection.update_affinity(ShardAffinity::reset);
+    }
+}

@@ -1,0 +1,266 @@
+//! The reading half of a connection: receives frames and starts their requests in order.
+//!
+//! Reading pauses while requests wait to start, the byte budget is used up, too many responses are
+//! unsent, the connection is muted, or it waits to move to another shard. A large request after a
+//! barrier is read only in part.
+//!
+//! Invariant: unless `Session::holds_frame` is set, every received byte that is not part of a
+//! started request is in the read buffer, so the future may be dropped for a move.
+
+use std::{
+    future::{Future, poll_fn},
+    rc::Rc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use protocol::RequestHeader;
+use runtime::{
+    task::yield_if_needed,
+    time::{Instant, sleep_until, timeout},
+};
+
+use crate::{
+    byte_budget::{SMALL_BYTES_MAX, Want},
+    close_reason::CloseReason,
+    connection::{Connection, Session},
+    connection_info::ConnectionInfo,
+    frame::LENGTH_BYTES,
+    read_buffer::ReadBuffer,
+    service::{Pipelining, Reply, Request, Service},
+};
+
+/// Requests that start before the writing half runs.
+const REQUESTS_PER_ROUND_MAX: usize = 64;
+
+/// Barriers up to this size are copied, so that a long poll does not pin a shared read chunk.
+const COPIED_REQUEST_BYTES_MAX: usize = 4 << 10;
+
+/// How long a move holds back requests for unsent responses. A client may read no response until
+/// it has written all its requests, and would otherwise wait forever.
+const MOVE_FLUSH_MAX: Duration = Duration::from_millis(100);
+
+/// Reads the requests of a session.
+pub struct RequestReader<'a, S, C, F> {
+    pub session: &'a Session<S, C, F>,
+}
+
+impl<S, C, F> RequestReader<'_, S, C, F>
+where
+    S: Service,
+    C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
+    F: Future<Output = Reply>,
+{
+    /// Sets `reading_ended` when it ends; started requests still get responses.
+    pub async fn run(&self, buffer: &mut ReadBuffer) {
+        let mut begun =
+            self.session.connection.gate.begin(&self.session.connection.transport).await.err();
+        let reason = loop {
+            if let Some(reason) = begun.take() {
+                break reason;
+            }
+            if let Err(reason) = self.start_requests(buffer).await {
+                break reason;
+            }
+            self.end_round().await;
+            match self.receive(buffer).await {
+                Ok(0) => break CloseReason::Client,
+                Ok(_) => {}
+                Err(reason) => break reason,
+            }
+        };
+        buffer.clear(&self.session.connection.shard.pool, &self.session.account);
+        self.session.end_reading();
+        *self.session.reading_ended.borrow_mut() = Some(reason);
+        self.session.progress.set(true);
+    }
+
+    /// Starts each complete request in `buffer` as soon as it is allowed to.
+    async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
+        let Connection { shard, deadlines, gate, info, .. } = &self.session.connection;
+        let received = deadlines.active.get();
+        let mut started = 0;
+        loop {
+            if info.destination().is_some() && buffer.partial_bytes() > 0 {
+                Box::pin(self.wait_for_move()).await;
+            }
+            let Some(frame) = buffer.split(&gate.splitter())? else { break };
+            deadlines.partial_frame.set(None);
+            self.session.account.end_overdraft();
+            self.session.holds_frame.set(true);
+            self.start_request(frame.freeze(), received).await?;
+            self.session.holds_frame.set(false);
+            started += 1;
+            if started % REQUESTS_PER_ROUND_MAX == 0 {
+                self.end_round().await;
+            }
+            yield_if_needed().await;
+        }
+        buffer.release_if_empty(&shard.pool, &self.session.account);
+        Ok(())
+    }
+
+    /// Holds back the buffered requests until the connection is idle, which a client that pipelines
+    /// never lets it be by itself. Returns only if the move is given up.
+    async fn wait_for_move(&self) {
+        let Connection { shard, deadlines, info, .. } = &self.session.connection;
+        self.session.account.end_overdraft();
+        deadlines.partial_frame.set(None);
+        let is_wanted = || info.destination().is_some() && !shard.is_stopping();
+        let pending_if = |waits| if waits { Poll::Pending } else { Poll::Ready(()) };
+        poll_fn(|_| pending_if(is_wanted() && !self.session.requests.borrow().is_empty())).await;
+        let _ = timeout(MOVE_FLUSH_MAX, poll_fn(|_| pending_if(is_wanted()))).await;
+        info.cancel_move();
+    }
+
+    async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
+        let Connection { shard, service, start, info, gate, .. } = &self.session.connection;
+        let request_bytes = frame.len() + LENGTH_BYTES;
+        let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
+        if gate.intercepts(api_key, received) {
+            return Box::pin(self.log_in(frame)).await;
+        }
+        let pipelining = api_key.map_or(Pipelining::Barrier, |api_key| service.pipelining(api_key));
+        let may_wait_long = pipelining == Pipelining::Barrier;
+        let mut body = match may_wait_long && frame.len() <= COPIED_REQUEST_BYTES_MAX {
+            true => Bytes::copy_from_slice(&frame),
+            false => frame,
+        };
+        let header = RequestHeader::parse(&mut body)?;
+        self.may_start(pipelining).await;
+        let overhead = shard.options.request_overhead_bytes;
+        self.session.account.charge(overhead);
+        let permit = self.session.account.issue_permit(request_bytes + overhead);
+        let mut request = Some(Request { header, body, received, permit });
+        shard.counters.requests.add(1);
+        poll_fn(|cx| {
+            // Created here, because every idle connection would have room for a future that is
+            // alive across an await.
+            let request = request.take().expect("polled once");
+            let future = start(Rc::clone(service), Rc::clone(info), request);
+            self.session.renew_request_waker(cx);
+            let waker = self.session.request_waker.borrow();
+            let waker = waker.as_ref().expect("just renewed").waker();
+            let cx = &mut Context::from_waker(waker);
+            self.session.requests.borrow_mut().start(future, pipelining, cx);
+            Poll::Ready(())
+        })
+        .await;
+        self.session.queue_responses();
+        Ok(())
+    }
+
+    /// Passes a frame to the login gate, as a barrier.
+    async fn log_in(&self, frame: Bytes) -> Result<(), CloseReason> {
+        self.may_start(Pipelining::Barrier).await;
+        let _permit = self.session.account.issue_permit(frame.len() + LENGTH_BYTES);
+        let (response, verdict) = self.session.connection.gate.handle(frame).await;
+        if let Some(response) = response {
+            self.session.requests.borrow_mut().push_completed(Reply::frame(response));
+            self.session.queue_responses();
+        }
+        verdict
+    }
+
+    /// Waits until a request of this kind may be started.
+    async fn may_start(&self, pipelining: Pipelining) {
+        loop {
+            poll_fn(|_| match self.has_room_for_request(pipelining) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            })
+            .await;
+            match self.session.muted_until.take() {
+                Some(until) => sleep_until(until).await,
+                None => return,
+            }
+        }
+    }
+
+    fn has_room_for_request(&self, pipelining: Pipelining) -> bool {
+        let Connection { shard, deadlines, .. } = &self.session.connection;
+        let unsent = deadlines.unsent.get();
+        self.session.requests.borrow().may_start(pipelining)
+            && (self.session.requests.borrow().running() == 0 || !shard.budget.is_used_up())
+            && unsent < shard.options.unsent_bytes_max
+            && !(unsent > 0 && shard.is_over_unsent_limit())
+            && self.session.responses.borrow().end().is_none()
+    }
+
+    /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
+    async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
+        let Connection { shard, deadlines, transport, gate, .. } = &self.session.connection;
+        match buffer.want(&gate.splitter())? {
+            None => self.set_partial_frame(buffer),
+            Some(want @ Want::Fresh) => self.may_take(want).await,
+            Some(want @ Want::Growth(growth)) => {
+                if growth > SMALL_BYTES_MAX {
+                    self.is_not_barred().await;
+                }
+                self.may_take(want).await;
+                buffer.grow(growth, &shard.pool, &self.session.account);
+                self.set_partial_frame(buffer);
+            }
+        }
+        let count = poll_fn(|cx| {
+            if shard.is_stopping() {
+                return Poll::Ready(Err(CloseReason::Stopped));
+            }
+            let read = |into: &mut BytesMut| transport.poll_read(into, cx);
+            let count = ready!(buffer.poll_fill(&shard.pool, &self.session.account, read))?;
+            Poll::Ready(Ok(count))
+        })
+        .await?;
+        deadlines.active.set(Instant::now());
+        shard.counters.bytes_in.add(count);
+        Ok(count)
+    }
+
+    /// Waits until no barrier runs; a large request read earlier would hold memory during a long
+    /// poll.
+    async fn is_not_barred(&self) {
+        poll_fn(|_| {
+            if !self.session.requests.borrow().is_barred() {
+                return Poll::Ready(());
+            }
+            // Another connection may complete its frame meanwhile.
+            self.session.account.end_overdraft();
+            self.session.connection.deadlines.partial_frame.set(None);
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
+    async fn may_take(&self, want: Want) {
+        let Connection { shard, deadlines, .. } = &self.session.connection;
+        poll_fn(|cx| {
+            let admitted = self.session.account.poll_admit(want, cx);
+            if admitted.is_pending() {
+                deadlines.partial_frame.set(None);
+            }
+            if shard.is_stopping() { Poll::Ready(()) } else { admitted }
+        })
+        .await;
+    }
+
+    fn set_partial_frame(&self, buffer: &ReadBuffer) {
+        let partial_frame = &self.session.connection.deadlines.partial_frame;
+        let since = partial_frame.get().map_or_else(Instant::now, |(since, _)| since);
+        partial_frame.set(Some((since, buffer.partial_bytes())));
+    }
+
+    /// Yields to the writing half and the running requests.
+    async fn end_round(&self) {
+        let mut ended = false;
+        poll_fn(|_| match std::mem::replace(&mut ended, true) {
+            true => Poll::Ready(()),
+            false => {
+                self.session.progress.set(true);
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+}
