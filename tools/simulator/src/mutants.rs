@@ -66,6 +66,13 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::DeletionForgotten, "DeleteRecords is undone by a restart"),
     mutant(Mutant::IndexPointsTooFar, "entries of the offset index point past their batch"),
     mutant(Mutant::DeletedTopicKeepsFiles, "the files of a deleted topic stay"),
+    in_cluster(Mutant::MoveDropsReceivedBytes, "a connection moves without its buffered requests")
+        .with(&[Feature::ConnectionMoves]),
+    in_cluster(
+        Mutant::ShardDirectNamesFirstShard,
+        "every replica is reported on its node's shard 0",
+    )
+    .with(&[Feature::ShardDirect]),
     mutant(Mutant::AnswersOutOfOrder, "a response that is ready overtakes others"),
     mutant(Mutant::LargeBatchOvertaken, "later batches overtake one that is off the shard"),
     mutant(Mutant::TwoMembersOnOnePartition, "all members of a group get the same assignment"),

@@ -184,12 +184,14 @@ impl Plan {
              millrace.disk.reserve.bytes={RESERVE_BYTES}\n\
              millrace.wal.file.bytes={}\nmillrace.checkpoint.interval.ms={}\n\
              millrace.tail.cache.bytes={}\n\
-             millrace.checkpoint.syncfs.partitions={}\n",
+             millrace.checkpoint.syncfs.partitions={}\nmillrace.connection.move.enable={}\n",
             self.wal_file_bytes,
             self.checkpoint_ms,
             self.tail_cache_bytes,
             // Sync all changed segments with one syncfs, or each one separately.
             [1, 1_000][(self.batches % 2) as usize],
+            // Derived rather than drawn, so that it does not shift the random draws.
+            self.batches % 3 == 1,
         )
     }
 

@@ -3,7 +3,8 @@
 //! Like Kafka's clients, it ignores a leader of an older epoch that a node with stale metadata
 //! reports.
 
-use super::plan::{CLIENT_PORT, Topic};
+use super::plan::Topic;
+use super::routing::Ports;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
@@ -27,7 +28,9 @@ pub struct Client {
     pub cluster: Rc<Cluster>,
     /// The nodes that take requests which any node can serve.
     bootstrap: Vec<usize>,
-    connections: BTreeMap<usize, Connection>,
+    /// By node and port.
+    connections: BTreeMap<(usize, u16), Connection>,
+    pub ports: Ports,
     leaders: BTreeMap<TopicPartition, usize>,
     /// The newest leader epoch seen for each partition.
     pub epochs: BTreeMap<TopicPartition, i32>,
@@ -40,11 +43,17 @@ impl Client {
         Client::with_bootstrap(cluster, (0..cluster.nodes.len()).collect())
     }
 
+    /// A client that may use the shard-direct listener, for requests that go to a partition.
+    pub fn for_records(cluster: &Rc<Cluster>) -> Client {
+        Client { ports: Ports::draw(cluster), ..Client::new(cluster) }
+    }
+
     pub fn with_bootstrap(cluster: &Rc<Cluster>, bootstrap: Vec<usize>) -> Client {
         Client {
             cluster: cluster.clone(),
             bootstrap,
             connections: BTreeMap::new(),
+            ports: Ports::default(),
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),
             unanswered: 0,
@@ -52,18 +61,19 @@ impl Client {
     }
 
     pub async fn connection(&mut self, node: usize) -> Result<&mut Connection, Lost> {
-        if !self.connections.contains_key(&node) {
-            let address = SocketAddr::new(self.cluster.nodes[node].ip(), CLIENT_PORT);
-            let opened =
-                timeout(REQUEST_TIMEOUT, Connection::open(address)).await.map_err(|_| Lost)?;
-            self.connections.insert(node, opened?);
+        let port = self.ports.of(node);
+        if !self.connections.contains_key(&(node, port)) {
+            let address = SocketAddr::new(self.cluster.nodes[node].ip(), port);
+            let opened = timeout(REQUEST_TIMEOUT, Connection::open(address)).await;
+            let opened = opened.unwrap_or(Err(Lost)).inspect_err(|_| self.ports.unselect(node))?;
+            self.connections.insert((node, port), opened);
         }
-        self.connections.get_mut(&node).ok_or(Lost)
+        self.connections.get_mut(&(node, port)).ok_or(Lost)
     }
 
     /// Drops a connection that is broken or has responses outstanding.
     pub fn disconnect(&mut self, node: usize) {
-        self.connections.remove(&node);
+        self.connections.remove(&(node, self.ports.of(node)));
     }
 
     /// Sends a request to a node, and drops the connection on failure.
@@ -159,6 +169,7 @@ impl Client {
     pub async fn leader(&mut self, at: &TopicPartition) -> usize {
         loop {
             if let Some(leader) = self.leaders.get(at) {
+                self.ports.select(at, *leader);
                 return *leader;
             }
             let response = self.metadata().await;
@@ -170,13 +181,14 @@ impl Client {
     }
 
     fn learn(&mut self, response: MetadataResponse) {
+        self.ports.check(&self.cluster, &response);
         for topic in response.topics {
             let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
             for partition in topic.partitions {
                 let at = (name.clone(), partition.partition_index);
                 let known = self.epochs.entry(at.clone()).or_insert(-1);
-                if let Ok(leader) = usize::try_from(partition.leader_id.0 - 1)
-                    && partition.leader_epoch >= *known
+                if partition.leader_epoch >= *known
+                    && let Some(leader) = self.ports.learn(&at, partition.leader_id.0)
                 {
                     *known = partition.leader_epoch;
                     self.leaders.insert(at, leader);

@@ -20,6 +20,7 @@ use std::rc::Rc;
 /// Reads everything until the run is quiet.
 pub async fn consume(cluster: Rc<Cluster>) {
     let mut reader = Reader::new(&cluster);
+    reader.client = Client::for_records(&cluster);
     if cluster.plan.racks && cluster.below(2) == 0 {
         reader.rack = format!("r{}", cluster.below(3));
     }
@@ -114,6 +115,7 @@ impl Reader {
         let leader = self.client.leader(at).await;
         let preferred = self.preferred.get(at).copied();
         let target = preferred.unwrap_or(leader);
+        self.client.ports.select(at, target);
         let offset = *self.next.entry(at.clone()).or_default();
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
         let requested = FetchPartition::default()
@@ -165,7 +167,7 @@ impl Reader {
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
         }
-        if let Ok(replica) = usize::try_from(response.preferred_read_replica.0 - 1) {
+        if let Some(replica) = self.client.ports.learn(at, response.preferred_read_replica.0) {
             self.preferred.insert(at.clone(), replica);
         }
         let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);

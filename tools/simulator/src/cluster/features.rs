@@ -57,6 +57,10 @@ pub enum Feature {
     Drives,
     /// Topics are tiered to an object store that delays, fails and loses responses
     Tiered,
+    /// Client connections move to the shard that owns their traffic
+    ConnectionMoves,
+    /// Most producers and consumers use a shard-direct listener
+    ShardDirect,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -85,6 +89,8 @@ impl Feature {
             Feature::Balancing => 20,
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
+            Feature::ConnectionMoves => 75,
+            Feature::ShardDirect => 25,
             Feature::Tiered => 25,
             Feature::SmallVolume => 5,
         }

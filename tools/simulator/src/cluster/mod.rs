@@ -41,6 +41,7 @@ mod registry;
 mod replicas;
 mod retention;
 mod rot;
+mod routing;
 mod run;
 mod share;
 mod stored;

@@ -384,6 +384,7 @@ impl Plan {
             true => ("broker,controller", format!(",CONTROLLER://{ip}:{PEER_PORT}")),
             false => ("broker", format!("\nmillrace.peer.listener={ip}:{PEER_PORT}")),
         };
+        let direct = super::routing::listener(self, ip);
         let rack = match self.racks {
             true => format!(
                 "broker.rack=r{}\nreplica.selector.class=\
@@ -394,7 +395,7 @@ impl Plan {
         };
         format!(
             "{rack}process.roles={roles}\nnode.id={}\nlog.dirs={dirs}\ncontroller.quorum.voters={}\n\
-             listeners=PLAINTEXT://{ip}:{CLIENT_PORT}{peers}\n\
+             listeners=PLAINTEXT://{ip}:{CLIENT_PORT}{direct}{peers}\n\
              advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\n\
              controller.listener.names=CONTROLLER\nbroker.session.timeout.ms=3000\n\
              offsets.topic.num.partitions=2\ngroup.initial.rebalance.delay.ms=0\n\
@@ -462,6 +463,7 @@ impl Plan {
             .map(|(key, value)| format!("{key}={value}\n"))
             .chain(access)
             .chain(tiered)
+            .chain([super::routing::properties(self)])
             .collect()
     }
 }

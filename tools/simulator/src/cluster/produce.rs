@@ -70,7 +70,7 @@ pub struct Producer {
 pub async fn produce(cluster: Rc<Cluster>) {
     let is_plain = cluster.plan.plain && cluster.below(2) == 0;
     let mut producer = match is_plain {
-        true => Producer::plain(Client::new(&cluster)),
+        true => Producer::plain(Client::for_records(&cluster)),
         false => Producer::idempotent(&cluster).await,
     };
     while producer.sent < cluster.plan.batches && !cluster.quiet.get() {
@@ -129,7 +129,7 @@ impl Producer {
     }
 
     pub async fn idempotent(cluster: &Rc<Cluster>) -> Producer {
-        let mut client = Client::new(cluster);
+        let mut client = Client::for_records(cluster);
         let id = client.producer_id().await;
         Producer::new(client, Some(id))
     }

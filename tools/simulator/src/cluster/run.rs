@@ -243,6 +243,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
         faults::heal(&cluster).await;
         liveness::wait_for_leaders(&cluster).await?;
     }
+    super::routing::mark(&cluster);
     transactions::wait_until_ended(&cluster).await?;
     liveness::read_everything(&cluster).await?;
     super::link::finish(&cluster).await?;

@@ -50,7 +50,7 @@ impl Session {
 
 impl Consumer {
     pub fn new(cluster: &Rc<Cluster>, group: &Rc<Group>, nth: usize) -> Consumer {
-        let (member_id, client) = (text(&format!("member-{nth}")), Client::new(cluster));
+        let (member_id, client) = (text(&format!("member-{nth}")), Client::for_records(cluster));
         Consumer { cluster: cluster.clone(), group: group.clone(), member_id, client }
     }
 
