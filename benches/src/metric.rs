@@ -87,6 +87,8 @@ pub const METRICS: &[Metric] = &[
     lower("CPU per scrape", "ms"),
     lower("request max, scraped", "ms"),
     lower("shard stalls", ""),
+    lower("cross-shard requests", ""),
+    lower("connections moved", ""),
     lower("CPU per request, scraped", "us"),
     lower("ready, empty directory", "ms"),
     lower("first ack, empty directory", "ms"),

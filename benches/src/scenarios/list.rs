@@ -13,8 +13,8 @@ use crate::systems::{Durability, Place, System};
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
-    10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
-    70, 71, 72, 75, 77, 78, 79,
+    10, 14, 15, 20, 22, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65,
+    66, 70, 71, 72, 75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -38,6 +38,7 @@ pub fn title(number: u8) -> &'static str {
         18 => "groups: offset commits, and 100 and 1 000 members until they are stable",
         20 => "a replica catches up while 2 000 records of 1 KiB a second come in",
         21 => "share group: 8 consumers accept a backlog of 100 B records in one partition",
+        22 => "shard routing: 1 000 records a second on 1 shard, and on 2 with and without a hop",
         23 => "backlog: 4 consumers read 16 partitions from the page cache; nothing else runs",
         24 => "deletion: scenario 1 at 20 000 records a second while a large topic is deleted",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
@@ -108,6 +109,7 @@ pub fn run_own(
         14 => failover::run(system, durabilities, place, settings),
         15 => cold_start::run(system, durabilities, place, settings),
         20 => rejoin::run(system, durabilities, place, settings),
+        22 if system == System::Millrace => super::shard_routing::run(place, settings),
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
         35 if system == System::Millrace => super::scrape::run(place, settings),

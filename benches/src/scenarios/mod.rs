@@ -33,6 +33,7 @@ mod ping;
 mod registry;
 mod rejoin;
 mod scrape;
+mod shard_routing;
 mod share_group;
 mod stage;
 mod stalls;
