@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::interleave::Measured;
-use crate::metric::METRICS;
+use crate::limits::Limit;
+use crate::metric::{METRICS, is_better};
+use crate::report::Conditions;
 use crate::sample::{PointId, Sample};
 use crate::statistics::{bootstrap_interval, median};
 use crate::systems::{Durability, System};
@@ -51,10 +53,14 @@ pub struct Row {
     /// and `noisy` is set.
     pub rejected: usize,
     pub noisy: bool,
+    /// The thread pools with which a local Kafka on the left was better in this metric.
+    pub kafka_threads: String,
+    /// The host's limit for the right side.
+    pub limit: Option<Limit>,
 }
 
 /// Rows of all comparisons: side 0 is the left (Kafka), side 1 the right (Millrace).
-pub fn compare(measured: &[Measured], sides: &[System]) -> Vec<Row> {
+pub fn compare(measured: &[Measured], sides: &[System], conditions: &Conditions) -> Vec<Row> {
     let [left, right] = sides else {
         return Vec::new();
     };
@@ -67,9 +73,12 @@ pub fn compare(measured: &[Measured], sides: &[System]) -> Vec<Row> {
     for id in ids {
         for &matching in matchings {
             let (l, r) = matching.durabilities();
-            let l = of(measured, id, 0, l);
-            let r = of(measured, id, 1, r);
-            rows.extend(METRICS.iter().filter_map(|m| row(id, matching, m.name, m.unit, &l, &r)));
+            let (lefts, rights) = (of(measured, id, 0, l), of(measured, id, 1, r));
+            rows.extend(METRICS.iter().filter_map(|m| {
+                let (left, right) = (best(&lefts, m.name)?, best(&rights, m.name)?);
+                let row = row(id, matching, m.name, m.unit, left, right)?;
+                Some(Row { limit: conditions.limit(m.name, row.right, r), ..row })
+            }));
         }
     }
     rows
@@ -77,11 +86,26 @@ pub fn compare(measured: &[Measured], sides: &[System]) -> Vec<Row> {
 
 type ByPair<'a> = BTreeMap<usize, &'a Sample>;
 
-fn of<'a>(all: &'a [Measured], id: &PointId, side: usize, durability: Durability) -> ByPair<'a> {
+type ByVariant<'a> = BTreeMap<&'a str, ByPair<'a>>;
+
+fn of<'a>(all: &'a [Measured], id: &PointId, side: usize, durability: Durability) -> ByVariant<'a> {
     let matching = all
         .iter()
         .filter(|m| m.side == side && m.sample.id == *id && m.sample.durability == durability);
-    matching.map(|m| (m.sample.pair, &m.sample)).collect()
+    let mut variants = ByVariant::new();
+    for Measured { sample, .. } in matching {
+        variants.entry(&sample.variant).or_default().insert(sample.pair, sample);
+    }
+    variants
+}
+
+/// The samples of the variant with the best median of `metric`.
+fn best<'a, 'b>(variants: &'b ByVariant<'a>, metric: &str) -> Option<&'b ByPair<'a>> {
+    let medians = variants.values().filter_map(|samples| {
+        let values = samples.values().filter_map(|sample| sample.metrics.get(metric).copied());
+        Some((median(&values.collect::<Vec<_>>())?, samples))
+    });
+    medians.reduce(|a, b| if is_better(metric, b.0, a.0) { b } else { a }).map(|best| best.1)
 }
 
 fn row(
@@ -118,5 +142,7 @@ fn row(
         pairs: used.len(),
         rejected: if noisy { 0 } else { both.len() - quiet.len() },
         noisy,
+        kafka_threads: left.values().next()?.variant.clone(),
+        limit: None,
     })
 }

@@ -1,9 +1,12 @@
 //! Host resource usage during a run: the broker's CPU, memory and device bytes, and interference
 //! from other processes. Everything is read from /proc, so nothing runs inside a broker.
 
-use std::fs::read_to_string;
+use std::fs::{File, OpenOptions, read_to_string};
+use std::io::Write;
 use std::path::Path;
 
+use anyhow::{Context, Result};
+use rustix::process::{Resource, geteuid, getrlimit};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::now_ns;
@@ -43,6 +46,11 @@ pub struct Usage {
 }
 
 impl Usage {
+    /// The usage of remote brokers is unknown, and has the default value.
+    pub fn is_measured(&self) -> bool {
+        self.seconds > 0.0
+    }
+
     /// Whether other processes or the hypervisor took so much CPU that this window is unreliable.
     pub fn is_noisy(&self) -> bool {
         self.foreign_cpus > 0.15 || self.steal_share > 0.02
@@ -131,6 +139,31 @@ pub fn settle(limit: std::time::Duration) {
         }
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
+}
+
+/// Pins the calling thread, and with it the threads and processes that it starts.
+pub fn pin_to(cpu: usize) -> Result<()> {
+    let mut set = rustix::thread::CpuSet::new();
+    set.set(cpu);
+    rustix::thread::sched_setaffinity(None, &set).with_context(|| format!("pinning to CPU {cpu}"))
+}
+
+/// Keeps the CPUs out of deep idle states while the file is open, if the host allows it. A
+/// privileged Millrace node does this itself, so Kafka would otherwise pay for slower wake-ups.
+pub fn hold_cpu_latency_bound() -> Option<File> {
+    let mut device = OpenOptions::new().write(true).open("/dev/cpu_dma_latency").ok()?;
+    device.write_all(&0i32.to_ne_bytes()).ok().map(|()| device)
+}
+
+/// The tuning that the host allows, for the report.
+pub fn tuning() -> (String, String) {
+    let bound = match hold_cpu_latency_bound() {
+        Some(_) => "CPU latency bound of 0 us for both systems, but not for unprivileged Millrace",
+        None => "CPU latency bound not permitted",
+    };
+    let is_allowed = geteuid().is_root() || getrlimit(Resource::Rtprio).current != Some(0);
+    let realtime = if is_allowed { "permitted" } else { "not permitted" };
+    ("host tuning".to_owned(), format!("{bound}; real-time scheduling {realtime}"))
 }
 
 /// Facts of the machine for the report.

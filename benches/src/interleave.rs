@@ -5,14 +5,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use hdrhistogram::Histogram;
 
-use crate::device::{large_writes, synced_writes};
-use crate::host::wait_for_idle_device;
+use crate::host::{hold_cpu_latency_bound, wait_for_idle_device};
+use crate::limits::Probes;
 use crate::report::number;
 use crate::sample::Sample;
-use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, warm_up};
-use crate::systems::{Cluster, Durability, Place, System};
+use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, run_topics, warm_up};
+use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 
 /// How long a block waits for earlier I/O on the device to finish.
 const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -20,9 +19,12 @@ const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of synced writes that measure the device before a block.
 const DEVICE_WRITES: u32 = 2_000;
 
+#[derive(Clone)]
 pub struct Plan {
     /// The two sides; equal for a run of one system against itself.
     pub sides: Vec<System>,
+    /// The clusters of the sides; empty if the run starts its own nodes.
+    pub remotes: Vec<Remote>,
     pub pairs: usize,
     pub scenarios: Vec<u8>,
     pub durabilities: Vec<Durability>,
@@ -33,8 +35,19 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The blocks of a pair. A local Kafka has one for each size of its thread pools.
+    fn blocks(&self) -> Vec<(usize, Option<KafkaThreads>)> {
+        let of_side = |(side, system): (usize, &System)| match system {
+            System::Kafka if self.remotes.is_empty() => {
+                self.place.kafka_threads.candidates().iter().map(|it| (side, Some(*it))).collect()
+            }
+            _ => vec![(side, None)],
+        };
+        self.sides.iter().enumerate().flat_map(of_side).collect()
+    }
+
     fn wait_for_device(&self) {
-        if self.settings.waits_for_device {
+        if self.settings.waits_for_device && self.remotes.is_empty() {
             wait_for_idle_device(&self.place.dir, IDLE_DEVICE_TIMEOUT);
         }
     }
@@ -49,40 +62,40 @@ pub struct Measured {
 /// The results of a run.
 pub struct RunResults {
     pub measured: Vec<Measured>,
-    /// Latencies of raw synced writes to the device before each block, in microseconds.
-    pub device: Histogram<u64>,
-    /// Throughput of large raw writes to the device, in MB/s.
-    pub device_rates: Vec<f64>,
+    /// The host's own speed before each block.
+    pub probes: Probes,
 }
 
 pub fn run(plan: &Plan) -> Result<RunResults> {
-    for side in &plan.sides {
-        side.prepare()?;
+    if plan.remotes.is_empty() {
+        plan.sides.iter().try_for_each(|side| side.prepare())?;
     }
-    let mut all = Vec::new();
-    let (mut device, mut device_rates) = (Histogram::new(3)?, Vec::new());
+    let (mut measured, mut probes) = (Vec::new(), Probes::new()?);
+    let mut order = plan.blocks();
     for pair in 0..plan.pairs {
-        let mut order: Vec<usize> = (0..plan.sides.len()).collect();
-        if pair % 2 == 1 {
-            order.reverse();
-        }
-        for side in order {
-            let system = plan.sides[side];
+        for &(side, threads) in &order {
+            let (system, variant) = (plan.sides[side], threads.map_or("", KafkaThreads::name));
             if plan.probes_host {
+                let _bound = hold_cpu_latency_bound();
                 plan.wait_for_device();
-                device.add(synced_writes(&plan.place.dir, DEVICE_WRITES)?)?;
-                device_rates.push(large_writes(&plan.place.dir)?);
+                probes.measure(&plan.place, DEVICE_WRITES)?;
             }
             plan.wait_for_device();
-            eprintln!("pair {} of {}: {}", pair + 1, plan.pairs, system.name());
-            let samples = run_block(plan, system).with_context(|| system.name().to_owned())?;
-            all.extend(samples.into_iter().map(|mut sample| {
-                sample.pair = pair;
-                Measured { side, sample }
+            eprintln!("pair {} of {}: {} {variant}", pair + 1, plan.pairs, system.name());
+            let is_unprivileged = system == System::Millrace && plan.place.millrace.is_unprivileged;
+            let _bound = (plan.remotes.is_empty() && !is_unprivileged).then(hold_cpu_latency_bound);
+            let kafka_threads = threads.unwrap_or(plan.place.kafka_threads);
+            let block =
+                Plan { place: Place { kafka_threads, ..plan.place.clone() }, ..plan.clone() };
+            let samples = run_block(&block, system).with_context(|| system.name().to_owned())?;
+            measured.extend(samples.into_iter().map(|sample| Measured {
+                side,
+                sample: Sample { pair, variant: variant.to_owned(), ..sample },
             }));
         }
+        order.reverse();
     }
-    Ok(RunResults { measured: all, device, device_rates })
+    Ok(RunResults { measured, probes })
 }
 
 fn run_block(plan: &Plan, system: System) -> Result<Vec<Sample>> {
@@ -111,6 +124,15 @@ fn run_shared_block(
     samples: &mut Vec<Sample>,
 ) -> Result<()> {
     let place = &plan.place;
+    if let Some(remote) = plan.remotes.iter().find(|remote| remote.system == system) {
+        let mut cluster = Cluster::remote(*remote, place);
+        let done = run_on_nodes(plan, system, scenarios, &mut cluster, samples);
+        let removed = run_topics::remove(remote.address, None);
+        if let (Err(_), Err(error)) = (&done, &removed) {
+            eprintln!("{error:#}");
+        }
+        return done.and(removed);
+    }
     let dir = tempfile::Builder::new().prefix("block-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;
     plan.wait_for_device();
@@ -149,7 +171,7 @@ fn run_on_nodes(
 }
 
 /// Prints one progress line per point.
-fn print(sample: &Sample) {
+pub fn print(sample: &Sample) {
     let shown = [
         "produce p50",
         "produce p99",
@@ -199,5 +221,6 @@ fn print(sample: &Sample) {
         true => String::new(),
         false => format!(" ERRORS {:?}", sample.errors),
     };
-    eprintln!("    {}: {}{noisy}{errors}", sample.id.point, text.join(", "));
+    let point = format!("{} {}", sample.id.point, sample.variant);
+    eprintln!("    {}: {}{noisy}{errors}", point.trim_end(), text.join(", "));
 }

@@ -13,11 +13,15 @@ mod agreement;
 mod clock;
 mod comparison;
 mod device;
+mod headline;
 mod host;
 mod hot_path;
 mod interleave;
+mod limits;
 mod load;
+mod loopback;
 mod metric;
+mod options;
 mod report;
 mod sample;
 mod scenarios;
@@ -27,136 +31,23 @@ mod wire;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use clap::{Parser, ValueEnum};
+use anyhow::{Result, bail, ensure};
+use clap::Parser;
 
 use interleave::Plan;
-use scenarios::{OWN, SHARED, Settings};
-use systems::{Departure, Durability, KafkaThreads, Place, System};
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Side {
-    Kafka,
-    Millrace,
-}
-
-impl Side {
-    fn system(self) -> System {
-        match self {
-            Side::Kafka => System::Kafka,
-            Side::Millrace => System::Millrace,
-        }
-    }
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Level {
-    Memory,
-    Synced,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Leave {
-    /// kill -9
-    Kill,
-    /// SIGTERM: the node may transfer leadership first
-    Stop,
-    /// SIGSTOP: an unresponsive host
-    Pause,
-}
-
-impl Leave {
-    fn departure(self) -> Departure {
-        match self {
-            Leave::Kill => Departure::Kill,
-            Leave::Stop => Departure::Stop,
-            Leave::Pause => Departure::Pause,
-        }
-    }
-}
-
-#[derive(Parser)]
-#[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
-struct Args {
-    /// Scenarios to run, by number; all by default
-    #[arg(long, value_delimiter = ',')]
-    scenario: Vec<u8>,
-    /// Run one short pair: a quick check, not a measurement
-    #[arg(long)]
-    quick: bool,
-    /// Pairs of blocks, one block per side in each
-    #[arg(long)]
-    blocks: Option<usize>,
-    /// Rates of scenarios 1 and 3; all by default
-    #[arg(long, value_delimiter = ',')]
-    rate: Vec<u32>,
-    /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
-    /// default
-    #[arg(long, value_delimiter = ',')]
-    partitions: Vec<i32>,
-    /// How leaders fail in scenario 14
-    #[arg(long, value_delimiter = ',', default_value = "kill,stop,pause")]
-    departure: Vec<Leave>,
-    /// Seconds per measured point
-    #[arg(long)]
-    seconds: Option<f64>,
-    /// Seconds of load on a fresh JVM before its first point
-    #[arg(long)]
-    warm_up: Option<f64>,
-    /// Megabytes of the backlog in scenario 23; the deleted topic of 24 has twice as many
-    #[arg(long, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
-    backlog_mb: Option<u64>,
-    /// Do not wait for an idle device before a block, or for dirty pages after a point
-    #[arg(long)]
-    no_idle_wait: bool,
-    /// Do not measure the disk and the loopback interface before a block
-    #[arg(long)]
-    no_probes: bool,
-    /// Only this system
-    #[arg(long)]
-    only: Option<Side>,
-    /// Compare this system with itself, to find the noise below which no difference may be claimed
-    #[arg(long)]
-    against_itself: Option<Side>,
-    /// The sizes of Kafka's thread pools
-    #[arg(long, default_value = "fitted")]
-    kafka_threads: KafkaThreads,
-    /// Durabilities to run
-    #[arg(long, value_delimiter = ',', default_value = "synced,memory")]
-    durability: Vec<Level>,
-    /// Count system calls and CPU per request instead
-    #[arg(long)]
-    hot_path: bool,
-    /// Compare the load generator with kafka-producer-perf-test instead
-    #[arg(long)]
-    agreement: bool,
-    /// Where brokers keep their data
-    #[arg(long)]
-    data: Option<PathBuf>,
-    /// Where the report goes
-    #[arg(long, default_value = "target/bench")]
-    out: PathBuf,
-    /// Nodes of each system, and replicas of every partition
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=5))]
-    nodes: u16,
-    #[arg(long, default_value = "0")]
-    broker_cpus: String,
-    #[arg(long, default_value_t = 1)]
-    load_cpu: usize,
-    /// Microseconds that the load generator sleeps per iteration instead of polling (counted as
-    /// latency); for hosts that suspend a machine whose CPUs are all busy
-    #[arg(long, default_value_t = 0)]
-    load_nap: u64,
-    #[arg(long, default_value_t = 19092)]
-    port: u16,
-}
+use options::{Args, Side};
+use scenarios::{OWN, REMOTE, SHARED, Settings, run_topics};
+use systems::{MillraceOptions, Place, Remote, System};
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    pin_to(args.load_cpu)?;
+    if let Some(json) = &args.redraw {
+        return headline::redraw(json, &args.out);
+    }
+    host::pin_to(args.load_cpu)?;
     raise_open_files();
+    let remotes = connect_remotes(&args)?;
     let data = args.data.clone().unwrap_or_else(std::env::temp_dir);
     let home = tempfile::Builder::new().prefix("millrace-bench-").tempdir_in(&data)?;
     let place = Place {
@@ -165,76 +56,117 @@ fn main() -> Result<()> {
         broker_cpus: args.broker_cpus.clone(),
         nodes: args.nodes,
         kafka_threads: args.kafka_threads,
+        millrace: MillraceOptions { is_unprivileged: args.unprivileged, ..Default::default() },
     };
-    let quick = args.quick;
-    let settings = Settings {
-        seconds: args.seconds.unwrap_or(if quick { 5.0 } else { 15.0 }),
-        lead_in: if quick { 1.0 } else { 3.0 },
-        warm_up: args.warm_up.unwrap_or(if quick { 10.0 } else { 60.0 }),
-        nap: Duration::from_micros(args.load_nap),
-        rates: args.rate.clone(),
-        partitions: args.partitions.clone(),
-        departures: args.departure.iter().map(|leave| leave.departure()).collect(),
-        backlog_bytes: args.backlog_mb.unwrap_or(if quick { 256 } else { 1_000 }) * 1_000_000,
-        ingest_bytes_max: u64::MAX,
-        waits_for_device: !args.no_idle_wait,
-        quick,
-    };
+    let settings = args.settings();
     match (args.hot_path, args.agreement) {
         (true, _) => count_hot_path(&args, &place, &settings),
         (_, true) => compare_generators(&args, &place, &settings),
-        _ => compare_systems(&args, place, settings),
+        _ if args.is_headline() => measure_headline(&args, remotes, place, settings),
+        _ => compare_systems(&args, remotes, place, settings),
     }
 }
 
-fn durabilities(args: &Args) -> Vec<Durability> {
-    let level = |level: &Level| match level {
-        Level::Memory => Durability::Memory,
-        Level::Synced => Durability::Synced,
-    };
-    args.durability.iter().map(level).collect()
+/// The clusters of `--bootstrap` that take part; none for a local run.
+fn connect_remotes(args: &Args) -> Result<Vec<Remote>> {
+    let mut remotes = Remote::connect_all(&args.bootstrap, args.nodes)?;
+    if remotes.is_empty() {
+        return Ok(remotes);
+    }
+    if let Some(system) = args.only.or(args.against_itself).map(Side::system) {
+        remotes.retain(|remote| remote.system == system);
+        ensure!(!remotes.is_empty(), "--bootstrap names no cluster of {}", system.name());
+    }
+    run_topics::remove_when_interrupted(remotes.iter().map(|remote| remote.address).collect())?;
+    eprintln!("this run creates and removes the topics {}*", run_topics::prefix());
+    Ok(remotes)
 }
 
-fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> {
-    let sides = match (args.only, args.against_itself) {
+fn sides(args: &Args, remotes: &[Remote]) -> Vec<System> {
+    match (args.only, args.against_itself) {
         (Some(side), _) => vec![side.system()],
         (None, Some(side)) => vec![side.system(); 2],
-        (None, None) => vec![System::Kafka, System::Millrace],
-    };
-    let known: Vec<u8> = SHARED.iter().chain(OWN).copied().collect();
-    let scenarios = if args.scenario.is_empty() { known.clone() } else { args.scenario.clone() };
-    if let Some(unknown) = scenarios.iter().find(|n| !known.contains(n)) {
-        bail!("unknown scenario {unknown}; the scenarios are {known:?}");
+        _ if args.backends => vec![System::Millrace],
+        _ if remotes.is_empty() => vec![System::Kafka, System::Millrace],
+        _ => remotes.iter().map(|remote| remote.system).collect(),
     }
+}
+
+fn measure_headline(
+    args: &Args,
+    remotes: Vec<Remote>,
+    place: Place,
+    settings: Settings,
+) -> Result<()> {
+    let (systems, is_local) = (sides(args, &remotes), remotes.is_empty());
+    let variable = std::env::var_os("MILLRACE_GLOMMIO_BIN").map(PathBuf::from);
+    let glommio = args.glommio_bin.clone().or(variable);
+    if is_local {
+        ensure!(args.nodes == 1, "--nodes does not apply: this run starts its own clusters");
+        systems.iter().try_for_each(|system| system.prepare())?;
+        glommio.as_deref().map(systems::check_glommio).transpose()?;
+    }
+    headline::run(&headline::Request {
+        backends_only: args.backends,
+        systems,
+        remotes,
+        scenarios: args.scenario.clone(),
+        rounds: args.blocks,
+        seconds: args.seconds,
+        glommio,
+        probes_host: is_local && !args.no_probes,
+        place,
+        settings,
+        out: args.out.clone(),
+    })
+}
+
+fn compare_systems(
+    args: &Args,
+    remotes: Vec<Remote>,
+    place: Place,
+    settings: Settings,
+) -> Result<()> {
+    let (sides, is_local) = (sides(args, &remotes), remotes.is_empty());
+    let known = if is_local { [SHARED, OWN].concat() } else { REMOTE.to_vec() };
+    let scenarios = if args.scenario.is_empty() { known.clone() } else { args.scenario.clone() };
+    match scenarios.iter().find(|n| !known.contains(n)) {
+        None => {}
+        Some(n) if is_local => bail!("unknown scenario {n}; the scenarios are {known:?}"),
+        Some(n) => bail!("scenario {n} does not run with --bootstrap; these do: {known:?}"),
+    }
+    let describe = |system: &System| {
+        let remote = remotes.iter().find(|remote| remote.system == *system);
+        remote.map_or_else(|| system.describe(&place), |remote| remote.describe(place.nodes))
+    };
     let mut conditions = report::Conditions {
-        facts: host::facts(&place.dir),
-        systems: sides.iter().map(|s| s.describe(&place)).collect(),
+        facts: if is_local { host::facts(&place.dir) } else { vec![] },
+        systems: sides.iter().map(describe).collect(),
         seconds: settings.seconds,
         warm_up: settings.warm_up,
         pairs: args.blocks.unwrap_or(if settings.quick { 1 } else { 8 }),
-        broker_cpus: place.broker_cpus.clone(),
+        broker_cpus: if is_local { place.broker_cpus.clone() } else { "(remote)".to_owned() },
         load_cpus: match args.load_nap {
             0 => args.load_cpu.to_string(),
             nap => format!("{} with sleeps of {nap} us", args.load_cpu),
         },
+        host: None,
+        replicas: place.nodes,
     };
-    let durabilities = durabilities(args);
     let plan = Plan {
         pairs: conditions.pairs,
-        probes_host: !args.no_probes,
+        probes_host: is_local && !args.no_probes,
+        durabilities: args.durabilities(),
         sides,
+        remotes,
         scenarios,
-        durabilities,
         settings,
         place,
     };
-    let interleave::RunResults { measured, device, device_rates } = interleave::run(&plan)?;
-    if plan.probes_host {
-        conditions
-            .facts
-            .push(("device alone".to_owned(), device::describe(&device, &device_rates)));
-    }
-    let rows = comparison::compare(&measured, &plan.sides);
+    let interleave::RunResults { measured, probes } = interleave::run(&plan)?;
+    conditions.facts.extend(is_local.then(host::tuning).into_iter().chain(probes.facts()));
+    conditions.host = probes.speed();
+    let rows = comparison::compare(&measured, &plan.sides, &conditions);
     report::write(&args.out, &conditions, &rows, &measured)?;
     println!("{}", report::text(&conditions, &rows, &measured));
     println!("report: {}", args.out.join("report.html").display());
@@ -243,7 +175,7 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
 
 fn compare_generators(args: &Args, place: &Place, settings: &Settings) -> Result<()> {
     let system = args.only.unwrap_or(Side::Kafka).system();
-    for durability in durabilities(args) {
+    for durability in args.durabilities() {
         for found in agreement::run(system, durability, place, settings)? {
             println!(
                 "{} {durability:?}: {:.0} MB/s here, {:.0} MB/s by kafka-producer-perf-test",
@@ -258,7 +190,7 @@ fn compare_generators(args: &Args, place: &Place, settings: &Settings) -> Result
 
 fn count_hot_path(args: &Args, place: &Place, settings: &Settings) -> Result<()> {
     let system = args.only.unwrap_or(Side::Millrace).system();
-    for durability in durabilities(args) {
+    for durability in args.durabilities() {
         for cost in hot_path::run(system, durability, place, settings)? {
             println!(
                 "{} {durability:?}, {}: {} requests, {:.1} us CPU and {:.2} context switches each",
@@ -281,13 +213,6 @@ fn count_hot_path(args: &Args, place: &Place, settings: &Settings) -> Result<()>
         }
     }
     Ok(())
-}
-
-fn pin_to(cpu: usize) -> Result<()> {
-    let mut set = rustix::thread::CpuSet::new();
-    set.set(cpu);
-    rustix::thread::sched_setaffinity(None, &set)
-        .with_context(|| format!("pinning the load to CPU {cpu}"))
 }
 
 /// Kafka keeps three files open per partition; children inherit the limit.

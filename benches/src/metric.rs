@@ -113,3 +113,11 @@ pub const METRICS: &[Metric] = &[
 pub fn metric(name: &str) -> Option<&'static Metric> {
     METRICS.iter().find(|m| m.name == name)
 }
+
+/// Whether `value` of the metric `name` is better than `other`.
+pub fn is_better(name: &str, value: f64, other: f64) -> bool {
+    match metric(name).map(|metric| metric.better) {
+        Some(Better::Higher) => value > other,
+        _ => value < other,
+    }
+}

@@ -21,6 +21,8 @@ pub struct Sample {
     pub id: PointId,
     pub system: System,
     pub durability: Durability,
+    /// Kafka's thread pools, or how Millrace differs from its defaults; otherwise empty.
+    pub variant: String,
     /// Index of the pair of blocks that this sample belongs to.
     pub pair: usize,
     pub metrics: BTreeMap<String, f64>,
@@ -37,6 +39,7 @@ impl Sample {
             id: PointId { scenario, point: point.to_owned() },
             system,
             durability,
+            variant: String::new(),
             pair: 0,
             metrics: BTreeMap::new(),
             histograms: BTreeMap::new(),
@@ -64,24 +67,28 @@ impl Sample {
             self.set("MB/s out", recorder.consumed_bytes as f64 / 1e6 / seconds);
         }
         let moved = (recorder.acked_bytes + recorder.consumed_bytes) as f64;
-        self.set("CPU per request", usage.broker_cpu_s * 1e6 / recorder.acked_requests as f64);
-        self.set("CPU per GB", usage.broker_cpu_s / (moved / 1e9));
-        self.set("broker CPU", 100.0 * usage.broker_cpu_s / usage.seconds);
-        let written = usage.broker_write_bytes as f64;
-        self.set("device bytes per byte", written / recorder.acked_bytes as f64);
-        self.set("resident", usage.rss_bytes as f64 / (1 << 20) as f64);
+        if usage.is_measured() {
+            self.set("CPU per request", usage.broker_cpu_s * 1e6 / recorder.acked_requests as f64);
+            let written = usage.broker_write_bytes as f64;
+            self.set("device bytes per byte", written / recorder.acked_bytes as f64);
+        }
         self.set("load turn, longest", recorder.longest_iteration_ns as f64 / 1e6);
-        self.usage = usage;
-        self.errors = recorder.errors.clone();
+        self.take_usage(recorder, usage, moved / 1e9);
     }
 
     /// Sets the metrics of a run that only consumes.
     pub fn take_reads(&mut self, recorder: &Recorder, usage: Usage) {
         let gigabytes = recorder.consumed_bytes as f64 / 1e9;
         self.set("MB/s out", gigabytes * 1e3 / recorder.window.seconds());
-        self.set("CPU per GB", usage.broker_cpu_s / gigabytes);
-        self.set("broker CPU", 100.0 * usage.broker_cpu_s / usage.seconds);
-        self.set("resident", usage.rss_bytes as f64 / (1 << 20) as f64);
+        self.take_usage(recorder, usage, gigabytes);
+    }
+
+    fn take_usage(&mut self, recorder: &Recorder, usage: Usage, gigabytes: f64) {
+        if usage.is_measured() {
+            self.set("CPU per GB", usage.broker_cpu_s / gigabytes);
+            self.set("broker CPU", 100.0 * usage.broker_cpu_s / usage.seconds);
+            self.set("resident", usage.rss_bytes as f64 / (1 << 20) as f64);
+        }
         self.usage = usage;
         self.errors = recorder.errors.clone();
     }

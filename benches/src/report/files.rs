@@ -9,7 +9,9 @@ use super::html;
 use super::table::text;
 use crate::comparison::Row;
 use crate::interleave::Measured;
+use crate::limits::{HostSpeed, Limit};
 use crate::sample::Sample;
+use crate::systems::Durability;
 
 /// The conditions under which the figures were measured.
 #[derive(Clone, Debug, Serialize)]
@@ -21,6 +23,15 @@ pub struct Conditions {
     pub pairs: usize,
     pub broker_cpus: String,
     pub load_cpus: String,
+    /// `None` for remote brokers and with `--no-probes`.
+    pub host: Option<HostSpeed>,
+    pub replicas: u16,
+}
+
+impl Conditions {
+    pub fn limit(&self, metric: &str, measured: f64, durability: Durability) -> Option<Limit> {
+        self.host?.limit(metric, measured, durability, self.replicas)
+    }
 }
 
 #[derive(Serialize)]

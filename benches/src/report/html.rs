@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use anyhow::Result;
 
-use super::table::{named, number};
+use super::table::{limit_cells, named, number};
 use super::{Conditions, plots};
 use crate::comparison::Row;
 use crate::interleave::Measured;
@@ -68,7 +68,8 @@ fn conditions_list(out: &mut String, conditions: &Conditions) {
 
 fn rows_table(out: &mut String, rows: &[&Row]) {
     out.push_str(
-        "<table><tr><th>point<th>durability<th>metric<th>left<th>right<th>ratio<th>95 %<th>pairs",
+        "<table><tr><th>point<th>durability<th>metric<th>left<th>right<th>ratio<th>95 %<th>pairs\
+         <th>Kafka's threads<th>host's limit<th>right's share",
     );
     for row in rows {
         let lower_is_better = metric(row.metric).is_some_and(|m| m.better == Better::Lower);
@@ -103,6 +104,8 @@ fn rows_table(out: &mut String, rows: &[&Row]) {
             row.pairs,
             if row.noisy { " noisy" } else { "" },
         );
+        let [limit, share] = limit_cells(row.limit.as_ref());
+        let _ = write!(out, "<td>{}<td>{limit}<td>{share}", row.kafka_threads);
     }
     out.push_str("</table>");
 }

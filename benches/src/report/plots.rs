@@ -8,7 +8,7 @@ use plotters::prelude::*;
 use crate::comparison::{Matching, Row};
 use crate::interleave::Measured;
 use crate::sample::PointId;
-use crate::systems::{Durability, System};
+use crate::systems::{Durability, KafkaThreads, System};
 
 const SIZE: (u32, u32) = (760, 380);
 
@@ -21,13 +21,13 @@ fn colour(system: System, durability: Durability) -> RGBColor {
     }
 }
 
-/// One line per system and durability: how long the slowest 1/n took. Histograms of all blocks
+/// One line per system, durability and variant: how long the slowest 1/n took. Histograms of all blocks
 /// are merged, never their percentiles averaged.
 pub fn latency(id: &PointId, what: &str, all: &[Measured]) -> Result<Option<String>> {
-    let mut merged: BTreeMap<(System, Durability), BTreeMap<u64, u64>> = BTreeMap::new();
+    let mut merged: BTreeMap<(System, Durability, &str), BTreeMap<u64, u64>> = BTreeMap::new();
     for Measured { sample, .. } in all.iter().filter(|m| m.sample.id == *id) {
         let buckets = sample.histograms.get(what).into_iter().flatten();
-        let line = merged.entry((sample.system, sample.durability)).or_default();
+        let line = merged.entry((sample.system, sample.durability, &sample.variant)).or_default();
         buckets.for_each(|&(value, count)| *line.entry(value).or_default() += count);
     }
     merged.retain(|_, line| !line.is_empty());
@@ -58,12 +58,13 @@ pub fn latency(id: &PointId, what: &str, all: &[Measured]) -> Result<Option<Stri
             .y_label_formatter(&|v| format!("{v:.0}"))
             .draw()
             .map_err(|e| anyhow!("{e}"))?;
-        for ((system, durability), line) in lines {
-            let stroke = colour(system, durability).stroke_width(2);
+        for ((system, durability, variant), line) in lines {
+            let width = if variant == KafkaThreads::Fitted.name() { 1 } else { 2 };
+            let stroke = colour(system, durability).stroke_width(width);
             chart
                 .draw_series(LineSeries::new(line, stroke))
                 .map_err(|e| anyhow!("{e}"))?
-                .label(format!("{} {durability:?}", system.name()))
+                .label(format!("{} {durability:?} {variant}", system.name()))
                 .legend(move |(x, y)| PathElement::new(vec![(x, y), (x + 18, y)], stroke));
         }
         chart

@@ -7,6 +7,7 @@ use comfy_table::{Cell, CellAlignment, Table, presets};
 use super::Conditions;
 use crate::comparison::Row;
 use crate::interleave::Measured;
+use crate::limits::Limit;
 use crate::metric::METRICS;
 use crate::scenarios::title;
 
@@ -34,7 +35,7 @@ pub fn text(conditions: &Conditions, rows: &[Row], all: &[Measured]) -> String {
         let _ = writeln!(out, "scenario {scenario}: {}", title(scenario));
         let compared: Vec<&Row> = rows.iter().filter(|r| r.id.scenario == scenario).collect();
         let table = match compared.is_empty() {
-            true => samples_table(scenario, all),
+            true => samples_table(conditions, scenario, all),
             false => rows_table(&compared),
         };
         let _ = writeln!(out, "{table}\n");
@@ -49,7 +50,19 @@ fn right(text: String) -> Cell {
 fn rows_table(rows: &[&Row]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN);
-    table.set_header(["point", "", "metric", "left", "right", "ratio", "95 %", "pairs"]);
+    table.set_header([
+        "point",
+        "",
+        "metric",
+        "left",
+        "right",
+        "ratio",
+        "95 %",
+        "pairs",
+        "Kafka's threads",
+        "host's limit",
+        "right's share",
+    ]);
     for row in rows {
         let interval = row.interval.map_or(String::new(), |(a, b)| format!("{a:.2}-{b:.2}"));
         let pairs = match (row.noisy, row.rejected) {
@@ -57,6 +70,7 @@ fn rows_table(rows: &[&Row]) -> Table {
             (false, 0) => row.pairs.to_string(),
             (false, rejected) => format!("{} (-{rejected})", row.pairs),
         };
+        let [limit, share] = limit_cells(row.limit.as_ref());
         table.add_row([
             Cell::new(&row.id.point),
             Cell::new(format!("{:?}", row.matching)),
@@ -66,31 +80,46 @@ fn rows_table(rows: &[&Row]) -> Table {
             right(format!("{:.2}", row.ratio)),
             right(interval),
             right(pairs),
+            Cell::new(&row.kafka_threads),
+            Cell::new(limit),
+            right(share),
         ]);
     }
     table
 }
 
 /// The raw samples, for a run of a single system.
-fn samples_table(scenario: u8, all: &[Measured]) -> Table {
+fn samples_table(conditions: &Conditions, scenario: u8, all: &[Measured]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN);
-    table.set_header(["point", "system", "durability", "metric", "value"]);
+    table.set_header(["point", "system", "durability", "metric", "value", "host's limit", "share"]);
     for Measured { sample, .. } in all.iter().filter(|m| m.sample.id.scenario == scenario) {
         for metric in METRICS {
             let Some(value) = sample.metrics.get(metric.name) else {
                 continue;
             };
+            let limit = conditions.limit(metric.name, *value, sample.durability);
+            let [limit, share] = limit_cells(limit.as_ref());
             table.add_row([
                 Cell::new(&sample.id.point),
-                Cell::new(sample.system.name()),
+                Cell::new(format!("{} {}", sample.system.name(), sample.variant).trim_end()),
                 Cell::new(format!("{:?}", sample.durability)),
                 Cell::new(named(metric.name, metric.unit)),
                 right(number(*value)),
+                Cell::new(limit),
+                right(share),
             ]);
         }
     }
     table
+}
+
+/// A limit in the unit of its row, and the row's share of it.
+pub fn limit_cells(limit: Option<&Limit>) -> [String; 2] {
+    let cells = |it: &Limit| {
+        [format!("{}: {}", it.what, number(it.value)), format!("{:.0}%", it.share_percent)]
+    };
+    limit.map(cells).unwrap_or_default()
 }
 
 pub fn named(metric: &str, unit: &str) -> String {

@@ -10,6 +10,7 @@ use super::Settings;
 use crate::host::resident_bytes;
 use crate::sample::Sample;
 use crate::systems::{Cluster, Durability, Place, System};
+use crate::wire::Admin;
 
 const COUNTS: [i32; 2] = [1, 1_000];
 const LIMIT: Duration = Duration::from_secs(180);
@@ -23,6 +24,30 @@ pub fn run(
     let counts = if settings.quick { &COUNTS[..1] } else { &COUNTS };
     let points = counts.iter().flat_map(|&count| durabilities.iter().map(move |&d| (count, d)));
     points.map(|(count, durability)| run_count(system, durability, place, count)).collect()
+}
+
+/// Only the start on an empty directory.
+pub fn first_ack(system: System, durability: Durability, place: &Place) -> Result<Sample> {
+    let mut sample = Sample::new(15, "1 partitions", system, durability);
+    let dir = tempfile::Builder::new().prefix("start-").tempdir_in(&place.dir)?;
+    let mut cluster = Cluster::format(system, dir.path(), place)?;
+    cluster.start()?;
+    let mut admin = cluster.ready()?;
+    produce_first(&mut admin, &cluster, place, &mut sample)?;
+    cluster.kill()?;
+    Ok(sample)
+}
+
+fn produce_first(
+    admin: &mut Admin,
+    cluster: &Cluster,
+    place: &Place,
+    sample: &mut Sample,
+) -> Result<()> {
+    admin.create_topic("first", 1, place.nodes, &sample.system.topic_configs(sample.durability))?;
+    admin.produce_until_acknowledged("first", 0, LIMIT)?;
+    sample.set("first ack, empty directory", cluster.spawned.elapsed().as_secs_f64() * 1e3);
+    Ok(())
 }
 
 /// Resident memory of a fresh, idle node, in MiB.
@@ -49,9 +74,7 @@ fn run_count(system: System, durability: Durability, place: &Place, count: i32) 
     sample.set("ready, empty directory", ms(cluster.spawned));
     let configs = system.topic_configs(durability);
     if count == 1 {
-        admin.create_topic("first", 1, place.nodes, &configs)?;
-        admin.produce_until_acknowledged("first", 0, LIMIT)?;
-        sample.set("first ack, empty directory", ms(cluster.spawned));
+        produce_first(&mut admin, &cluster, place, &mut sample)?;
         sample.set("resident, empty node", empty);
     }
     admin.create_topic("start", count, place.nodes, &configs)?;

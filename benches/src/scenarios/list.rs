@@ -11,6 +11,9 @@ use crate::systems::{Durability, Place, System};
 
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32];
+/// The shared scenarios that run on remote brokers. The others would leave groups or transactional
+/// ids behind.
+pub const REMOTE: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 23, 24];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
     10, 14, 15, 20, 22, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65,

@@ -1,17 +1,17 @@
 //! The scenarios, numbered as in `docs/benchmarks.md`.
 
 mod acls;
-mod backlog;
+pub mod backlog;
 mod catch_up;
 mod checkpoints;
-mod cold_start;
+pub mod cold_start;
 mod compaction;
 mod console_search;
 mod curve;
 mod deletion;
 mod drives;
 mod encryption;
-mod failover;
+pub mod failover;
 mod fan_out;
 mod full_fetch;
 mod groups;
@@ -29,9 +29,10 @@ mod memory;
 mod moves;
 mod own_node;
 mod paced;
-mod ping;
+pub mod ping;
 mod registry;
 mod rejoin;
+pub mod run_topics;
 mod scrape;
 mod shard_routing;
 mod share_group;
@@ -42,6 +43,6 @@ mod transactions;
 mod unbatched;
 mod warm_up;
 
-pub use list::{OWN, SHARED, run_own, run_shared, title};
+pub use list::{OWN, REMOTE, SHARED, run_own, run_shared, title};
 pub use stage::{Settings, Stage};
 pub use warm_up::warm_up;

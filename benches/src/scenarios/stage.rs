@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tls::rustls::ClientConfig;
 
+use super::run_topics;
 use crate::clock::now_ns;
 use crate::host::{Snapshot, Usage, settle};
 use crate::load::{
@@ -65,7 +66,6 @@ pub struct Stage<'a> {
     pub admin: Admin,
     /// If set, [`Stage::connect`] uses the nodes' TLS listeners.
     pub tls: Option<Arc<ClientConfig>>,
-    topics: u32,
 }
 
 impl<'a> Stage<'a> {
@@ -77,7 +77,7 @@ impl<'a> Stage<'a> {
         place: &'a Place,
     ) -> Result<Stage<'a>> {
         let admin = Admin::connect(cluster.address())?;
-        Ok(Stage { cluster, system, durability, settings, place, admin, tls: None, topics: 0 })
+        Ok(Stage { cluster, system, durability, settings, place, admin, tls: None })
     }
 
     /// A connection for load to the node with this plaintext address.
@@ -94,14 +94,10 @@ impl<'a> Stage<'a> {
 
     /// Creates a topic with this stage's durability and waits until it accepts records.
     pub fn topic(&mut self, purpose: &str, partitions: i32) -> Result<String> {
-        self.topics += 1;
-        let durability = match self.durability {
-            Durability::Memory => "memory",
-            Durability::Synced => "synced",
-        };
-        let name = format!("bench-{purpose}-{durability}-{}-{}", self.topics, now_ns() / 1_000_000);
         let configs = self.system.topic_configs(self.durability);
-        self.admin.create_topic(&name, partitions, self.place.nodes, &configs)?;
+        let name = run_topics::create(purpose, |name| {
+            self.admin.create_topic(name, partitions, self.place.nodes, &configs)
+        })?;
         self.admin.wait_for_leaders(&name, partitions)?;
         // The load sticks to the leaders it finds. A leadership that moved during an earlier load
         // would otherwise return to the preferred replica in the middle of the window.
@@ -163,6 +159,10 @@ impl<'a> Stage<'a> {
 
     /// Runs the engine over the window and returns the nodes' resource usage in it.
     pub fn run(&self, engine: &mut Engine, recorder: &mut Recorder) -> Result<Usage> {
+        if self.cluster.is_remote() {
+            engine.run(recorder, self.settings.nap, || (), || ())?;
+            return Ok(Usage::default());
+        }
         let (pids, data) = (self.cluster.pids(), &self.place.dir);
         let mut start = Snapshot::default();
         let mut end = Snapshot::default();

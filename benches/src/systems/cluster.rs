@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use testkit::{Member, Node, Signal};
 
-use super::{System, kafka, millrace};
+use super::{KafkaThreads, MillraceOptions, Remote, System, kafka, millrace};
 use crate::wire::Admin;
 
 /// Where the nodes run, and how many there are.
@@ -26,7 +26,8 @@ pub struct Place {
     pub broker_cpus: String,
     /// Nodes of a system, and replicas of every partition.
     pub nodes: u16,
-    pub kafka_threads: kafka::KafkaThreads,
+    pub kafka_threads: KafkaThreads,
+    pub millrace: MillraceOptions,
 }
 
 /// How a node is taken down.
@@ -54,7 +55,9 @@ pub struct Cluster {
     system: System,
     members: Vec<Member>,
     running: testkit::Cluster,
-    cpus: String,
+    place: Place,
+    /// A node of a cluster that runs elsewhere, which has no members here.
+    remote: Option<SocketAddr>,
     /// When the first process was started.
     pub spawned: Instant,
 }
@@ -65,11 +68,12 @@ const JOIN_LIMIT: Duration = Duration::from_secs(180);
 /// stopped. They are killed after this time.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The command that starts a node, pinned to `cpus`.
-fn command(system: System, member: &Member, cpus: &str, nodes: usize) -> Result<Command> {
+/// The command that starts a node, pinned to the broker CPUs.
+fn command(system: System, member: &Member, place: &Place) -> Result<Command> {
+    let cpus = &place.broker_cpus;
     match system {
-        System::Kafka => kafka::command(member, cpus, nodes),
-        System::Millrace => millrace::command(member, cpus),
+        System::Kafka => kafka::command(member, cpus, place.nodes.into()),
+        System::Millrace => millrace::command(member, cpus, &place.millrace),
     }
 }
 
@@ -93,18 +97,46 @@ impl Cluster {
         for member in &members {
             match system {
                 System::Kafka => kafka::format(member, &members, place.kafka_threads)?,
-                System::Millrace => millrace::format(member, &members)?,
+                System::Millrace => millrace::format(member, &members, &place.millrace)?,
             }
-            let command = command(system, member, &place.broker_cpus, members.len())?;
+            let command = command(system, member, place)?;
             running.nodes.push(Node::new(command, member.dir.join("node.log")));
         }
         Ok(Cluster {
             system,
             running,
             members,
-            cpus: place.broker_cpus.clone(),
+            place: place.clone(),
+            remote: None,
             spawned: Instant::now(),
         })
+    }
+
+    /// A cluster that runs elsewhere. Starting, stopping and signalling it does nothing.
+    pub fn remote(remote: Remote, place: &Place) -> Cluster {
+        Cluster {
+            system: remote.system,
+            members: vec![],
+            running: testkit::Cluster::default(),
+            place: place.clone(),
+            remote: Some(remote.address),
+            spawned: Instant::now(),
+        }
+    }
+
+    pub fn is_remote(&self) -> bool {
+        self.remote.is_some()
+    }
+
+    /// Appends lines to the configuration of every node.
+    pub fn add_settings(&self, lines: &str) -> Result<()> {
+        self.members.iter().try_for_each(|member| {
+            member.configure(&(std::fs::read_to_string(member.config_file())? + lines))
+        })
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        self.running.nodes.iter().try_for_each(|node| node.signal(signal))
     }
 
     /// Starts every node without waiting for it to be ready.
@@ -151,19 +183,28 @@ impl Cluster {
 
     fn start_member(&mut self, at: usize, environment: &[(&str, &Path)]) -> Result<()> {
         let node = &mut self.running.nodes[at];
-        node.command = command(self.system, &self.members[at], &self.cpus, self.members.len())?;
+        node.command = command(self.system, &self.members[at], &self.place)?;
         node.command.envs(environment.iter().copied());
         node.start()
     }
 
     /// Waits until every node responds and all nodes are registered.
     pub fn ready(&mut self) -> Result<Admin> {
+        if let Some(address) = self.remote {
+            return Admin::connect(address);
+        }
         let mut first = None;
         let nodes = self.running.nodes.iter_mut().zip(&self.members);
         for (node, member) in nodes.filter(|(node, _)| node.pid().is_some()) {
             // Polls every millisecond, because startup time is measured.
-            let admin = Admin::connect_when_ready(member.address, START_LIMIT);
-            node.check_alive().with_context(|| node.log_tail())?;
+            let began = Instant::now();
+            let admin = loop {
+                let admin = Admin::connect_when_ready(member.address, Duration::from_secs(1));
+                node.check_alive().with_context(|| node.log_tail())?;
+                if admin.is_ok() || began.elapsed() > START_LIMIT {
+                    break admin;
+                }
+            };
             first.get_or_insert(admin?);
         }
         let mut admin = first.context("no node was started")?;
@@ -184,7 +225,7 @@ impl Cluster {
     /// Client address of the first running node.
     pub fn address(&self) -> SocketAddr {
         let running = self.running.nodes.iter().position(|node| node.pid().is_some());
-        self.members[running.unwrap_or(0)].address
+        self.remote.unwrap_or_else(|| self.members[running.unwrap_or(0)].address)
     }
 
     pub fn members(&self) -> &[Member] {

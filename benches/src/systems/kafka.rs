@@ -10,30 +10,14 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use testkit::Member;
 
+use super::KafkaThreads;
+
 const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
                    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent";
 /// By default Kafka removes no files in its first 30 seconds.
 const FIRST_TASK_DELAY: &str = "log.initial.task.delay.ms=500\n";
-
-/// The sizes of Kafka's thread pools. Which is faster depends on the load.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum KafkaThreads {
-    /// One network thread and two request threads, for one CPU
-    Fitted,
-    /// Kafka's defaults: three network threads and eight request threads
-    Default,
-}
-
-impl KafkaThreads {
-    fn properties(self) -> &'static str {
-        match self {
-            KafkaThreads::Fitted => "num.network.threads=1\nnum.io.threads=2\n",
-            KafkaThreads::Default => "",
-        }
-    }
-}
 
 fn own_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("kafka")
@@ -85,7 +69,7 @@ pub fn describe(nodes: usize, threads: KafkaThreads) -> String {
         KafkaThreads::Fitted => {
             format!("fitted threads: {}", threads.properties().trim_end().replace('\n', " "))
         }
-        KafkaThreads::Default => "default threads".to_owned(),
+        _ => format!("{} threads", threads.name()),
     };
     let options = jvm_options(nodes);
     format!("Apache Kafka {VERSION} (KRaft, {nodes} node(s)), {java}, {options}, {threads}")
@@ -111,7 +95,7 @@ pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Res
     std::fs::create_dir_all(member.data())?;
     let properties = member.kafka_properties(&testkit::voters(members));
     let internal = testkit::internal_topics(members.len(), 1);
-    let settings = [super::DELETE_DELAY, FIRST_TASK_DELAY, threads.properties()].concat();
+    let settings = [super::DELETE_DELAY, FIRST_TASK_DELAY, &threads.properties()].concat();
     member.configure(&(properties + &internal + &settings))?;
     let output = java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC")?
         .args(["format", "-t", CLUSTER_ID, "-c"])
@@ -126,7 +110,7 @@ pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Res
 
 pub fn command(member: &Member, cpus: &str, nodes: usize) -> Result<Command> {
     let java = java("kafka.Kafka", &jvm_options(nodes))?;
-    let mut command = super::pinned(cpus);
+    let mut command = super::pinned(cpus, false);
     command.arg(java.get_program()).args(java.get_args());
     command.arg(member.config_file());
     Ok(command)

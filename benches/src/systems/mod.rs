@@ -2,12 +2,16 @@
 
 mod cluster;
 mod kafka;
+mod kafka_threads;
 mod millrace;
+mod remote;
 mod tls_listener;
 
 pub use cluster::{Cluster, Departure, Place};
-pub use kafka::{KafkaThreads, java as kafka_tool};
-pub use millrace::binary as millrace_binary;
+pub use kafka::java as kafka_tool;
+pub use kafka_threads::KafkaThreads;
+pub use millrace::{MillraceOptions, binary as millrace_binary, check_glommio};
+pub use remote::{Bootstrap, Remote};
 pub use tls_listener::{add_tls_listeners, tls_address};
 
 use std::process::Command;
@@ -66,15 +70,24 @@ impl System {
     pub fn describe(self, place: &Place) -> String {
         match self {
             System::Kafka => kafka::describe(place.nodes.into(), place.kafka_threads),
-            System::Millrace => millrace::describe(place.nodes.into()),
+            System::Millrace => millrace::describe(place.nodes.into(), &place.millrace),
         }
     }
 }
 
-/// A command prefix that pins the child to `cpus` and kills it if this process exits first. Both
+/// A command prefix that pins the child to `cpus` and kills it if this process exits first. The
 /// tools exec their argument, so the process id is the broker's.
-fn pinned(cpus: &str) -> Command {
+fn pinned(cpus: &str, is_unprivileged: bool) -> Command {
+    const DROPPED: &str = "-sys_nice,-sys_resource,-sys_admin,-ipc_lock";
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "taskset", "-c", cpus]);
+    command.args(["--pdeathsig", "KILL"]);
+    if is_unprivileged {
+        command.arg(format!("--inh-caps={DROPPED}"));
+        if rustix::process::geteuid().is_root() {
+            command.arg(format!("--bounding-set={DROPPED}"));
+        }
+        command.args(["prlimit", "--rtprio=0", "--nice=0"]);
+    }
+    command.args(["taskset", "-c", cpus]);
     command
 }

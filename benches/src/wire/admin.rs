@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -30,6 +30,7 @@ const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const NEW_PARTITIONS_MAX: i32 = 2_500;
 /// With thousands of partitions, Kafka takes minutes on a small CPU.
 const LEADERS_WITHIN: Duration = Duration::from_secs(900);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Admin {
     stream: TcpStream,
@@ -51,9 +52,23 @@ pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
+/// The address of a host, IPv4 if it has one: brokers often listen on no other.
+pub fn resolve(host: &str, port: i32) -> Result<SocketAddr> {
+    let found = (host, u16::try_from(port)?).to_socket_addrs().ok();
+    let address = found.and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+    address.with_context(|| format!("cannot resolve the host {host:?}"))
+}
+
 impl Admin {
     pub fn connect(address: SocketAddr) -> Result<Admin> {
         Ok(Admin { stream: open(address)?, others: BTreeMap::new() })
+    }
+
+    /// A connection on which each response must arrive within `timeout`.
+    pub fn connect_within(address: SocketAddr, timeout: Duration) -> Result<Admin> {
+        let admin = Admin::connect(address)?;
+        admin.stream.set_read_timeout(Some(timeout))?;
+        Ok(admin)
     }
 
     /// Connects as soon as the broker responds to ApiVersions.
@@ -93,9 +108,16 @@ impl Admin {
     pub fn brokers(&mut self) -> Result<BTreeMap<i32, SocketAddr>> {
         let request = MetadataRequest::default().with_topics(Some(vec![]));
         let response = self.call(4, &request)?;
-        let address = |host: &str, port: i32| format!("{host}:{port}").parse::<SocketAddr>();
         let brokers = response.brokers.iter();
-        brokers.map(|b| Ok((b.node_id.0, address(&b.host, b.port)?))).collect()
+        brokers.map(|b| Ok((b.node_id.0, resolve(&b.host, b.port)?))).collect()
+    }
+
+    pub fn topic_names(&mut self) -> Result<Vec<String>> {
+        let topics = self.call(4, &MetadataRequest::default().with_topics(None))?.topics;
+        Ok(topics
+            .iter()
+            .filter_map(|topic| Some(topic.name.as_ref()?.as_str().to_owned()))
+            .collect())
     }
 
     /// Every partition of the topic that has a leader.
@@ -200,7 +222,6 @@ impl Admin {
         Ok(())
     }
 
-    /// A fresh idempotent producer id with its epoch.
     /// The address of a group's coordinator, once it has one.
     pub fn coordinator(&mut self, group: &str) -> Result<SocketAddr> {
         let request = FindCoordinatorRequest::default().with_key(text(group));
@@ -215,6 +236,7 @@ impl Admin {
         bail!("group {group} has no coordinator")
     }
 
+    /// A fresh idempotent producer id with its epoch.
     pub fn init_producer_id(&mut self) -> Result<(i64, i16)> {
         let start = Instant::now();
         loop {
@@ -267,7 +289,8 @@ impl Admin {
 }
 
 fn open(address: SocketAddr) -> Result<TcpStream> {
-    let stream = TcpStream::connect(address)?;
+    let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
+        .with_context(|| format!("cannot connect to {address}"))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_secs(300)))?;
     Ok(stream)
@@ -275,7 +298,7 @@ fn open(address: SocketAddr) -> Result<TcpStream> {
 
 fn read_frame(stream: &mut TcpStream) -> Result<Bytes> {
     let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
+    stream.read_exact(&mut length).context("the broker sent no response")?;
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut frame)?;
     Ok(frame.into())

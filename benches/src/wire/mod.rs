@@ -14,7 +14,7 @@ mod produce;
 mod setup;
 mod transactions;
 
-pub use admin::{Admin, text};
+pub use admin::{Admin, resolve, text};
 pub use bulk_topics::Leader;
 pub use calls::{parse_response, send_request};
 pub use connection::Connection;

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use protocol::messages::{
-    ApiVersionsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, TopicName,
+    ApiVersionsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
+    IncrementalAlterConfigsRequest, TopicName,
 };
 
 use super::{
@@ -36,6 +38,19 @@ impl Admin {
             ensure!(result.error_code == 0, "setting {key}: error {}", result.error_code);
         }
         Ok(())
+    }
+
+    /// The value of a key on this node, whose id is `node`; `None` if it has no such key.
+    pub fn broker_config(&mut self, node: i32, key: &str) -> Result<Option<String>> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(BROKER_RESOURCE)
+            .with_resource_name(text(&node.to_string()))
+            .with_configuration_keys(Some(vec![text(key)]));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let result = self.call(2, &request)?.results.pop().context("empty response")?;
+        ensure!(result.error_code == 0, "describing {key}: error {}", result.error_code);
+        let found = result.configs.iter().find(|config| config.name.as_str() == key);
+        Ok(found.and_then(|config| Some(config.value.as_ref()?.as_str().to_owned())))
     }
 
     /// Produces batches to partitions that this node leads.

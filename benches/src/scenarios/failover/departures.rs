@@ -33,9 +33,10 @@ pub fn run(
         true => COUNTS.to_vec(),
         false => settings.partitions.clone(),
     };
+    let repeats = if settings.quick { REPEATS_QUICK } else { REPEATS };
     for count in counts {
         for &durability in durabilities {
-            samples.extend(run_count(system, durability, place, settings, count)?);
+            samples.extend(run_count(system, durability, place, settings, count, repeats)?);
         }
     }
     Ok(samples)
@@ -48,12 +49,14 @@ struct Outcome {
     in_sync_again_ms: f64,
 }
 
-fn run_count(
+/// Starts a cluster with a topic of `count` partitions, and repeats each kind of failure.
+pub fn run_count(
     system: System,
     durability: Durability,
     place: &Place,
     settings: &Settings,
     count: i32,
+    repeats: usize,
 ) -> Result<Vec<Sample>> {
     let dir = tempfile::Builder::new().prefix("failover-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;
@@ -61,12 +64,11 @@ fn run_count(
     cluster.ready()?;
     let topic = {
         let mut stage = Stage::new(&cluster, system, durability, settings, place)?;
-        if system == System::Kafka {
+        if system == System::Kafka && settings.warm_up > 0.0 {
             warm_up(&mut stage, settings.warm_up)?;
         }
         stage.topic("failover", count)?
     };
-    let repeats = if settings.quick { REPEATS_QUICK } else { REPEATS };
     let mut samples = Vec::new();
     for &departure in &settings.departures {
         let mut outcomes = Vec::new();

@@ -1,0 +1,238 @@
+//! One system in a headline run. Only one contender uses a CPU at a time; the others are parked.
+//!
+//! A parked Millrace node is stopped, because it restarts in milliseconds. A parked Kafka broker is
+//! suspended with SIGSTOP, so that it keeps its compiled code. Local clusters are discarded: their
+//! nodes would hold elections after a pause.
+
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use super::experiment::{Experiment, durability_of};
+use crate::sample::Sample;
+use crate::scenarios::{Settings, Stage, backlog, ping, run_shared, run_topics, warm_up};
+use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
+
+/// The controller would otherwise fence its own broker after a pause.
+const KAFKA_SURVIVES_PAUSE: &str = "broker.session.timeout.ms=3600000\n";
+/// The topics of a warm-up are removed after each slice, to bound the disk space.
+const WARM_UP_SLICE_SECONDS: f64 = 10.0;
+/// Local nodes are killed if a step takes this much longer than its load.
+const STEP_SLACK: Duration = Duration::from_secs(75);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
+const LATENCY_RATE: u32 = 1_000;
+
+pub struct Contender {
+    pub system: System,
+    /// Of Millrace; a local Kafka's variant is the size of its thread pools.
+    pub variant: &'static str,
+    pub place: Place,
+    remote: Option<Remote>,
+    /// `None` before the first use and after a failure.
+    nodes: Option<Nodes>,
+}
+
+struct Nodes {
+    cluster: Cluster,
+    threads: KafkaThreads,
+    /// The topic of scenario 23, which all rounds read.
+    backlog: Option<String>,
+    /// Declared after the cluster, whose processes must exit first.
+    _dir: TempDir,
+}
+
+impl Contender {
+    pub fn local(system: System, variant: &'static str, place: Place) -> Contender {
+        Contender { system, variant, place, remote: None, nodes: None }
+    }
+
+    pub fn remote(remote: Remote, place: Place) -> Contender {
+        let variant = super::experiment::PLAIN;
+        Contender { system: remote.system, variant, place, remote: Some(remote), nodes: None }
+    }
+
+    /// The thread pools to measure; `None` where they do not apply or cannot be changed.
+    pub fn thread_choices(&self) -> Vec<Option<KafkaThreads>> {
+        match (self.system, self.remote) {
+            (System::Kafka, None) => {
+                self.place.kafka_threads.candidates().iter().copied().map(Some).collect()
+            }
+            _ => vec![None],
+        }
+    }
+
+    /// The I/O back end that a local Millrace node has logged.
+    pub fn backend(&self) -> Option<&'static str> {
+        let member = self.nodes.as_ref()?.cluster.members().first()?;
+        let log = std::fs::read_to_string(member.dir.join("node.log")).ok()?;
+        ["io_uring", "epoll"].into_iter().find(|it| log.contains(&format!("I/O backend: {it}")))
+    }
+
+    /// Makes the nodes serve requests; new ones are warmed up.
+    pub fn wake(&mut self, settings: &Settings) -> Result<()> {
+        let woken = match &mut self.nodes {
+            None => self.start(settings),
+            Some(_) if self.remote.is_some() => Ok(()),
+            Some(nodes) if self.system == System::Kafka => nodes.cluster.signal(Signal::CONT),
+            Some(nodes) => nodes.cluster.start().and_then(|()| nodes.cluster.ready().map(drop)),
+        };
+        woken.inspect_err(|_| self.discard())
+    }
+
+    fn start(&mut self, settings: &Settings) -> Result<()> {
+        let (system, place) = (self.system, &self.place);
+        let dir = tempfile::Builder::new().prefix("headline-").tempdir_in(&place.dir)?;
+        let mut cluster = match self.remote {
+            Some(remote) => Cluster::remote(remote, place),
+            None => Cluster::format(system, dir.path(), place)?,
+        };
+        if system == System::Kafka {
+            cluster.add_settings(KAFKA_SURVIVES_PAUSE)?;
+        }
+        cluster.start()?;
+        cluster.ready()?;
+        let threads = place.kafka_threads.candidates()[0];
+        let nodes = self.nodes.insert(Nodes { cluster, threads, backlog: None, _dir: dir });
+        let mut left = settings.warm_up_of(system);
+        while left > 0.0 {
+            let (cluster, seconds) = (&nodes.cluster, left.min(WARM_UP_SLICE_SECONDS));
+            let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
+            watched(cluster, seconds, || warm_up(&mut stage, seconds)).context("warming up")?;
+            if system == System::Kafka {
+                nodes.remove_topics(system)?;
+            }
+            left -= seconds;
+        }
+        // The first round begins like the later ones: with a grown WAL and nothing to flush.
+        if system == System::Millrace && self.remote.is_none() && place.nodes == 1 {
+            nodes.remove_topics(system)?;
+            nodes.stop_and_remove_files()?;
+            nodes.cluster.start()?;
+            nodes.cluster.ready()?;
+        }
+        Ok(())
+    }
+
+    /// Measures one window.
+    pub fn measure(
+        &mut self,
+        experiment: Experiment,
+        threads: Option<KafkaThreads>,
+        settings: &Settings,
+    ) -> Result<Sample> {
+        let system = self.system;
+        let nodes = self.nodes.as_mut().context("the nodes are not running")?;
+        if system == System::Kafka {
+            // Only Kafka has several windows between waking and parking.
+            nodes.remove_topics(system)?;
+        }
+        let Nodes { cluster, backlog: topic, threads: current, .. } = nodes;
+        let sample = watched(cluster, settings.seconds, || {
+            if let Some(threads) = threads.filter(|threads| threads != current) {
+                // Neither size is known to be in effect until the change is complete.
+                *current = KafkaThreads::Best;
+                threads.apply(cluster.address())?;
+                *current = threads;
+            }
+            let durability = durability_of(system);
+            let mut stage = Stage::new(cluster, system, durability, settings, &self.place)?;
+            match (experiment, topic) {
+                (Experiment::Latency, _) => ping::run_rate(&mut stage, LATENCY_RATE),
+                (Experiment::Backlog, Some(topic)) => backlog::read(&mut stage, topic),
+                (Experiment::Backlog, missing) => {
+                    let topic = missing.insert(backlog::write(&mut stage)?);
+                    backlog::read(&mut stage, topic)
+                }
+                _ => run_shared(experiment.scenario(), &mut stage)?.pop().context("no sample"),
+            }
+        })?;
+        let variant = threads.map_or(self.variant, KafkaThreads::name).to_owned();
+        Ok(Sample { variant, ..sample })
+    }
+
+    /// Removes the topics and frees the CPU. Nodes that fail to do so are discarded.
+    pub fn park(&mut self, keeps_backlog: bool) -> Result<()> {
+        let Some(nodes) = &mut self.nodes else { return Ok(()) };
+        if self.remote.is_none() && self.place.nodes > 1 {
+            self.discard();
+            return Ok(());
+        }
+        nodes.backlog.take_if(|_| !keeps_backlog);
+        let parked = nodes.remove_topics(self.system).and_then(|()| match self.system {
+            _ if self.remote.is_some() => Ok(()),
+            System::Kafka => nodes.cluster.signal(Signal::STOP),
+            System::Millrace => nodes.stop_and_remove_files(),
+        });
+        parked.inspect_err(|_| self.discard())
+    }
+
+    pub fn has_backlog(&self) -> bool {
+        self.nodes.as_ref().is_some_and(|nodes| nodes.backlog.is_some())
+    }
+
+    /// Kills local nodes and removes their data, or removes the topics from remote ones.
+    pub fn discard(&mut self) {
+        if let (Some(_), Some(remote)) = (self.nodes.take(), self.remote)
+            && let Err(error) = run_topics::remove(remote.address, None)
+        {
+            eprintln!("{error:#}");
+        }
+    }
+}
+
+impl Nodes {
+    /// Deletes all topics but the backlog. Waits until Kafka has removed their directories, or
+    /// Millrace has renamed them.
+    fn remove_topics(&self, system: System) -> Result<()> {
+        let (cluster, kept) = (&self.cluster, self.backlog.as_deref());
+        watched(cluster, 0.0, || run_topics::remove(cluster.address(), kept))?;
+        let start = Instant::now();
+        loop {
+            let kept = kept.map_or(vec![], |topic| cluster.partition_dirs(topic));
+            let mut left = cluster.partition_dirs(run_topics::prefix());
+            left.retain(|dir| !kept.contains(dir));
+            left.retain(|dir| system == System::Kafka || !is_deleted(dir));
+            let Some(dir) = left.first() else { break };
+            ensure!(start.elapsed() < REMOVAL_TIMEOUT, "{} was not removed", dir.display());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        rustix::fs::sync();
+        Ok(())
+    }
+
+    /// Millrace frees space slowly to protect its latency, for which the run has no time.
+    fn stop_and_remove_files(&mut self) -> Result<()> {
+        self.cluster.stop()?;
+        let dirs = self.cluster.partition_dirs(run_topics::prefix());
+        dirs.iter().filter(|dir| is_deleted(dir)).try_for_each(std::fs::remove_dir_all)?;
+        rustix::fs::sync();
+        Ok(())
+    }
+}
+
+fn is_deleted(dir: &std::path::Path) -> bool {
+    dir.to_string_lossy().ends_with("-delete")
+}
+
+/// Runs a step with `seconds` of load, and kills the nodes if it hangs, which makes it fail. The
+/// borrowed cluster cannot reap them meanwhile, so their process ids stay valid.
+fn watched<T>(cluster: &Cluster, seconds: f64, step: impl FnOnce() -> Result<T>) -> Result<T> {
+    let (pids, timeout) = (cluster.pids(), STEP_SLACK + Duration::from_secs_f64(seconds));
+    let (running, ended) = channel::<()>();
+    let result = std::thread::scope(|scope| {
+        scope.spawn(move || {
+            if ended.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
+                for pid in pids.into_iter().filter_map(|pid| Pid::from_raw(pid.cast_signed())) {
+                    eprintln!("a step took more than {timeout:?}; killing its node");
+                    let _ = kill_process(pid, Signal::KILL);
+                }
+            }
+        });
+        let _running = running;
+        step()
+    });
+    result.inspect_err(|_| eprintln!("{}", cluster.log_tail()))
+}

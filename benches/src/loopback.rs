@@ -1,0 +1,88 @@
+//! Raw performance of TCP on the loopback interface, between the load's CPU and the broker's. It
+//! bounds every latency and every read rate on this machine.
+//!
+//! The far end blocks like an idle broker, and the near end spins like the load.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail};
+use hdrhistogram::Histogram;
+
+use crate::host::pin_to;
+use crate::load::Payload;
+
+/// About the size of a produce request in scenario 1.
+const MESSAGE_BYTES: usize = 400;
+const INTERVAL: Duration = Duration::from_millis(1);
+const CHUNK_BYTES: usize = 1 << 20;
+const CHUNKS: usize = 1_024;
+
+/// Latencies in microseconds of `count` echoed messages, one each millisecond.
+pub fn round_trips(broker_cpu: usize, count: u32) -> Result<Histogram<u64>> {
+    let echo = |mut far: TcpStream| {
+        let mut message = [0; MESSAGE_BYTES];
+        (0..count).try_for_each(|_| {
+            far.read_exact(&mut message)?;
+            Ok(far.write_all(&message)?)
+        })
+    };
+    connected(broker_cpu, echo, |mut near| {
+        let (mut latencies, mut message) = (Histogram::new(3)?, [0; MESSAGE_BYTES]);
+        for _ in 0..count {
+            let due = Instant::now() + INTERVAL;
+            while Instant::now() < due {
+                std::hint::spin_loop();
+            }
+            near.write_all(&message)?;
+            receive(&mut near, &mut message)?;
+            latencies.saturating_record(due.elapsed().as_micros() as u64);
+        }
+        Ok(latencies)
+    })
+}
+
+/// MB/s of one connection whose sender copies from memory.
+pub fn bandwidth(broker_cpu: usize) -> Result<f64> {
+    let chunk = Payload::new(1).bytes(CHUNK_BYTES);
+    let send = |mut far: TcpStream| (0..CHUNKS).try_for_each(|_| Ok(far.write_all(&chunk)?));
+    connected(broker_cpu, send, |mut near| {
+        let (mut buffer, start) = (vec![1; CHUNK_BYTES], Instant::now());
+        (0..CHUNKS).try_for_each(|_| receive(&mut near, &mut buffer))?;
+        Ok((CHUNK_BYTES * CHUNKS) as f64 / 1e6 / start.elapsed().as_secs_f64())
+    })
+}
+
+/// Runs the two ends of a new connection. An end that fails closes it, which ends the other.
+fn connected<T>(
+    far_cpu: usize,
+    far: impl FnOnce(TcpStream) -> Result<()> + Send,
+    near: impl FnOnce(TcpStream) -> Result<T>,
+) -> Result<T> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let near_end = TcpStream::connect(listener.local_addr()?)?;
+    let (far_end, _) = listener.accept()?;
+    near_end.set_nodelay(true)?;
+    near_end.set_nonblocking(true)?;
+    far_end.set_nodelay(true)?;
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(move || pin_to(far_cpu).and_then(|()| far(far_end)));
+        // The new thread needs this CPU until it has moved to its own.
+        std::thread::sleep(INTERVAL);
+        let measured = near(near_end);
+        thread.join().map_err(|_| anyhow!("the loopback probe panicked"))?.and(measured)
+    })
+}
+
+fn receive(stream: &mut TcpStream, mut buffer: &mut [u8]) -> Result<()> {
+    while !buffer.is_empty() {
+        match stream.read(buffer) {
+            Ok(0) => bail!("the loopback connection closed"),
+            Ok(count) => buffer = &mut buffer[count..],
+            Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(e) => return Err(e.into()),
+        }
+    }
+    Ok(())
+}
