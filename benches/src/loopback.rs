@@ -12,6 +12,7 @@ use hdrhistogram::Histogram;
 
 use crate::host::pin_to;
 use crate::load::Payload;
+use crate::wire::discard;
 
 /// About the size of a produce request in scenario 1.
 const MESSAGE_BYTES: usize = 400;
@@ -36,20 +37,21 @@ pub fn round_trips(broker_cpu: usize, count: u32) -> Result<Histogram<u64>> {
                 std::hint::spin_loop();
             }
             near.write_all(&message)?;
-            receive(&mut near, &mut message)?;
+            receive(&mut message, |room| near.read(room))?;
             latencies.saturating_record(due.elapsed().as_micros() as u64);
         }
         Ok(latencies)
     })
 }
 
-/// MB/s of one connection whose sender copies from memory.
+/// MB/s of one connection whose sender copies from memory and whose receiver discards, like the
+/// readers of scenario 23.
 pub fn bandwidth(broker_cpu: usize) -> Result<f64> {
     let chunk = Payload::new(1).bytes(CHUNK_BYTES);
     let send = |mut far: TcpStream| (0..CHUNKS).try_for_each(|_| Ok(far.write_all(&chunk)?));
-    connected(broker_cpu, send, |mut near| {
+    connected(broker_cpu, send, |near| {
         let (mut buffer, start) = (vec![1; CHUNK_BYTES], Instant::now());
-        (0..CHUNKS).try_for_each(|_| receive(&mut near, &mut buffer))?;
+        (0..CHUNKS).try_for_each(|_| receive(&mut buffer, |room| discard(&near, room)))?;
         Ok((CHUNK_BYTES * CHUNKS) as f64 / 1e6 / start.elapsed().as_secs_f64())
     })
 }
@@ -75,9 +77,12 @@ fn connected<T>(
     })
 }
 
-fn receive(stream: &mut TcpStream, mut buffer: &mut [u8]) -> Result<()> {
+fn receive(
+    mut buffer: &mut [u8],
+    mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>,
+) -> Result<()> {
     while !buffer.is_empty() {
-        match stream.read(buffer) {
+        match read(buffer) {
             Ok(0) => bail!("the loopback connection closed"),
             Ok(count) => buffer = &mut buffer[count..],
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}

@@ -174,7 +174,7 @@ impl Args {
         let (lead_in, warm_up, backlog_mb) = match (self.is_headline(), quick) {
             (false, false) => (3.0, 60.0, 1_000),
             (false, true) => (1.0, 10.0, 256),
-            (true, false) => (1.0, 60.0, 750),
+            (true, false) => (1.0, 60.0, 640),
             (true, true) => (0.3, 1.0, 64),
         };
         Settings {

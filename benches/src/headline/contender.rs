@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::experiment::{Experiment, durability_of};
 use crate::sample::Sample;
-use crate::scenarios::{Settings, Stage, backlog, ping, run_shared, run_topics, warm_up};
+use crate::scenarios::{Settings, Stage, backlog, failover, ping, run_shared, run_topics, warm_up};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 
 /// The controller would otherwise fence its own broker after a pause.
@@ -54,11 +54,14 @@ impl Contender {
         Contender { system: remote.system, variant, place, remote: Some(remote), nodes: None }
     }
 
-    /// The thread pools to measure; `None` where they do not apply or cannot be changed.
+    /// The thread pools to measure; `None` where they do not apply or cannot be changed. Those in
+    /// use come first, so the order alternates.
     pub fn thread_choices(&self) -> Vec<Option<KafkaThreads>> {
         match (self.system, self.remote) {
             (System::Kafka, None) => {
-                self.place.kafka_threads.candidates().iter().copied().map(Some).collect()
+                let mut all = self.place.kafka_threads.candidates().to_vec();
+                all.sort_by_key(|it| self.nodes.as_ref().is_some_and(|nodes| nodes.threads != *it));
+                all.into_iter().map(Some).collect()
             }
             _ => vec![None],
         }
@@ -89,7 +92,7 @@ impl Contender {
             Some(remote) => Cluster::remote(remote, place),
             None => Cluster::format(system, dir.path(), place)?,
         };
-        if system == System::Kafka {
+        if system == System::Kafka && place.nodes == 1 {
             cluster.add_settings(KAFKA_SURVIVES_PAUSE)?;
         }
         cluster.start()?;
@@ -151,6 +154,28 @@ impl Contender {
         })?;
         let variant = threads.map_or(self.variant, KafkaThreads::name).to_owned();
         Ok(Sample { variant, ..sample })
+    }
+
+    /// Kills leaders of a cluster, which is of no use afterwards. Kafka keeps its current threads:
+    /// its failover is a wait for a session timeout.
+    pub fn fail_over(&mut self, settings: &Settings) -> Result<Sample> {
+        let (system, threads) = (self.system, self.thread_choices()[0]);
+        let nodes = self.nodes.as_mut().context("the nodes are not running")?;
+        let repeats = match system {
+            System::Kafka if settings.quick => 1,
+            System::Kafka => 2,
+            System::Millrace if settings.quick => 2,
+            System::Millrace => 5,
+        };
+        nodes.remove_topics(system)?;
+        let (cluster, durability) = (&mut nodes.cluster, durability_of(system));
+        let sample =
+            failover::kill_leaders(cluster, system, durability, &self.place, settings, repeats);
+        let sample = sample.inspect_err(|_| eprintln!("{}", cluster.log_tail()))?;
+        Ok(Sample {
+            variant: threads.map_or(self.variant, KafkaThreads::name).to_owned(),
+            ..sample
+        })
     }
 
     /// Removes the topics and frees the CPU. Nodes that fail to do so are discarded.

@@ -36,12 +36,12 @@ pub fn durability_of(system: System) -> Durability {
 }
 
 impl Experiment {
-    /// In the order of a run. Latency is the last on the shared JVM, which is then warmest.
+    /// In the order of a run. The latencies come last on the shared JVM, when it is warmest.
     pub const ALL: [Experiment; 9] = [
         Experiment::Ingest,
         Experiment::Backlog,
-        Experiment::Deletion,
         Experiment::Unbatched,
+        Experiment::Deletion,
         Experiment::Latency,
         Experiment::Shards,
         Experiment::StartUp,
@@ -52,15 +52,15 @@ impl Experiment {
     /// The scenario, the seconds of a window, and the seconds allowed for all rounds.
     fn parameters(self) -> (u8, f64, f64) {
         match self {
-            Experiment::Ingest => (4, 4.0, 135.0),
-            Experiment::Backlog => (23, 3.0, 95.0),
-            Experiment::Deletion => (24, 4.0, 120.0),
+            Experiment::Ingest => (4, 3.0, 105.0),
+            Experiment::Backlog => (23, 3.0, 105.0),
+            Experiment::Deletion => (24, 4.0, 130.0),
             Experiment::Unbatched => (6, 3.0, 70.0),
-            Experiment::Latency => (1, 5.0, 120.0),
-            Experiment::Shards => (22, 2.0, 45.0),
+            Experiment::Latency => (1, 4.0, 135.0),
+            Experiment::Shards => (22, 1.5, 40.0),
             Experiment::StartUp => (15, 0.0, 35.0),
-            Experiment::Replicated => (4, 4.0, 190.0),
-            Experiment::Failover => (14, 0.0, 120.0),
+            Experiment::Replicated => (4, 4.0, 250.0),
+            Experiment::Failover => (14, 0.0, 25.0),
         }
     }
 

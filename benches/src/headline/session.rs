@@ -15,12 +15,12 @@ use crate::host::{self, hold_cpu_latency_bound, wait_for_idle_device};
 use crate::interleave::print;
 use crate::limits::Probes;
 use crate::sample::Sample;
-use crate::scenarios::{Settings, cold_start, failover, run_own};
-use crate::systems::{Departure, Durability, MillraceOptions, Place, Remote, System};
+use crate::scenarios::{Settings, cold_start, run_own};
+use crate::systems::{Durability, MillraceOptions, Place, Remote, System};
 
 const ROUNDS: usize = 3;
 /// Added to the budget for starting the shared nodes, besides their warm-up.
-const START_SECONDS: f64 = 30.0;
+const START_SECONDS: f64 = 45.0;
 /// No experiment begins that could end after this time.
 const RUN_SECONDS_MAX: f64 = 19.0 * 60.0;
 const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,10 +29,14 @@ const PROBE_WRITES: u32 = 1_000;
 const INGEST_BYTES_MAX: u64 = 7_500_000_000;
 const CLUSTER_NODES: u16 = 3;
 /// Three JVMs on one CPU do not finish compiling in any affordable time.
-const CLUSTER_WARM_UP_SHARE: f64 = 2.0 / 3.0;
+const CLUSTER_WARM_UP_SHARE: f64 = 0.5;
 /// A suspended Kafka keeps its ports, so Millrace listens above those of a cluster.
 const MILLRACE_PORT_OFFSET: u16 = 10;
-const FAILOVER_PARTITIONS: i32 = 10;
+/// Unmeasured load before the first latency window, as a share of the warm-up. On one CPU the JVM
+/// completes its queue of compilations only under a light load.
+const REHEARSAL_SHARE: f64 = 0.25;
+/// The further back ends, and Kafka's slow starts, get only this many of the default rounds.
+const SHORT_ROUNDS: usize = 2;
 
 /// What the command line asks for.
 pub struct Request {
@@ -58,6 +62,9 @@ struct Session<'a> {
     /// Seconds after `began` at which the current experiment should end.
     deadline: f64,
     results: Results,
+    /// Measured on the cluster of the replicated ingest, to save a start of three JVMs.
+    kafka_failover: Option<Result<Sample>>,
+    has_failover: bool,
 }
 
 /// # Errors
@@ -68,7 +75,15 @@ pub fn run(request: &Request) -> Result<()> {
     // An unwritable report must not be noticed after the first measurement.
     results.write(&request.out)?;
     let deadline = START_SECONDS + request.settings.warm_up;
-    let mut session = Session { request, began: Instant::now(), deadline, results };
+    let has_failover = experiments.contains(&Experiment::Failover);
+    let mut session = Session {
+        request,
+        began: Instant::now(),
+        deadline,
+        results,
+        kafka_failover: None,
+        has_failover,
+    };
     let mut shared = request.contenders(request.place.nodes);
     println!("{}", markdown::HEADER);
     for experiment in experiments {
@@ -160,7 +175,6 @@ impl Request {
         Settings {
             seconds: self.seconds.unwrap_or(seconds),
             warm_up,
-            departures: vec![Departure::Kill],
             ingest_bytes_max: match self.remotes.is_empty() {
                 true => INGEST_BYTES_MAX / u64::from(replicas),
                 false => u64::MAX,
@@ -204,7 +218,7 @@ impl Session<'_> {
         for round in 0..rounds {
             // Two rounds give a range, so the second has more tolerance than the third.
             let tolerance = if round == 1 { budget / 2.0 } else { 0.0 };
-            if round > 0 && self.is_late(budget / 5.0, self.deadline + tolerance) {
+            if round > 0 && self.is_late(budget / 8.0, self.deadline + tolerance) {
                 section.notes.push(format!("only {round} of {rounds} rounds fitted the time"));
                 break;
             }
@@ -256,11 +270,16 @@ impl Session<'_> {
         section: &mut Section,
     ) {
         let (experiment, is_kafka) = (section.experiment, contender.system == System::Kafka);
+        let is_other_backend = [EPOLL, GLOMMIO].contains(&contender.variant);
+        let is_short =
+            round >= SHORT_ROUNDS && self.request.rounds.is_none() && !self.request.backends_only;
         let rounds = match experiment {
             // A cluster cannot be parked, so Kafka's runs all its rounds in its first turn.
             Experiment::Replicated if is_kafka && round == 0 => 0..self.rounds(),
             Experiment::Replicated if is_kafka => return,
             Experiment::Shards if is_kafka => return,
+            Experiment::StartUp if is_kafka && is_short => return,
+            _ if is_other_backend && is_short => return,
             _ => round..round + 1,
         };
         let (seconds, title) = (self.began.elapsed().as_secs(), section.title());
@@ -269,8 +288,7 @@ impl Session<'_> {
         let is_tuned = self.request.remotes.is_empty() && contender.variant != UNPRIVILEGED;
         let _bound = is_tuned.then(hold_cpu_latency_bound);
         self.wait_for_device();
-        if !experiment.is_shared() && experiment != Experiment::Replicated {
-            let samples = run_on_new_nodes(experiment, contender, settings);
+        if let Some(samples) = self.run_on_new_nodes(experiment, contender, round, settings) {
             let samples = section.check(contender, samples).into_iter().flatten();
             return samples.for_each(|sample| add(section, sample, round));
         }
@@ -278,17 +296,23 @@ impl Session<'_> {
         if section.check(contender, woken).is_none() {
             return;
         }
+        if is_kafka && experiment == Experiment::Latency && round == 0 {
+            let light =
+                Settings { seconds: settings.warm_up * REHEARSAL_SHARE, ..settings.clone() };
+            let rehearsed = contender.measure(experiment, None, &light);
+            section.check(contender, rehearsed);
+        }
         for round in rounds {
-            let mut choices = contender.thread_choices();
-            if round % 2 == 1 {
-                choices.reverse();
-            }
-            for threads in choices {
+            for threads in contender.thread_choices() {
                 let sample = contender.measure(experiment, threads, settings);
                 if let Some(sample) = section.check(contender, sample) {
                     add(section, sample, round);
                 }
             }
+        }
+        if is_kafka && experiment == Experiment::Replicated && self.has_failover {
+            eprintln!("    killing leaders for the failover rows");
+            self.kafka_failover = Some(contender.fail_over(settings));
         }
         if let Some(backend) = contender.backend().filter(|_| contender.variant == PLAIN) {
             self.results.default_backend = backend.to_owned();
@@ -296,49 +320,45 @@ impl Session<'_> {
         let parked = contender.park(experiment == Experiment::Backlog);
         section.check(contender, parked);
     }
+
+    /// Runs an experiment that starts and stops nodes itself; `None` for the others.
+    fn run_on_new_nodes(
+        &mut self,
+        experiment: Experiment,
+        contender: &mut Contender,
+        round: usize,
+        settings: &Settings,
+    ) -> Option<Result<Vec<Sample>>> {
+        let (system, place) = (contender.system, contender.place.clone());
+        let sample = match experiment {
+            Experiment::Shards => {
+                let scenario = experiment.scenario();
+                return Some(run_own(scenario, system, &[Durability::Memory], &place, settings));
+            }
+            Experiment::StartUp => {
+                let choices = contender.thread_choices();
+                let threads = choices[round % choices.len()];
+                let place =
+                    Place { kafka_threads: threads.unwrap_or(place.kafka_threads), ..place };
+                let variant = threads.map_or(PLAIN, |threads| threads.name()).to_owned();
+                let sample = cold_start::first_ack(system, durability_of(system), &place);
+                sample.map(|sample| Sample { variant, ..sample })
+            }
+            Experiment::Failover => {
+                let earlier = self.kafka_failover.take_if(|_| system == System::Kafka);
+                let sample = earlier.unwrap_or_else(|| {
+                    contender.wake(settings).and_then(|()| contender.fail_over(settings))
+                });
+                contender.discard();
+                sample
+            }
+            _ => return None,
+        };
+        Some(sample.map(|sample| vec![sample]))
+    }
 }
 
 fn add(section: &mut Section, sample: Sample, round: usize) {
     print(&sample);
     section.samples.push(Sample { pair: round, ..sample });
-}
-
-/// Runs an experiment that starts and stops nodes itself.
-fn run_on_new_nodes(
-    experiment: Experiment,
-    contender: &Contender,
-    settings: &Settings,
-) -> Result<Vec<Sample>> {
-    let (system, durability) = (contender.system, durability_of(contender.system));
-    let mut choices = contender.thread_choices();
-    if experiment == Experiment::Failover {
-        choices.truncate(1);
-    }
-    let mut all = Vec::new();
-    for threads in choices {
-        let kafka_threads = threads.unwrap_or(contender.place.kafka_threads);
-        let place = &Place { kafka_threads, ..contender.place.clone() };
-        let samples = match experiment {
-            Experiment::StartUp => vec![cold_start::first_ack(system, durability, place)?],
-            Experiment::Failover => {
-                let repeats = match system {
-                    _ if settings.quick => 1,
-                    System::Kafka => 3,
-                    System::Millrace => 5,
-                };
-                failover::run_count(
-                    system,
-                    durability,
-                    place,
-                    settings,
-                    FAILOVER_PARTITIONS,
-                    repeats,
-                )?
-            }
-            _ => run_own(experiment.scenario(), system, &[Durability::Memory], place, settings)?,
-        };
-        let variant = threads.map_or(PLAIN, |threads| threads.name());
-        all.extend(samples.into_iter().map(|it| Sample { variant: variant.to_owned(), ..it }));
-    }
-    Ok(all)
 }

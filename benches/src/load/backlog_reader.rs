@@ -1,7 +1,7 @@
 //! Reads the same range of some partitions again and again, with one fetch in flight.
 //!
-//! It parses only batch headers, in the receive buffer, so a byte costs the load one copy out of
-//! the socket.
+//! It checks the offsets in the batch headers and lets the kernel discard the records, so that the
+//! load is not the limit.
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -26,7 +26,13 @@ pub struct BacklogReader {
 
 impl BacklogReader {
     /// Reads until the window has closed and every partition has been read once.
-    pub fn new(connection: Connection, topic: &str, partitions: &[i32], read_percent: i64) -> Self {
+    pub fn new(
+        mut connection: Connection,
+        topic: &str,
+        partitions: &[i32],
+        read_percent: i64,
+    ) -> Self {
+        connection.discard_records();
         let start = |partition: &i32| FetchPosition { partition: *partition, offset: 0 };
         BacklogReader {
             connection,

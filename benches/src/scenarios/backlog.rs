@@ -1,6 +1,6 @@
 //! Scenario 23: consumers read a backlog from a warm page cache while nothing else runs.
 //!
-//! Four connections keep the broker busy while the load copies a response. The result is the
+//! Four connections keep the broker busy while the load receives a response. The result is the
 //! broker's limit if *broker CPU* is near 100%.
 
 use anyhow::Result;

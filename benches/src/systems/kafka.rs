@@ -97,11 +97,12 @@ pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Res
     let internal = testkit::internal_topics(members.len(), 1);
     let settings = [super::DELETE_DELAY, FIRST_TASK_DELAY, &threads.properties()].concat();
     member.configure(&(properties + &internal + &settings))?;
-    let output = java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC")?
-        .args(["format", "-t", CLUSTER_ID, "-c"])
-        .arg(member.config_file())
-        .output()
-        .context("java is needed to run Apache Kafka")?;
+    let output =
+        java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1")?
+            .args(["format", "-t", CLUSTER_ID, "-c"])
+            .arg(member.config_file())
+            .output()
+            .context("java is needed to run Apache Kafka")?;
     if !output.status.success() {
         bail!("Kafka's format failed: {}", String::from_utf8_lossy(&output.stderr));
     }

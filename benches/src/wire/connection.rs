@@ -7,13 +7,18 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use bytes::{Buf, Bytes, BytesMut};
+use rustix::net::{RecvFlags, recv};
 use tls::rustls::{ClientConfig, ClientConnection};
+
+use super::skim::records_ahead;
 
 const READ_CHUNK: usize = 256 << 10;
 /// Maximum number of buffers per system call.
 const SLICES: usize = 32;
 /// Ciphertext that may wait for the socket.
 const ENCRYPTED_BYTES_MAX: usize = 256 << 10;
+/// Enough for the headers between the records of two partitions.
+const SKIM_BYTES: usize = 256;
 
 pub struct Connection {
     stream: TcpStream,
@@ -23,6 +28,7 @@ pub struct Connection {
     incoming: BytesMut,
     filled: usize,
     next_correlation: i32,
+    discards_records: bool,
 }
 
 impl Connection {
@@ -37,6 +43,7 @@ impl Connection {
             incoming: BytesMut::zeroed(READ_CHUNK),
             filled: 0,
             next_correlation: 0,
+            discards_records: false,
         })
     }
 
@@ -52,6 +59,12 @@ impl Connection {
         connection.stream.set_nonblocking(true)?;
         connection.tls = Some(Box::new(tls));
         Ok(connection)
+    }
+
+    /// Leaves arbitrary bytes in place of the records of each batch. Only for a plaintext
+    /// connection with one fetch in flight and no other requests.
+    pub fn discard_records(&mut self) {
+        self.discards_records = true;
     }
 
     pub fn stream(&self) -> &TcpStream {
@@ -111,8 +124,9 @@ impl Connection {
         if self.filled == self.incoming.len() {
             self.incoming.resize(self.incoming.len() * 2, 0);
         }
-        let room = &mut self.incoming[self.filled..];
+        let (received, room) = self.incoming.split_at_mut(self.filled);
         let read = match &mut self.tls {
+            None if self.discards_records => skim(&self.stream, received, room),
             None => (&self.stream).read(room),
             Some(tls) => decrypt(tls, &self.stream, room),
         };
@@ -125,7 +139,7 @@ impl Connection {
         };
         self.filled += n;
         // A short read drained the socket; skip the extra read that would confirm it.
-        Ok(self.tls.is_none() && self.filled < self.incoming.len())
+        Ok(self.tls.is_none() && !self.discards_records && self.filled < self.incoming.len())
     }
 
     /// Takes the receive buffer, so that frames can be parsed while requests are sent.
@@ -141,6 +155,20 @@ impl Connection {
             self.incoming.copy_within(received.at..received.filled, 0);
         }
         self.filled = received.filled - received.at;
+    }
+}
+
+/// Like a read into `room`, but the kernel drops the bytes instead of copying them.
+pub fn discard(stream: &TcpStream, room: &mut [u8]) -> std::io::Result<usize> {
+    Ok(recv(stream, room, RecvFlags::TRUNC)?.1)
+}
+
+/// Discards the records that follow `received`, or else reads the next headers.
+fn skim(mut stream: &TcpStream, received: &[u8], room: &mut [u8]) -> std::io::Result<usize> {
+    let space = room.len();
+    match records_ahead(received) {
+        0 => stream.read(&mut room[..space.min(SKIM_BYTES)]),
+        records => discard(stream, &mut room[..space.min(records)]),
     }
 }
 

@@ -12,12 +12,13 @@ mod header;
 mod moves;
 mod produce;
 mod setup;
+mod skim;
 mod transactions;
 
 pub use admin::{Admin, resolve, text};
 pub use bulk_topics::Leader;
 pub use calls::{parse_response, send_request};
-pub use connection::Connection;
+pub use connection::{Connection, discard};
 pub use deletion::{DELETE_TOPICS_VERSION, check_deleted, delete_request};
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
 pub use header::header;

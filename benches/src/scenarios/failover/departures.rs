@@ -33,10 +33,9 @@ pub fn run(
         true => COUNTS.to_vec(),
         false => settings.partitions.clone(),
     };
-    let repeats = if settings.quick { REPEATS_QUICK } else { REPEATS };
     for count in counts {
         for &durability in durabilities {
-            samples.extend(run_count(system, durability, place, settings, count, repeats)?);
+            samples.extend(run_count(system, durability, place, settings, count)?);
         }
     }
     Ok(samples)
@@ -49,14 +48,12 @@ struct Outcome {
     in_sync_again_ms: f64,
 }
 
-/// Starts a cluster with a topic of `count` partitions, and repeats each kind of failure.
-pub fn run_count(
+fn run_count(
     system: System,
     durability: Durability,
     place: &Place,
     settings: &Settings,
     count: i32,
-    repeats: usize,
 ) -> Result<Vec<Sample>> {
     let dir = tempfile::Builder::new().prefix("failover-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;
@@ -64,16 +61,17 @@ pub fn run_count(
     cluster.ready()?;
     let topic = {
         let mut stage = Stage::new(&cluster, system, durability, settings, place)?;
-        if system == System::Kafka && settings.warm_up > 0.0 {
+        if system == System::Kafka {
             warm_up(&mut stage, settings.warm_up)?;
         }
         stage.topic("failover", count)?
     };
+    let repeats = if settings.quick { REPEATS_QUICK } else { REPEATS };
     let mut samples = Vec::new();
     for &departure in &settings.departures {
         let mut outcomes = Vec::new();
         for _ in 0..repeats {
-            let outcome = depart_once(&mut cluster, &topic, count, departure);
+            let outcome = depart_once(&mut cluster, &topic, count, departure, true);
             outcomes.push(outcome.with_context(|| cluster.log_tail())?);
         }
         let point = format!("{}, {count} partitions", departure.name());
@@ -81,6 +79,23 @@ pub fn run_count(
     }
     cluster.kill()?;
     Ok(samples)
+}
+
+/// Kills `repeats` leaders of a running cluster, one after another. The last one stays down.
+pub fn kill_leaders(
+    cluster: &mut Cluster,
+    system: System,
+    durability: Durability,
+    place: &Place,
+    settings: &Settings,
+    repeats: usize,
+) -> Result<Sample> {
+    let count = COUNTS[0];
+    let mut stage = Stage::new(cluster, system, durability, settings, place)?;
+    let topic = stage.topic("failover", count)?;
+    let sample = stage.sample(14, &format!("{}, {count} partitions", Departure::Kill.name()));
+    let kill = |nth| depart_once(cluster, &topic, count, Departure::Kill, nth < repeats);
+    Ok(summary(sample, &(1..=repeats).map(kill).collect::<Result<Vec<_>>>()?))
 }
 
 fn summary(mut sample: Sample, outcomes: &[Outcome]) -> Sample {
@@ -93,12 +108,13 @@ fn summary(mut sample: Sample, outcomes: &[Outcome]) -> Sample {
     sample
 }
 
-/// Takes down the node that leads the most partitions, then brings it back.
+/// Takes down the node that leads the most partitions. If it `returns`, waits until it is in sync.
 fn depart_once(
     cluster: &mut Cluster,
     topic: &str,
     count: i32,
     departure: Departure,
+    returns: bool,
 ) -> Result<Outcome> {
     let step = count as usize / WATCHED_MAX + 1;
     let watched: Vec<i32> = (0..count).step_by(step).collect();
@@ -122,13 +138,17 @@ fn depart_once(
     let survivor = *survivor.context("failover needs more than one node")?;
     let lost = verification::count_lost(survivor, topic, &acknowledged)
         .with_context(|| format!("after {} of {leader}", departure.name()))?;
-    let restarted = cluster.bring_back(victim, departure)?;
-    cluster.ready()?;
-    wait_until_in_sync(cluster, topic, count)?;
+    let mut in_sync_again_ms = f64::NAN;
+    if returns {
+        let restarted = cluster.bring_back(victim, departure)?;
+        cluster.ready()?;
+        wait_until_in_sync(cluster, topic, count)?;
+        in_sync_again_ms = restarted.elapsed().as_secs_f64() * 1e3;
+    }
     Ok(Outcome {
         unavailable_ms: back.into_iter().map(|ns| ns as f64 / 1e6).collect(),
         lost,
-        in_sync_again_ms: restarted.elapsed().as_secs_f64() * 1e3,
+        in_sync_again_ms,
     })
 }
 

@@ -11,4 +11,4 @@ mod departures;
 mod verification;
 mod writers;
 
-pub use departures::{run, run_count};
+pub use departures::{kill_leaders, run};
