@@ -59,12 +59,18 @@ fn measure(cluster: &mut Cluster, count: i32, place: &Place) -> Result<Sample> {
 
     let pids = cluster.pids();
     let start = Snapshot::take(&pids, &place.dir);
-    (0..CHECKPOINTS)
-        .try_for_each(|_| write_and_await_checkpoint(&mut admin, &file, false).map(drop))?;
+    let mut written = Vec::new();
+    let mut checkpoint = |probes| -> Result<Duration> {
+        let before = Snapshot::take(&pids, &place.dir);
+        let longest = write_and_await_checkpoint(&mut admin, &file, probes)?;
+        written.push(before.until(&Snapshot::take(&pids, &place.dir)).broker_write_bytes);
+        Ok(longest)
+    };
+    (0..CHECKPOINTS).try_for_each(|_| checkpoint(false).map(drop))?;
     let usage = start.until(&Snapshot::take(&pids, &place.dir));
     let mut longest = Duration::ZERO;
     for _ in 0..CHECKPOINTS {
-        longest = longest.max(write_and_await_checkpoint(&mut admin, &file, true)?);
+        longest = longest.max(checkpoint(true)?);
     }
     admin.produce_until_acknowledged(TOPIC, 0, CHECKPOINT_LIMIT)?;
     drop(admin);
@@ -76,7 +82,9 @@ fn measure(cluster: &mut Cluster, count: i32, place: &Place) -> Result<Sample> {
     let mut sample = Sample::new(65, &point, System::Millrace, Durability::Synced);
     let each = |total: f64| total / f64::from(CHECKPOINTS);
     sample.set("CPU per checkpoint", each(usage.broker_cpu_s * 1e3));
-    sample.set("written per checkpoint", each(usage.broker_write_bytes as f64 / 1024.0));
+    // The median, because the node may zero its next WAL file during a few of the checkpoints.
+    written.sort_unstable();
+    sample.set("written per checkpoint", written[written.len() / 2] as f64 / 1024.0);
     sample.set("shard held, longest", longest.as_secs_f64() * 1e3);
     sample.set("clean stop", stop.as_secs_f64() * 1e3);
     sample.set("resident", usage.rss_bytes as f64 / f64::from(1 << 20));
