@@ -20,6 +20,7 @@ use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 const KAFKA_SURVIVES_PAUSE: &str = "broker.session.timeout.ms=3600000\n";
 /// The topics of a warm-up are removed after each slice, to bound the disk space.
 const WARM_UP_SLICE_SECONDS: f64 = 10.0;
+const NATIVE_WARM_UP_SECONDS: f64 = 2.0;
 /// Local nodes are killed if a step takes this much longer than its load.
 const STEP_SLACK: Duration = Duration::from_secs(75);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -99,7 +100,10 @@ impl Contender {
         cluster.ready()?;
         let threads = place.kafka_threads.candidates()[0];
         let nodes = self.nodes.insert(Nodes { cluster, threads, backlog: None, _dir: dir });
-        let mut left = settings.warm_up_of(system);
+        let mut left = match system {
+            System::Kafka => settings.warm_up,
+            System::Millrace => settings.warm_up.min(NATIVE_WARM_UP_SECONDS),
+        };
         while left > 0.0 {
             let (cluster, seconds) = (&nodes.cluster, left.min(WARM_UP_SLICE_SECONDS));
             let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
@@ -109,8 +113,14 @@ impl Contender {
             }
             left -= seconds;
         }
-        // The first round begins like the later ones: with a grown WAL and nothing to flush.
-        if system == System::Millrace && self.remote.is_none() && place.nodes == 1 {
+        if system == System::Kafka || self.remote.is_some() || settings.warm_up == 0.0 {
+            return Ok(());
+        }
+        // A new WAL zeroes its files until there are enough to recycle, which takes bytes, not time.
+        let mut stage = Stage::new(&nodes.cluster, system, Durability::Synced, settings, place)?;
+        watched(&nodes.cluster, 0.0, || backlog::write(&mut stage)).context("warming up")?;
+        // The first round begins like the later ones, with nothing to flush.
+        if place.nodes == 1 {
             nodes.remove_topics(system)?;
             nodes.stop_and_remove_files()?;
             nodes.cluster.start()?;
@@ -132,14 +142,9 @@ impl Contender {
             // Only Kafka has several windows between waking and parking.
             nodes.remove_topics(system)?;
         }
-        let Nodes { cluster, backlog: topic, threads: current, .. } = nodes;
+        nodes.resize_pools(threads)?;
+        let Nodes { cluster, backlog: topic, .. } = nodes;
         let sample = watched(cluster, settings.seconds, || {
-            if let Some(threads) = threads.filter(|threads| threads != current) {
-                // Neither size is known to be in effect until the change is complete.
-                *current = KafkaThreads::Best;
-                threads.apply(cluster.address())?;
-                *current = threads;
-            }
             let durability = durability_of(system);
             let mut stage = Stage::new(cluster, system, durability, settings, &self.place)?;
             match (experiment, topic) {
@@ -156,10 +161,11 @@ impl Contender {
         Ok(Sample { variant, ..sample })
     }
 
-    /// Kills leaders of a cluster, which is of no use afterwards. Kafka keeps its current threads:
-    /// its failover is a wait for a session timeout.
+    /// Kills leaders of a cluster, which is of no use afterwards. Kafka's failover is a wait for a
+    /// session timeout, so it runs only with the threads with which a killed node restarts.
     pub fn fail_over(&mut self, settings: &Settings) -> Result<Sample> {
-        let (system, threads) = (self.system, self.thread_choices()[0]);
+        let system = self.system;
+        let threads = (system == System::Kafka).then(|| self.place.kafka_threads.candidates()[0]);
         let nodes = self.nodes.as_mut().context("the nodes are not running")?;
         let repeats = match system {
             System::Kafka if settings.quick => 1,
@@ -168,6 +174,7 @@ impl Contender {
             System::Millrace => 5,
         };
         nodes.remove_topics(system)?;
+        nodes.resize_pools(threads)?;
         let (cluster, durability) = (&mut nodes.cluster, durability_of(system));
         let sample =
             failover::kill_leaders(cluster, system, durability, &self.place, settings, repeats);
@@ -209,6 +216,17 @@ impl Contender {
 }
 
 impl Nodes {
+    fn resize_pools(&mut self, threads: Option<KafkaThreads>) -> Result<()> {
+        let Some(threads) = threads.filter(|threads| *threads != self.threads) else {
+            return Ok(());
+        };
+        // Neither size is known to be in effect until the change is complete.
+        self.threads = KafkaThreads::Best;
+        watched(&self.cluster, 0.0, || threads.apply(self.cluster.address()))?;
+        self.threads = threads;
+        Ok(())
+    }
+
     /// Deletes all topics but the backlog. Waits until Kafka has removed their directories, or
     /// Millrace has renamed them.
     fn remove_topics(&self, system: System) -> Result<()> {

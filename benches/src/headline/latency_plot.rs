@@ -13,6 +13,7 @@ const TICKS: [(f64, &str); 4] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.9
 const POINTS: u32 = 54;
 const TOP: f64 = 44.0;
 const BOTTOM: f64 = 270.0;
+const LINE_HEIGHT: f64 = 17.0;
 const AXIS_WIDTH: f64 = 52.0;
 
 struct Series {
@@ -32,8 +33,10 @@ pub fn draw(results: &Results) -> Option<String> {
         svg.text((left, 26.0), "title", title);
         panel(&mut svg, (left + AXIS_WIDTH, left + width - 2.0 * MARGIN), series);
     }
+    let legend = panels.iter().map(|(_, series)| series.len()).max().unwrap_or(0);
+    let bottom = BOTTOM + LINE_HEIGHT * (legend as f64 + 1.5);
     let title = "Latency by percentile; lower is better";
-    (!panels.is_empty()).then(|| svg.finish(title, BOTTOM + 24.0, results))
+    (!panels.is_empty()).then(|| svg.finish(title, bottom, results))
 }
 
 fn series(results: &Results, experiment: Experiment, metric: &'static str) -> Vec<Series> {
@@ -83,8 +86,8 @@ fn panel(svg: &mut Svg, (left, right): (f64, f64), all: &[Series]) {
             Some((x(quantile), y(series.latencies.at(quantile)?)))
         };
         svg.line(&(0..=POINTS).filter_map(point).collect::<Vec<_>>(), series.class);
-        let level = TOP + 14.0 + 16.0 * index as f64;
-        svg.line(&[(left + 8.0, level), (left + 30.0, level)], series.class);
-        svg.text((left + 36.0, level + 4.0), "", &series.name);
+        let level = BOTTOM + 2.0 * LINE_HEIGHT + LINE_HEIGHT * index as f64;
+        svg.line(&[(left, level), (left + 22.0, level)], series.class);
+        svg.text((left + 28.0, level + 4.0), "", &series.name);
     }
 }

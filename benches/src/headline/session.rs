@@ -26,7 +26,7 @@ const RUN_SECONDS_MAX: f64 = 19.0 * 60.0;
 const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_WRITES: u32 = 1_000;
 /// The disk space of an ingest window, over all replicas.
-const INGEST_BYTES_MAX: u64 = 7_500_000_000;
+const INGEST_BYTES_MAX: u64 = 7_000_000_000;
 const CLUSTER_NODES: u16 = 3;
 /// Three JVMs on one CPU do not finish compiling in any affordable time.
 const CLUSTER_WARM_UP_SHARE: f64 = 0.5;
@@ -175,6 +175,8 @@ impl Request {
         Settings {
             seconds: self.seconds.unwrap_or(seconds),
             warm_up,
+            // The queues of three nodes on one CPU take longer to fill.
+            lead_in: self.settings.lead_in * if replicas > 1 { 2.0 } else { 1.0 },
             ingest_bytes_max: match self.remotes.is_empty() {
                 true => INGEST_BYTES_MAX / u64::from(replicas),
                 false => u64::MAX,
