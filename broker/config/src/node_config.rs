@@ -132,6 +132,8 @@ pub struct NodeConfig {
     pub durability: Durability,
     pub wal_backend: WalBackend,
     pub wal_file_bytes: u64,
+    /// The size from which batches bypass the WAL; `None` if none do.
+    pub extent_bytes_min: Option<usize>,
     /// The memory budget; `None` derives it from the cgroup's limit or the RAM.
     pub memory_bytes: Option<u64>,
     /// Partition replicas per node; `None` derives the limit from the memory budget.
@@ -246,6 +248,7 @@ impl NodeConfig {
             node_partitions_max: values.integer("millrace.node.partitions.max").map(|n| n as usize),
             tail_cache_bytes: v.size("millrace.tail.cache.bytes"),
             checkpoint_interval: v.millis("millrace.checkpoint.interval.ms"),
+            extent_bytes_min: Some(v.size("millrace.extent.min.bytes")).filter(|bytes| *bytes > 0),
             checkpoint_syncfs_partitions_min: v.size("millrace.checkpoint.syncfs.partitions"),
             stop_close_partitions_max: v.size("millrace.stop.close.partitions.max"),
             disk_reserve_bytes: u64::try_from(v.integer("millrace.disk.reserve.bytes")).ok(),

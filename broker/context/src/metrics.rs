@@ -154,6 +154,10 @@ shard_metrics! {
         produce_duplicates,
         /// Batches that were validated or recompressed off the shard because of their size.
         produce_offloaded_batches,
+        /// Runs of batches that were written only to their segment, with a reference in the WAL.
+        produce_extents,
+        /// Bytes of batches that were written only to their segment, with a reference in the WAL.
+        produce_extent_bytes,
         /// Idle producer states evicted to stay within millrace.producer.ids.max.
         producer_state_evictions,
         /// Batches of new producers rejected at millrace.producer.ids.max.

@@ -3,7 +3,8 @@
 //!
 //! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous, except
 //! for large batches (`large_batch.rs`). The payload is copied exactly once, into the WAL frame of
-//! the Raft group's open window; base offset and leader epoch are stamped there.
+//! the Raft group's open window or into an extent (`extents`); base offset and leader epoch are
+//! stamped there.
 //!
 //! Order: requests that share a partition, from clients and coordinators alike, get their offsets
 //! in arrival order. A batch that finds no room takes its partition's append lock and waits; later
@@ -276,7 +277,10 @@ impl Appender<'_> {
     /// Whether the window is temporarily too full for this batch.
     pub(crate) fn lacks_room(self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
-            let state = partition.state.borrow();
+            let (state, queues) = (partition.state.borrow(), self.shard.extent_queues());
+            if queues.takes(partition, &state, Some(part.records.len())) {
+                return queues.is_full();
+            }
             (state.group, raft_durability(&state.config))
         };
         match self.shard.raft.open_window(group, durability) {
@@ -400,13 +404,18 @@ impl Appender<'_> {
         if !self.shard.leadership().bind_metadata(partition, state.group)? {
             return Ok(Attempt::NoRoom);
         }
-        let mut window = match self.shard.raft.open_window(state.group, raft_durability(config)) {
+        // Coordinators load their partitions early in a start, before corrupt extents are evicted.
+        let size = (request.origin != Origin::Coordinator).then_some(stored.len());
+        let queues = self.shard.extent_queues();
+        let open = || self.shard.raft.open_window(state.group, raft_durability(config));
+        let mut window = match (!queues.takes(partition, &state, size)).then(open).transpose() {
             Ok(window) => window,
             Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
             Err(_) => return Err(AppendError::NotLeader),
         };
-        match window.check_room(entry::ITEM_HEADER_BYTES + stored.len()) {
+        let bytes = entry::ITEM_HEADER_BYTES + stored.len();
+        match window.as_ref().map_or_else(|| queues.check_room(bytes), |it| it.check_room(bytes)) {
             Ok(()) => {}
             Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
             // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
@@ -426,19 +435,23 @@ impl Appender<'_> {
         if state.producers.len() > known {
             self.shard.producers().producer_added();
         }
-        if let AppendOutcome::Appended { base_offset, .. } = outcome {
-            let header = entry::item_header(ItemKind::Batch, memory, partition.id, stored.len());
-            let at = window.append_all(&[&header, stored]).expect("room was checked");
-            let copy = window.bytes_mut(at.start + header.len()..at.end);
-            validated.patch(copy);
-            record::stamp(copy, base_offset, state.leader_epoch);
+        match (outcome, &mut window) {
+            (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
+                let header =
+                    entry::item_header(ItemKind::Batch, memory, partition.id, stored.len());
+                let at = window.append_all(&[&header, stored]).expect("room was checked");
+                let copy = window.bytes_mut(at.start + header.len()..at.end);
+                validated.patch(copy);
+                record::stamp(copy, base_offset, state.leader_epoch);
+            }
+            (AppendOutcome::Appended { base_offset, .. }, None) => {
+                queues.push(partition, &state, &part.records, validated, base_offset);
+            }
+            (AppendOutcome::Duplicate(_), _) => {}
         }
-        // The original of a duplicate batch is already in the log or in this window.
-        let index = match window.is_empty() {
-            true => window.ticket().index.0 - 1,
-            false => window.ticket().index.0,
-        };
-        drop(window);
+        // The original of a duplicate batch is already in the log or in this window. A queued batch
+        // has one replica, and needs no index.
+        let index = window.map_or(0, |it| it.ticket().index.0 - u64::from(it.is_empty()));
         let replica_acks = replica_acks.map(|replica_acks| (state.group, replica_acks, index));
         let log_start_offset = state.earliest_offset();
         let (base_offset, last_offset, log_append_time_ms) = match outcome {

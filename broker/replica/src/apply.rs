@@ -15,6 +15,7 @@ use record::BatchHeader;
 use runtime::Mutant;
 
 use crate::entry::{self, Item, ItemKind};
+use crate::extents::apply_reference;
 use crate::leadership::Held;
 use crate::partition::cached_bytes;
 use crate::replica_acks::ReplicaAcks;
@@ -72,7 +73,7 @@ fn unpinned(batch: Bytes) -> Bytes {
 ///
 /// After a topic changes from `disk` to `memory`, earlier batches may still await their sync. This
 /// batch is then applied with them, on commit.
-fn apply_item(
+pub(crate) fn apply_item(
     shard: &Rc<ReplicaShard>,
     partition: &Rc<Partition>,
     item: Item,
@@ -123,7 +124,8 @@ fn apply_item(
 
 /// Applies one committed entry.
 pub(crate) fn apply_entry(shard: &Rc<ReplicaShard>, committed: &Committed) {
-    let (group, index, bytes) = (committed.raft_group, committed.index, committed.payload.len());
+    let (group, index) = (committed.raft_group, committed.index);
+    let mut bytes = committed.payload.len();
     match committed.kind {
         EntryKind::Inline => apply_items(shard, group, &committed.payload, false),
         EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange
@@ -132,8 +134,9 @@ pub(crate) fn apply_entry(shard: &Rc<ReplicaShard>, committed: &Committed) {
             shard.events().metadata_committed(committed);
         }
         EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange => {}
-        EntryKind::ExtentRef => panic!("ExtentRef entries are not written by this version"),
+        EntryKind::ExtentRef => bytes += apply_reference(shard, committed),
     }
+    shard.extents.entry_applied();
     shard.replica_acks.borrow_mut().reached(group, ReplicaAcks::Held, index.0);
     shard.segment_flush.entry_applied(group, index, bytes);
     shard.flusher().flush_if_due();

@@ -65,6 +65,7 @@ impl Flusher<'_> {
         }
         storage::wal::release_slab_remainders();
         runtime::buffer_pool::release();
+        self.shard.extents.release_slab_remainder();
         runtime::fs::release_all_free_slabs();
     }
 }

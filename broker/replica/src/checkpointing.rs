@@ -157,6 +157,10 @@ impl Checkpointer<'_> {
         // A start after a crash reads everything since the last checkpoint into memory.
         let replayed_bytes_max = self.shard.node.memory.per_shard_bytes() / 4;
         self.wal_exceeds_limit()
+            || self
+                .shard
+                .extents
+                .is_checkpoint_due(WAL_FILES_MAX * self.shard.node.space().wal_file_bytes)
             || self.shard.segment_flush.since_checkpoint.get() > replayed_bytes_max
             || self.shard.checkpoints.last_checkpoint.get().elapsed() >= interval
     }
@@ -270,6 +274,7 @@ impl Checkpointer<'_> {
         self.shard.raft.checkpointed(&raft);
         self.shard.wal.release_before(raft.release_before);
         self.shard.segment_flush.checkpointed();
+        self.shard.extents.checkpointed();
         self.shard.checkpoints.checkpoint_pruned.set(settled);
         self.shard.metrics.checkpoints.add(1);
         let image = update.metadata.take().map(|metadata| metadata.image);

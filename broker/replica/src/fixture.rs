@@ -138,7 +138,7 @@ pub fn reassigned_away() -> Vec<MetadataRecord> {
 
 /// A shard that recovers from `dir` and knows no topic.
 async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>, Rc<LoneNode>) {
-    let file = format!("node.id=1\nlog.dirs={}", dir.display());
+    let file = format!("node.id=1\nmillrace.extent.min.bytes=262144\nlog.dirs={}", dir.display());
     let (config, _) = NodeConfig::from_properties(&file).unwrap();
     let node = NodeContext::new(config, context.count, |_| ());
     let directory = TopicId([1; 16]);

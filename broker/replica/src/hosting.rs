@@ -70,9 +70,14 @@ impl GroupHost<'_> {
     /// Makes everything accepted durable; the last step of a shutdown. Returns whether
     /// the segments and the checkpoint are durable too.
     pub async fn stop(self) -> bool {
-        self.shard.raft.stop();
+        let committed = async {
+            self.shard.extent_queues().wait_drained(|_| true).await;
+            self.shard.raft.stop();
+            self.shard.hosting.committed.notified().await;
+        };
         let time_limit = self.shard.node.config.stop_timeout.max(FLUSH_TIME_MIN);
-        if timeout(time_limit, self.shard.hosting.committed.notified()).await.is_err() {
+        if timeout(time_limit, committed).await.is_err() {
+            self.shard.raft.stop();
             tracing::warn!("WAL writes are stalled (disk full?): abandoning unacknowledged writes");
             return false;
         }
@@ -94,6 +99,7 @@ impl GroupHost<'_> {
 
     /// Keeps the groups found in a WAL until metadata says which are hosted here.
     pub fn keep_recovered(self, groups: Vec<RecoveredGroup>) {
+        groups.iter().for_each(|group| self.shard.extent_replay().collect(group));
         let mut recovered = self.shard.hosting.recovered.borrow_mut();
         recovered.extend(groups.into_iter().map(|g| (g.raft_group, g)));
     }

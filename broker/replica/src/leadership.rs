@@ -126,8 +126,8 @@ impl LeaderTracker<'_> {
     }
 
     fn lacks(self, committed: &Committed) -> Option<u64> {
-        if self.shard.moves().blocks(committed) {
-            // No later image is needed: the arrival applies the deferred events.
+        if self.shard.moves().blocks(committed) || self.shard.extent_replay().blocks(committed) {
+            // No later image is needed: the arrival or the replay applies the deferred events.
             return Some(0);
         }
         let required =
@@ -225,6 +225,9 @@ impl LeaderTracker<'_> {
     /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
     /// is not the leader, loses leadership or times out.
     pub async fn write_metadata_barrier(self, group: RaftGroupId) -> Option<RaftIndex> {
+        let queues = self.shard.extent_queues();
+        let drained = queues.wait_drained(|state| state.sealed && state.group == group);
+        timeout(BARRIER_TIMEOUT, drained).await.ok()?;
         let index = self.shard.image().index;
         let ticket = match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes())
         {

@@ -31,6 +31,7 @@ mod disk_monitor;
 mod drives;
 pub mod entry;
 mod events;
+mod extents;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 #[cfg(test)]
@@ -88,6 +89,7 @@ pub use disk_monitor::{DiskReport, DiskSpace, start_disk_monitor};
 pub use drives::clean_returned_drive;
 pub use entry::{Item, ItemKind};
 pub use events::{ClusterEvents, ImageSubscriber, OtherReplicas};
+pub use extents::{ExtentReplay, UnreadableExtent};
 pub use hosting::{GroupHost, replica_of};
 pub use leadership::{LeaderTracker, node_of};
 pub use log_start::{DeleteRecordsError, LogStartProposer};

@@ -28,6 +28,7 @@ use crate::checkpointing::CheckpointFailure;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::drives::space::isolates_full_drive;
+use crate::extents::{flush_all_extents, flush_extents};
 use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
 use crate::partition::cached_bytes;
@@ -374,10 +375,11 @@ impl Flusher<'_> {
                 self.shard.segment_flush.dirty.borrow().iter().map(|p| p.flush_log()).collect();
             self.shard.log_store.make_dirs(&logs).await?;
             let mut work = FlushInProgress::take(&self.shard.segment_flush);
+            let ends = flush_all_extents(self.shard, work.left.make_contiguous()).await?;
             while !work.left.is_empty() {
                 let left = work.left.make_contiguous();
                 let together = &left[..concurrent_flush_count(left)];
-                let moved = together.iter().map(|p| self.flush_partition(p, pace));
+                let moved = together.iter().map(|p| self.flush_partition(p, ends.get(&p.id), pace));
                 let moved = join_all(moved).await;
                 work.done(moved)?;
             }
@@ -406,17 +408,29 @@ impl Flusher<'_> {
         self.flush_to_segments(Pace::Throttled).await.map(drop)
     }
 
-    async fn flush_partition(self, partition: &Rc<Partition>, pace: Pace) -> Result<(), LogError> {
+    /// `until` is the result of [`flush_extents`], if this pass has called it for the partition.
+    async fn flush_partition(
+        self,
+        partition: &Rc<Partition>,
+        until: Option<&i64>,
+        pace: Pace,
+    ) -> Result<(), LogError> {
         // Later batches wait for the next pass; otherwise a steady stream would never let this one
         // end.
-        let until = partition.state.borrow().high_watermark();
+        let until = match until {
+            Some(until) => *until,
+            None => flush_extents(self.shard, partition).await?,
+        };
         let log = partition.flush_log();
         while partition.state.borrow().flushed_end() < until {
             let is_throttled = is_throttled(self.shard, pace);
             let bytes_max = if is_throttled { THROTTLED_WRITE_BYTES } else { WRITE_BYTES };
             // The write's buffer stays resident.
             let bytes_max = bytes_max.min(self.shard.node.memory.per_shard_bytes() / 64);
-            let batches = partition.state.borrow().tail.unflushed(bytes_max);
+            let mut batches = partition.state.borrow().tail.unflushed(bytes_max);
+            if partition.extents.committed_end() > until {
+                batches.retain(|batch| batch.last_offset < until);
+            }
             if batches.is_empty() {
                 return Ok(());
             }

@@ -158,6 +158,7 @@ impl LogOpener<'_> {
         } else if !partition.drive().is_online() {
             self.shard.offline().open_offline(&partition);
         }
+        self.shard.extent_replay().partition_opened(&partition);
         partition
     }
 
@@ -195,6 +196,7 @@ impl LogOpener<'_> {
             resetting: Cell::new(false),
             created_at: Cell::new(created_at),
             append_lock: Semaphore::new(1),
+            extents: Default::default(),
         })
     }
 

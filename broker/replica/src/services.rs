@@ -45,6 +45,16 @@ impl ReplicaShard {
         DiskSpace { shard: self }
     }
 
+    /// Queues large batches that are written only to their segments.
+    pub(crate) fn extent_queues(self: &Rc<Self>) -> crate::extents::ExtentQueues<'_> {
+        crate::extents::ExtentQueues { shard: self }
+    }
+
+    /// Recovers the batches that the WAL refers to.
+    pub fn extent_replay(self: &Rc<Self>) -> crate::ExtentReplay<'_> {
+        crate::ExtentReplay { shard: self }
+    }
+
     /// Flushes committed batches to segments.
     pub fn flusher(self: &Rc<Self>) -> Flusher<'_> {
         Flusher { shard: self }

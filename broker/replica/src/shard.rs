@@ -27,6 +27,7 @@ use crate::cleaner_buffer::CleanerBuffer;
 use crate::cluster_member::ClusterMember;
 use crate::disk_monitor::DiskMonitor;
 use crate::events::{ClusterEvents, ImageSubscriber};
+use crate::extents::{PartitionExtents, ShardExtents};
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
@@ -79,6 +80,8 @@ pub struct Partition {
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
+    /// Its batches on their way to the segment past the WAL.
+    pub(crate) extents: PartitionExtents,
     /// The counters of the partition's topic on this shard.
     pub(crate) traffic: Rc<TopicTraffic>,
 }
@@ -124,6 +127,7 @@ pub struct ReplicaShard {
     pub(crate) checkpoints: CheckpointState,
     pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
+    pub(crate) extents: ShardExtents,
     pub(crate) hosting: HostingState,
     pub(crate) leadership: LeadershipState,
     pub(crate) moves: crate::shard_moves::ShardMoveState,
@@ -159,6 +163,7 @@ impl ReplicaShard {
         let options = RaftOptions::new(replica_of(node.node_id()), id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
         let options = node.memory.fit_raft(options);
+        let extents = ShardExtents::new(&options);
         let metrics = node.metrics.shards[id.index()].clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         router.register(ReplicaShard {
@@ -186,6 +191,7 @@ impl ReplicaShard {
             checkpoints: CheckpointState::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
+            extents,
             hosting: HostingState::default(),
             leadership: LeadershipState::default(),
             moves: Default::default(),

@@ -92,6 +92,9 @@ pub enum BootError {
     /// A WAL stream could not be recovered.
     #[error(transparent)]
     Stream(#[from] StreamError),
+    /// Batches that the WAL refers to could not be recovered.
+    #[error(transparent)]
+    Extent(#[from] replica::UnreadableExtent),
     /// A WAL operation failed.
     #[error(transparent)]
     Wal(#[from] WalError),
@@ -359,7 +362,11 @@ async fn coordinate_boot(
     .await;
     shard.replicas.strays().collect_abandoned_replicas(&mut moved_away).await;
     let ready = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.cluster.startup().groups_ready().await })
+        shard.on(to, |there| async move {
+            there.replicas.extent_replay().wait_loaded().await?;
+            there.cluster.startup().groups_ready().await?;
+            there.replicas.extent_replay().finish().await.map_err(BootError::from)
+        })
     });
     for result in join_all(ready).await {
         result?;

@@ -15,7 +15,7 @@ pub enum EntryKind {
     Empty = 1,
     /// Record batches in their wire format.
     Inline = 2,
-    /// Reference to data that is durable elsewhere. Reserved.
+    /// A reference to record batches that are durable elsewhere on this node.
     ExtentRef = 3,
     /// A broker command without record batches.
     Control = 4,

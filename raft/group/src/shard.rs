@@ -111,8 +111,8 @@ impl<W: FrameLog> RaftShard<W> {
         }
     }
 
-    /// Proposes a separate entry after the contents of the open window. `kind` must be `Control` or
-    /// `Inline`; the other kinds are internal to this crate.
+    /// Proposes a separate entry after the contents of the open window. `kind` must be `Control`,
+    /// `Inline` or `ExtentRef`; the other kinds are internal to this crate.
     pub fn propose(
         &self,
         raft_group: RaftGroupId,
@@ -120,7 +120,7 @@ impl<W: FrameLog> RaftShard<W> {
         payload: &[u8],
     ) -> Result<WindowTicket, ProposeError> {
         assert!(
-            matches!(kind, EntryKind::Control | EntryKind::Inline),
+            matches!(kind, EntryKind::Control | EntryKind::Inline | EntryKind::ExtentRef),
             "the broker cannot propose {kind:?} entries"
         );
         let mut state = self.state.borrow_mut();

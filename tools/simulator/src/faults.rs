@@ -30,11 +30,19 @@ pub fn start_with(run: &Run, shards: usize) {
 /// Reports a violation if the last incarnation exited with an error. Faults that justify an exit
 /// take the error first.
 pub fn check_last_exit(run: &Run) {
+    if run.context.borrow().as_deref().is_some_and(has_written_extents) {
+        run.mark("batches bypassed the WAL");
+    }
     if let Some(reason) =
         run.context.take().and_then(|incarnation| incarnation.failure.get().cloned())
     {
         run.violation(format!("a node exited unexpectedly: {reason}"));
     }
+}
+
+/// Whether this incarnation of a node has written a batch only to its segment.
+pub fn has_written_extents(node: &NodeContext) -> bool {
+    node.metrics.shards.iter().any(|shard| shard.produce_extents.get() > 0)
 }
 
 /// Injects one fault after another, each preceded by a fault-free period.

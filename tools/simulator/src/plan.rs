@@ -1,6 +1,7 @@
 //! Derives a single-node run from its seed: shards, topics, clients and faults. As in swarm
 //! testing, every seed leaves something out.
 
+use crate::cluster::choice;
 use runtime::sim::World;
 
 /// Everything about a run that is decided before it begins.
@@ -34,6 +35,8 @@ pub struct Plan {
     pub checkpoint_ms: u64,
     pub tail_cache_bytes: u64,
     pub segment_bytes: u64,
+    /// 0 if every batch goes into the WAL.
+    pub extent_bytes_min: u64,
 }
 
 /// A client other than producers and consumers.
@@ -116,6 +119,11 @@ impl Fault {
 /// Free space below which produce requests are rejected.
 pub const RESERVE_BYTES: u64 = 32 << 20;
 
+/// A `millrace.extent.min.bytes` at which all or some of the simulated batches bypass the WAL.
+pub fn extent_bytes_min(seed: u64) -> u64 {
+    [1, 1, 400, 4_000][choice(seed, "extent size", 4) as usize]
+}
+
 impl Plan {
     /// Draws a plan from the world's seed.
     pub fn draw(world: &World) -> Plan {
@@ -170,6 +178,7 @@ impl Plan {
             checkpoint_ms: [100, 1_000, 5_000][below(3) as usize],
             tail_cache_bytes: [1 << 20, 2 << 20, 16 << 20][below(3) as usize],
             segment_bytes,
+            extent_bytes_min: choice(world.seed(), "extents", 2) * extent_bytes_min(world.seed()),
         }
     }
 
@@ -183,11 +192,12 @@ impl Plan {
              log.retention.check.interval.ms=2000\nlog.segment.delete.delay.ms=1000\n\
              millrace.disk.reserve.bytes={RESERVE_BYTES}\n\
              millrace.wal.file.bytes={}\nmillrace.checkpoint.interval.ms={}\n\
-             millrace.tail.cache.bytes={}\n\
+             millrace.tail.cache.bytes={}\nmillrace.extent.min.bytes={}\n\
              millrace.checkpoint.syncfs.partitions={}\nmillrace.connection.move.enable={}\n",
             self.wal_file_bytes,
             self.checkpoint_ms,
             self.tail_cache_bytes,
+            self.extent_bytes_min,
             // Sync all changed segments with one syncfs, or each one separately.
             [1, 1_000][(self.batches % 2) as usize],
             // Derived rather than drawn, so that it does not shift the random draws.

@@ -23,7 +23,7 @@ fn run_on(seed: u64, disk: DiskFaults) -> Rc<Run> {
 
 fn run_with(seed: u64, disk: DiskFaults, checkpoint_ms: u64) -> Rc<Run> {
     let world = World::with_seed(seed);
-    let plan = Plan { checkpoint_ms, ..Plan::draw(&world) };
+    let plan = Plan { checkpoint_ms, extent_bytes_min: 0, ..Plan::draw(&world) };
     let node = world.add_node("node", disk);
     let run = Run::new(world, node, plan);
     run.topics.borrow_mut().clear();

@@ -2,7 +2,8 @@
 //!
 //! When a replica goes offline, its files cannot be trusted beyond their last sync. The batches
 //! after it are still in the tail cache or in the WAL, which no checkpoint releases before this
-//! has run. One scan of the WAL serves all replicas that failed together.
+//! has run. One scan of the WAL serves all replicas that failed together. Batches that the WAL only
+//! refers to are never among them (`extents`).
 //!
 //! The WAL also holds entries that were never committed. A batch is the committed one if its
 //! leader epoch is the partition's epoch at that offset, because a leader assigns an offset once.

@@ -83,7 +83,8 @@ pub(super) async fn run_rebuild_loop(shard: Rc<ReplicaShard>) {
         let mut ready = Vec::new();
         for partition in partitions {
             let attempts = attempts.entry(partition.id).or_insert_with(Attempts::new);
-            if attempts.due > Instant::now() {
+            // Reopening truncates extents, so the checkpoint below must cover their batches.
+            if attempts.due > Instant::now() || partition.extents.has_unapplied_reference() {
                 continue;
             }
             match prepare_rebuild(&shard, &partition) {

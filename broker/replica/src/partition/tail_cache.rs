@@ -117,6 +117,12 @@ impl TailCache {
         self.batches.range(self.flushed..)
     }
 
+    /// The cached batches that begin at or after `offset`.
+    pub fn batches_from(&self, offset: i64) -> Vec<Bytes> {
+        let first = self.batches.partition_point(|b| b.base_offset < offset);
+        self.batches.range(first..).map(|b| b.bytes.clone()).collect()
+    }
+
     /// The oldest unflushed batches, up to `bytes_max` but at least one.
     pub fn unflushed(&self, bytes_max: usize) -> Vec<TailBatch> {
         let mut total = 0;

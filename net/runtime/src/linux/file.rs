@@ -2,9 +2,9 @@
 //!
 //! Bulk writes bypass the page cache: filling new pages costs several times as much as the write
 //! itself, and data that is needed again soon is in the shard's own cache. Whole blocks are
-//! gathered in a slab and written directly. Partial blocks at both ends go through the cache, so
-//! the file is never padded. Direct and buffered parts never share a block, and the kernel drops
-//! cached blocks that a direct write replaces.
+//! gathered in a slab, unless they are one aligned buffer already, and written directly. Partial
+//! blocks at both ends go through the cache, so the file is never padded. Direct and buffered parts
+//! never share a block, and the kernel drops cached blocks that a direct write replaces.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::CString;
@@ -145,6 +145,19 @@ impl File {
         let first = pieces.take(head);
         self.write_ends(pos, first).await?;
         let (mut at, mut left) = (pos + head as u64, len - head - tail);
+        if let [whole] = &pieces.0[..]
+            && (whole.as_ptr() as usize).is_multiple_of(ALIGNMENT)
+        {
+            let blocks = vec![whole.slice(..left)];
+            match Shard::current().files.write(direct, at, blocks, 0).await {
+                Err(e) if is_unsupported(&e) => {}
+                written => {
+                    written?;
+                    pieces.take(left);
+                    (at, left) = (at + left as u64, 0);
+                }
+            }
+        }
         while left > 0 {
             let part = left.min(SLAB_BYTES);
             let mut gathered = warm_buffer();

@@ -92,7 +92,10 @@ impl<'a> SegmentWriter<'a> {
     async fn execute(self, mut plan: AppendPlan, batches: &[Bytes]) -> Result<(), LogError> {
         let before = self.log.inner.borrow().state.active;
         let position = u64::from(before.log_bytes);
-        let bufs = std::mem::take(&mut plan.bufs);
+        let mut bufs = std::mem::take(&mut plan.bufs);
+        if self.log.inner.borrow().ahead.as_ref().is_some_and(|ahead| ahead.is_in_file) {
+            bufs.clear();
+        }
         self.log.write(before.base_offset, FileKind::Log, position, bufs).await?;
         let flush = self.log.inner.borrow_mut().commit(plan, batches)?;
         if flush {
@@ -102,8 +105,13 @@ impl<'a> SegmentWriter<'a> {
     }
 
     /// Closes the active segment and begins a new one at the end of the log. The segment must not
-    /// be empty. The caller holds the lock.
+    /// be empty. With batches written ahead, the roll is deferred until they are appended. The
+    /// caller holds the lock.
     pub(super) async fn roll(self, now_ms: i64) -> Result<(), LogError> {
+        if self.log.inner.borrow().ahead.is_some() {
+            self.log.inner.borrow_mut().needs_roll = true;
+            return Ok(());
+        }
         let (base, end_offset) = {
             let mut inner = self.log.inner.borrow_mut();
             let inner = &mut *inner;
@@ -131,6 +139,9 @@ impl<'a> SegmentWriter<'a> {
         inner.closed.as_mut().expect("the log is prepared").push(closed);
         inner.state.closed_bytes += closed.bytes;
         inner.state.active = ActiveState::new(end_offset, now_ms);
+        inner.needs_roll = false;
+        inner.is_full_for_extents = false;
+        inner.is_active_name_synced = false;
         Ok(())
     }
 
@@ -209,7 +220,12 @@ impl Inner {
             {
                 return Err(LogError::BatchTooLarge { bytes: header.size });
             }
-            if plan.active.should_roll(&header, &self.config, now_ms) {
+            // Batches that were written ahead stay where they are, and get a plan of their own.
+            let ends_plan = match &self.ahead {
+                Some(ahead) => header.base_offset >= ahead.end_offset,
+                None => plan.active.should_roll(&header, &self.config, now_ms),
+            };
+            if ends_plan {
                 break;
             }
             if header.partition_leader_epoch > latest_epoch {
@@ -241,6 +257,7 @@ impl Inner {
         }
         self.state.active = plan.active;
         self.state.end_offset = plan.end_offset;
+        self.release_ahead();
         self.pending.extend(&plan.pending);
         if let Some(epochs) = &mut self.epochs {
             for (epoch, start_offset) in plan.epochs {

@@ -4,7 +4,7 @@
 //! `.txnindex` and `.snapshot`, plus `leader-epoch-checkpoint` and `partition.metadata`. Kafka's
 //! tools can read the files, and Kafka can start on them.
 //!
-//! Only committed batches are flushed to segments, so an online log is never truncated. Writes go
+//! Only committed batches become part of a log, so an online log is never truncated. Writes go
 //! to the page cache; [`Log::sync`] makes them durable and returns the [`LogState`] for the
 //! checkpoint. After a crash a log is restored to that state, and the WAL replays the rest.
 
@@ -17,6 +17,7 @@ mod compaction;
 mod config;
 mod corruption;
 mod error;
+mod extents;
 mod file_check;
 mod file_names;
 mod index_check;
@@ -59,6 +60,7 @@ pub use append::Appended;
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use error::LogError;
+pub use extents::{Extents, SegmentPosition};
 pub use file_check::{FileCheck, Probe};
 pub use file_names::PARTITION_METADATA;
 pub use leader_epochs::{EpochStart, LeaderEpochs};

@@ -21,6 +21,7 @@ use runtime::sync::{Permit, Semaphore};
 use super::active_segment::PendingIndexes;
 use super::config::LogConfig;
 use super::error::LogError;
+use super::extents::WrittenAhead;
 use super::file_names::{FileKind, segment_path};
 use super::leader_epochs::LeaderEpochs;
 use super::open_files::OpenFiles;
@@ -140,8 +141,12 @@ pub(super) struct Inner {
     pub producers: Producers,
     /// The offset of a snapshot that belongs to no segment, left by a clean shutdown.
     pub loose_snapshot: Option<i64>,
-    /// The active segment is corrupt and must be rolled before the next append.
+    /// The active segment must be rolled before the first append after `ahead`.
     pub needs_roll: bool,
+    pub ahead: Option<Box<WrittenAhead>>,
+    /// An extent did not fit into the active segment.
+    pub is_full_for_extents: bool,
+    pub is_active_name_synced: bool,
     /// Files written since their last sync, each with the value of `writes` at its last write.
     pub dirty: BTreeMap<(i64, FileKind), u64>,
     pub writes: u64,
@@ -222,6 +227,9 @@ impl Log {
                 producers,
                 loose_snapshot: None,
                 needs_roll: false,
+                ahead: None,
+                is_full_for_extents: false,
+                is_active_name_synced: false,
                 dirty: BTreeMap::new(),
                 writes: 0,
                 dir_dirty: false,
@@ -272,7 +280,9 @@ impl Log {
 
     /// New settings take effect with the next append or retention.
     pub fn set_config(&self, config: Rc<LogConfig>) {
-        self.inner.borrow_mut().config = config;
+        let mut inner = self.inner.borrow_mut();
+        inner.config = config;
+        inner.is_full_for_extents = false;
     }
 
     /// First offset that may be read.

@@ -1,8 +1,8 @@
 //! Recovers a log's directory on first use after startup, so that it matches the [`LogState`].
 //!
 //! Writes after the last checkpoint may have left longer files, newer segments and unfinished
-//! renames. All such data is removed, because the WAL replays it. Segments may also be missing at
-//! the front (`missing.rs`).
+//! renames. All such data is removed, because the WAL replays it, except the bytes that the WAL
+//! refers to (`extents.rs`). Segments may also be missing at the front (`missing.rs`).
 //!
 //! [`LogState`]: super::LogState
 
@@ -54,7 +54,6 @@ impl Log {
         }
         if self.inner.borrow().needs_roll {
             SegmentWriter::of(self).roll(runtime::time::wall_clock_ms()).await?;
-            self.inner.borrow_mut().needs_roll = false;
         }
         Ok(())
     }
@@ -80,6 +79,7 @@ impl<'a> DirRecovery<'a> {
     async fn reconcile_dir(self) -> Result<(), LogError> {
         let dir = self.log.dir();
         let state = self.log.inner.borrow().state;
+        self.log.inner.borrow_mut().is_active_name_synced = false;
         if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             self.create_dir().await?;
         } else if state.active.log_bytes == 0
@@ -240,8 +240,13 @@ impl<'a> DirRecovery<'a> {
         ] {
             let expected = u64::from(bytes);
             let found = listing.get(&(base, kind)).map_or(0, |listed| listed.bytes);
-            if found > expected {
-                self.truncate(base, kind, expected).await?;
+            let mut kept = expected;
+            if let (FileKind::Log, Some(ahead)) = (kind, &mut self.log.inner.borrow_mut().ahead) {
+                kept = u64::from(ahead.active.log_bytes);
+                ahead.is_in_file &= found >= kept;
+            }
+            if found > kept {
+                self.truncate(base, kind, kept).await?;
             } else if found < expected {
                 match kind {
                     FileKind::Log => {

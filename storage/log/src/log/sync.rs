@@ -131,7 +131,7 @@ impl<'a> Syncer<'a> {
         }
     }
 
-    fn fail(self, path: &std::path::Path, error: &std::io::Error) -> LogError {
+    pub(super) fn fail(self, path: &std::path::Path, error: &std::io::Error) -> LogError {
         let failed = LogError::Failed { file: path.to_path_buf(), message: error.to_string() };
         self.log.inner.borrow_mut().failed.get_or_insert(failed).clone()
     }

@@ -61,6 +61,8 @@ pub enum Feature {
     ConnectionMoves,
     /// Most producers and consumers use a shard-direct listener
     ShardDirect,
+    /// A topic with one replica, and small batches that bypass the WAL
+    Extents,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -92,6 +94,7 @@ impl Feature {
             Feature::ConnectionMoves => 75,
             Feature::ShardDirect => 25,
             Feature::Tiered => 25,
+            Feature::Extents => 30,
             Feature::SmallVolume => 5,
         }
     }

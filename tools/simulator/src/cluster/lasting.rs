@@ -6,7 +6,7 @@
 use super::client::Client;
 use super::partition_view::PartitionView;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, bulk, stored};
+use super::{Cluster, Feature, TopicPartition, bulk, stored};
 use crate::corruption;
 use runtime::sim::{DiskOperation, FaultRule};
 use runtime::time::timeout;
@@ -89,7 +89,8 @@ pub async fn fail_partition(cluster: &Rc<Cluster>) {
     let Some(at) = at else { return };
     let mut operations = vec![DiskOperation::Write, DiskOperation::Name];
     let mut error = ErrorKind::PermissionDenied;
-    if cluster.below(3) == 0 {
+    // A node does not start while it cannot read batches that its WAL refers to.
+    if cluster.below(3) == 0 && !cluster.has(Feature::Extents) {
         operations.push(DiskOperation::Read);
         error = ErrorKind::Other;
         // A failed sync of the whole file system stops the node.

@@ -228,6 +228,9 @@ impl Plan {
         if self.has(Feature::FailingPartition) {
             self.tail_cache_bytes = 1 << 20;
         }
+        if self.has(Feature::Extents) && !self.needs_redundancy() {
+            self.topics[0].replication = 1;
+        }
         let added = [
             (Feature::ProcessCrashes, Fault::KillAfterAcknowledgement),
             (Feature::BitRot, Fault::Corruption),
@@ -433,6 +436,10 @@ impl Plan {
         if self.has(Feature::SmallBudget) {
             properties.push(("millrace.memory.bytes", 2 << (20 + 2 * self.choice("budget", 2))));
             properties.push(("millrace.node.partitions.max", 1_000));
+        }
+        if self.has(Feature::Extents) {
+            properties
+                .push(("millrace.extent.min.bytes", crate::plan::extent_bytes_min(self.seed)));
         }
         if self.has(Feature::ProducerBound) {
             properties.push(("millrace.producer.ids.max", 2 + self.choice("producers", 10)));

@@ -416,6 +416,9 @@ impl Cluster {
     /// Takes the error with which the node's last incarnation exited, if any.
     pub(super) fn take_exit_error(&self, index: usize) -> Option<String> {
         let incarnation = self.incarnations.borrow_mut()[index].take();
+        if incarnation.as_deref().is_some_and(crate::faults::has_written_extents) {
+            self.mark("batches bypassed the WAL");
+        }
         incarnation.and_then(|incarnation| incarnation.failure.get().cloned())
     }
 

@@ -1,0 +1,43 @@
+//! Large batches are written once: to their segment, with a reference in the WAL.
+//!
+//! Lives on: the shard that owns the partition. Only groups with one voter do this, because their
+//! entries are never replaced and never sent to another node.
+//!
+//! ```text
+//! queue     the batches have their offsets, and are in no Raft entry yet
+//! write     a run of them, an *extent*, is written past the end of the log and synced
+//! refer     an `ExtentRef` entry names the place and repeats the batch headers
+//! apply     the batches enter the tail cache and are acknowledged, like those of an inline entry
+//! flush     the log takes them without writing them again, and is synced
+//! ```
+//!
+//! Until the reference is proposed, nothing depends on the write, and on any obstacle the batches go
+//! into an inline entry instead. Invariants:
+//! - A partition's batches enter the Raft log in offset order: while any is queued, all later ones
+//!   are queued too.
+//! - A referenced batch is durable, and stays in place until a checkpoint covers it.
+//! - A referenced batch counts as flushed only when its log's synced state includes it. A replica
+//!   that goes offline therefore never has to read one back (`offline/backfill.rs`).
+//!
+//! | file | job |
+//! |---|---|
+//! | `reference.rs` | the payload of an `ExtentRef` entry |
+//! | `state.rs` | the state of a partition and of a shard |
+//! | `queue.rs` | decides which batches are queued |
+//! | `writer.rs` | empties a queue into extents and inline entries |
+//! | `commit.rs` | applies references, and flushes their batches |
+//! | `replay.rs` | reads referenced batches back after a restart |
+
+mod commit;
+mod queue;
+mod reference;
+mod replay;
+mod state;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub(crate) use commit::{apply_reference, flush_all_extents, flush_extents};
+pub(crate) use queue::ExtentQueues;
+pub use replay::{ExtentReplay, UnreadableExtent};
+pub(crate) use state::{PartitionExtents, ShardExtents};

@@ -1,0 +1,158 @@
+//! Extents on one shard with real files. A shard that ends without a checkpoint stands for a crash.
+
+use std::future::Future;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use metadata::{FormatVersion, MetadataRecord, PartitionId};
+use record::{BatchBuilder, ProducerFields};
+use runtime::fs::{self, File, OpenOptions};
+use storage::log::{LogError, ReadRequest};
+
+use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, on_a_shard_in};
+use crate::{AppendPart, Origin, Partition};
+
+const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+const LARGE: usize = MIB / 2;
+
+async fn finalize(bench: &Bench) {
+    bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V6 }]).await;
+}
+
+fn partition(bench: &Bench) -> Rc<Partition> {
+    bench.shard.partition(ID).unwrap()
+}
+
+fn segment(bench: &Bench) -> PathBuf {
+    partition(bench).log.dir().join("00000000000000000000.log")
+}
+
+/// Pipelines batches of producer 7 with these sequences and value sizes. Returns their offsets.
+async fn produce(bench: &Bench, batches: &[(i32, usize)]) -> Vec<i64> {
+    let append = |&(base_sequence, bytes): &(i32, usize)| {
+        let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence };
+        let mut batch = BatchBuilder::new().producer(producer);
+        batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
+        let records = Bytes::copy_from_slice(batch.finish().unwrap());
+        let part = AppendPart { slot: 0, partition: ID, records, missing: None };
+        let origin = Origin::Client { api_version: 9, all: true };
+        bench.shard.appender().append(vec![part], origin, Some(Duration::from_secs(600)))
+    };
+    let responses = bench.run_with(join_all(batches.iter().map(append))).await.concat();
+    responses.into_iter().map(|(_, response)| response.unwrap().base_offset.0).collect()
+}
+
+/// Flushes, and reads the batch at an offset from the segments.
+async fn stored(bench: &Bench, offset: i64) -> Result<Bytes, LogError> {
+    bench.shard.flusher().flush_throttled().await.unwrap();
+    let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+    partition(bench).log.read(request).await.map(|read| read.bytes)
+}
+
+/// Runs `test` on a shard that starts after a crash with a small, a large and a small batch in its
+/// WAL. The crash tore an extent that nothing refers to.
+fn after_a_crash<F: Future<Output = ()> + 'static>(
+    meanwhile: impl FnOnce(&std::path::Path),
+    test: fn(Bench) -> F,
+) {
+    let dir = tempfile::tempdir().unwrap();
+    on_a_shard_in(dir.path(), |bench| async move {
+        finalize(&bench).await;
+        for batch in [(0, 10), (1, LARGE), (2, 10)] {
+            produce(&bench, &[batch]).await;
+        }
+        assert_eq!(bench.shard.metrics.produce_extents.get(), 1);
+        let file = File::open(segment(&bench), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
+        file.write_all_at(file.len().await.unwrap(), vec![0xee; 9_000].into()).await.unwrap();
+    });
+    meanwhile(&dir.path().join("t-0"));
+    on_a_shard_in(dir.path(), test);
+}
+
+#[test]
+fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
+    on_a_shard(|bench| async move {
+        let metrics = &bench.shard.metrics;
+        assert_eq!(produce(&bench, &[(0, LARGE)]).await, [0]);
+        assert_eq!(metrics.produce_extents.get(), 0);
+        finalize(&bench).await;
+        let wal_bytes = bench.shard.wal.durable_end().offset;
+        let batches = [(1, 10), (2, LARGE), (3, 10), (2, LARGE), (4, LARGE)];
+        assert_eq!(produce(&bench, &batches).await, [1, 2, 3, 2, 4]);
+        assert!(bench.shard.wal.durable_end().offset - wal_bytes < LARGE as u64 / 8);
+        assert!(metrics.produce_extent_bytes.get() > 2 * LARGE as u64);
+        assert_eq!(partition(&bench).log.end_offset(), 0, "the log takes them at the flush");
+
+        let cached = partition(&bench).state.borrow().tail.batches_from(0);
+        for (offset, batch) in (0..).zip(&cached) {
+            assert_eq!(stored(&bench, offset).await.unwrap(), batch);
+        }
+        assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached.concat());
+        assert_eq!(partition(&bench).log.synced_state().end_offset, 5);
+    });
+}
+
+#[test]
+fn a_roll_waits_for_the_extents_and_the_next_segment_for_a_checkpoint() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        let (log, extents) = (partition(&bench).log.clone(), &bench.shard.metrics.produce_extents);
+        produce(&bench, &[(0, LARGE)]).await;
+        stored(&bench, 0).await.unwrap();
+        produce(&bench, &[(1, LARGE)]).await;
+        log.roll().await.unwrap();
+        stored(&bench, 1).await.unwrap();
+        produce(&bench, &[(2, LARGE)]).await;
+        stored(&bench, 2).await.unwrap();
+        produce(&bench, &[(3, LARGE)]).await;
+        assert_eq!(extents.get(), 2);
+        assert!(bench.shard.extents.awaits_checkpoint.get());
+        bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
+        assert_eq!(log.synced_state().active.base_offset, 2);
+        produce(&bench, &[(4, LARGE)]).await;
+        assert_eq!(extents.get(), 3);
+    });
+}
+
+#[test]
+fn a_restart_keeps_referenced_batches_and_drops_an_unreferenced_tail() {
+    after_a_crash(
+        |_| (),
+        |bench| async move {
+            assert_eq!(produce(&bench, &[(1, LARGE)]).await, [1], "a retry is deduplicated");
+            let cached = partition(&bench).state.borrow().tail.batches_from(0);
+            assert_eq!(cached.len(), 3);
+            assert_eq!(stored(&bench, 1).await.unwrap(), cached[1]);
+            assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached.concat());
+        },
+    );
+}
+
+#[test]
+fn a_lost_extent_keeps_its_offsets_and_is_not_served() {
+    after_a_crash(
+        #[allow(clippy::disallowed_methods, reason = "no shard is running")]
+        |dir| std::fs::remove_dir_all(dir).unwrap(),
+        |bench| async move {
+            bench.shard.extent_replay().finish().await.unwrap();
+            assert_eq!(partition(&bench).state.borrow().tail.start(), None);
+            assert!(matches!(stored(&bench, 1).await, Err(LogError::Corrupt { .. })));
+            assert!(stored(&bench, 0).await.is_ok() && stored(&bench, 2).await.is_ok());
+            assert_eq!(produce(&bench, &[(3, 10)]).await, [3]);
+        },
+    );
+}
+
+#[test]
+fn a_batch_whose_extent_cannot_be_written_goes_into_the_wal() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        fs::write_atomic(&*partition(&bench).log.dir(), b"not a directory").await.unwrap();
+        assert_eq!(produce(&bench, &[(0, LARGE), (1, LARGE)]).await, [0, 1]);
+        assert_eq!(bench.shard.metrics.produce_extents.get(), 0);
+        assert_eq!(bench.shard.extents.queued_bytes.get(), 0);
+    });
+}

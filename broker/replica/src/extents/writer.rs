@@ -1,0 +1,232 @@
+//! Empties a partition's queue into the Raft log, as extents where that pays and otherwise inline.
+//!
+//! One task per partition with queued batches. An extent is copied once, into a buffer that is
+//! aligned like its place in the file. The disk and the tail cache share that buffer.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_group::{Durability, EntryKind, ProposeError};
+use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
+use runtime::time::timeout;
+use storage::log::{Extents, SegmentPosition};
+
+use super::queue::ExtentQueues;
+use super::reference::ExtentRef;
+use crate::entry::{self, ItemKind};
+use crate::shard::{Partition, ReplicaShard};
+
+/// An extent takes no further batch once it has this size or count. It is copied without yielding.
+const EXTENT_BYTES_MAX: usize = 4 << 20;
+const EXTENT_BATCHES_MAX: usize = 1024;
+/// A partition's credit is at most this many times the minimum size of an extent.
+const CREDIT_EXTENTS_MAX: usize = 8;
+/// Smaller buffers do not come from slabs, which a long-lived batch would pin.
+const SLAB_BUFFER_BYTES_MIN: usize = 32 << 10;
+/// A waiting writer checks this often whether its partition or Raft group was removed.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The batches at the front of a queue that may form one extent.
+#[derive(Clone, Copy, Default)]
+struct Run {
+    batches: usize,
+    bytes: usize,
+}
+
+struct Writer<'a> {
+    shard: &'a Rc<ReplicaShard>,
+    partition: &'a Rc<Partition>,
+}
+
+/// Runs until the partition's queue is empty.
+pub(super) async fn run_writer(shard: Rc<ReplicaShard>, partition: Rc<Partition>) {
+    let writer = Writer { shard: &shard, partition: &partition };
+    while let Some(base_offset) = writer.next_offset() {
+        writer.step(base_offset).await;
+    }
+    partition.extents.stages().has_writer = false;
+    let mut writers = shard.extents.writers.borrow_mut();
+    match writers.get_mut(&partition.id) {
+        Some(count @ 2..) => *count -= 1,
+        _ => _ = writers.remove(&partition.id),
+    }
+    shard.extents.progress.notify_waiters();
+}
+
+impl Writer<'_> {
+    /// The base offset of the first queued batch. Drops those that can no longer be committed.
+    fn next_offset(&self) -> Option<i64> {
+        loop {
+            let base_offset = self.partition.extents.stages().queued.front()?.base_offset;
+            if self.is_current() {
+                return Some(base_offset);
+            }
+            self.pop(1);
+        }
+    }
+
+    /// Whether the first queued batch still has the offsets that it was assigned.
+    fn is_current(&self) -> bool {
+        let generation = self.partition.state.borrow().leadership_generation();
+        let first =
+            self.partition.extents.stages().queued.front().map(|it| it.leadership_generation);
+        first == Some(generation) && self.shard.still_has(self.partition)
+    }
+
+    fn pop(&self, batches: usize) {
+        let bytes: usize = self
+            .partition
+            .extents
+            .stages()
+            .queued
+            .drain(..batches)
+            .map(|it| it.bytes().len())
+            .sum();
+        let was_full = ExtentQueues { shard: self.shard }.is_full();
+        self.shard.extents.queued_bytes.update(|queued| queued - bytes);
+        if was_full {
+            self.shard.raft.wake_window_waiters();
+        }
+    }
+
+    /// Markers are never part of an extent: recovery must know their outcome from the WAL alone.
+    fn run(&self) -> Run {
+        let mut run = Run::default();
+        let bytes_max = EXTENT_BYTES_MAX.max(self.bytes_min());
+        for batch in self.partition.extents.stages().queued.iter().take(EXTENT_BATCHES_MAX) {
+            if batch.validated.header.is_control() || run.bytes >= bytes_max {
+                break;
+            }
+            run = Run { batches: run.batches + 1, bytes: run.bytes + batch.bytes().len() };
+        }
+        run
+    }
+
+    fn bytes_min(&self) -> usize {
+        self.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX)
+    }
+
+    fn may_write(&self) -> bool {
+        ExtentQueues { shard: self.shard }.may_write(self.partition, &self.partition.state.borrow())
+    }
+
+    /// Moves the batches from `base_offset` on into the Raft log, or waits for earlier ones.
+    async fn step(&self, base_offset: i64) {
+        let (mut run, min) = (self.run(), self.bytes_min());
+        if run.batches > 0 && self.may_write() {
+            // The bytes of an uncommitted inline batch are not at hand, and a small run may grow.
+            let follows_extent = Extents::of(&self.partition.log).end().0 == base_offset;
+            if self.partition.state.borrow().high_watermark() < base_offset
+                && !(follows_extent && run.bytes >= min)
+            {
+                let _ = timeout(RECHECK_INTERVAL, self.shard.extents.progress.notified()).await;
+                return;
+            }
+            if run.bytes + self.partition.extents.stages().credit >= min {
+                let _write = self.shard.extents.writes.acquire(1).await;
+                run = self.run();
+                if self.is_current() && self.write_extent(run).await {
+                    return;
+                }
+            }
+        }
+        for _ in 0..run.batches.max(1) {
+            if !self.append_inline().await {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the run is in the Raft log.
+    async fn write_extent(&self, run: Run) -> bool {
+        let extents = Extents::of(&self.partition.log);
+        let (written_end, position) = extents.end();
+        let earlier = self.partition.state.borrow().tail.batches_from(written_end);
+        let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
+        let (extent, batches) = self.copy(run, position % ALIGNMENT);
+        match extents.write(&earlier, extent, |start| self.refer(run, start, batches)).await {
+            Ok(is_referenced) => is_referenced,
+            Err(error) => {
+                // A lasting failure also fails the flush, which handles it.
+                tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");
+                false
+            }
+        }
+    }
+
+    /// The stored form of the run, `skew` bytes after an aligned address, and of each of its batches.
+    fn copy(&self, run: Run, skew: usize) -> (Bytes, Vec<Bytes>) {
+        let mut buffer = match skew + run.bytes {
+            bytes @ SLAB_BUFFER_BYTES_MIN..=SLAB_BYTES => {
+                self.shard.extents.slabs.borrow_mut().cut(bytes)
+            }
+            bytes => AlignedBuf::with_capacity(bytes),
+        };
+        buffer.resize(skew);
+        let mut ranges = Vec::with_capacity(run.batches);
+        for batch in self.partition.extents.stages().queued.range(..run.batches) {
+            let start = buffer.len();
+            buffer.extend_from_slice(batch.bytes());
+            batch.stamp(&mut buffer[start..]);
+            ranges.push(start..buffer.len());
+        }
+        let buffer = buffer.freeze();
+        (buffer.slice(skew..), ranges.into_iter().map(|range| buffer.slice(range)).collect())
+    }
+
+    /// Proposes the reference to a durable extent. Returns whether it did.
+    fn refer(&self, run: Run, start: SegmentPosition, batches: Vec<Bytes>) -> bool {
+        let group = self.partition.state.borrow().group;
+        let payload = ExtentRef::encode(self.partition.id, start, &batches);
+        if !self.is_current()
+            || self.partition.is_offline()
+            || self.shard.raft.propose(group, EntryKind::ExtentRef, &payload).is_err()
+        {
+            return false;
+        }
+        {
+            let (stages, min) = (&mut *self.partition.extents.stages(), self.bytes_min());
+            let base_offsets = stages.queued.iter().map(|batch| batch.base_offset);
+            stages.referenced.extend(base_offsets.zip(batches));
+            stages.credit =
+                (stages.credit + run.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
+        }
+        self.pop(run.batches);
+        self.shard.metrics.produce_extents.add(1);
+        self.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
+        true
+    }
+
+    /// Copies the first queued batch into the open window, once that has room. Returns false if the
+    /// batch can no longer be committed.
+    async fn append_inline(&self) -> bool {
+        while self.is_current() {
+            match self.try_append_inline() {
+                Ok(false) | Err(ProposeError::Backlog { .. }) => {
+                    let _ = timeout(RECHECK_INTERVAL, self.shard.raft.window_closed()).await;
+                }
+                // The batch keeps its offsets until the partition learns of the change.
+                Err(_) => runtime::time::sleep(RECHECK_INTERVAL).await,
+                Ok(true) => {
+                    self.pop(1);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Returns false if the window has no room.
+    fn try_append_inline(&self) -> Result<bool, ProposeError> {
+        let group = self.partition.state.borrow().group;
+        let mut window = self.shard.raft.open_window(group, Durability::Disk)?;
+        let stages = self.partition.extents.stages();
+        let batch = &stages.queued[0];
+        let header =
+            entry::item_header(ItemKind::Batch, false, self.partition.id, batch.bytes().len());
+        let Ok(at) = window.append_all(&[&header, batch.bytes()]) else { return Ok(false) };
+        batch.stamp(window.bytes_mut(at.start + header.len()..at.end));
+        Ok(true)
+    }
+}
