@@ -56,8 +56,8 @@ impl Flusher<'_> {
         }
     }
 
-    /// Evicts all flushed batches, and frees this thread's unused slabs and buffers. Keeping some
-    /// of the batches would keep whole slabs.
+    /// Evicts all flushed batches, so that their slabs become free, and frees the unused read
+    /// buffers. Keeping some of the batches would keep whole slabs.
     pub fn release_caches(self) {
         if self.shard.segment_flush.cached.bytes.get() >= RELEASED_BYTES_MIN {
             self.evict_to(0);
@@ -66,7 +66,6 @@ impl Flusher<'_> {
         storage::wal::release_slab_remainders();
         runtime::buffer_pool::release();
         self.shard.extents.release_slab_remainder();
-        runtime::fs::release_all_free_slabs();
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use context::memory::{CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES};
 use context::{LogRateLimiter, MemoryShare, NodeContext, ShardMetrics, Sharded};
 use futures_util::future::join_all;
+use runtime::fs::{release_all_free_slabs, release_free_slabs_slowly};
 use runtime::memory::{resident_bytes, trim_heap};
 use runtime::task::Class;
 use runtime::time::{Instant, sleep};
@@ -87,7 +88,7 @@ async fn run_memory_loop(shard: Rc<Shard>) {
         let is_short =
             resident > budget / 10 * 9 && resident > resident_min + budget / GROWTH_DIVISOR;
         if bursts.has_ended(rate, interval) || is_short {
-            release(&shard, is_short).await;
+            release(&shard, is_short, rate >= BURST_RATE_MIN).await;
             resident_min = resident_bytes().unwrap_or(0);
             tracing::debug!(is_short, before = resident, after = resident_min, "released memory");
             if resident_min > budget / 4 * 5 && warning.is_due(WARNING_INTERVAL) {
@@ -120,7 +121,7 @@ fn work_done(node: &NodeContext) -> u64 {
     node.metrics.shards.iter().map(|metrics| of_shard(metrics)).sum()
 }
 
-async fn release(shard: &Rc<Shard>, is_short: bool) {
+async fn release(shard: &Rc<Shard>, is_short: bool, has_traffic: bool) {
     shard.metrics.memory_releases.add(1);
     let on_shard = move |there: Rc<Shard>| async move {
         if let Some(server) = &*there.api.server.borrow() {
@@ -131,6 +132,10 @@ async fn release(shard: &Rc<Shard>, is_short: bool) {
             there.replicas.flusher().flush_after_burst().await;
         }
         there.replicas.flusher().release_caches();
+        match has_traffic && !is_short {
+            true => there.spawn(Class::Background, |_| release_free_slabs_slowly()),
+            false => release_all_free_slabs(),
+        }
     };
     join_all(shard.shards().map(|to| shard.on(to, on_shard))).await;
     trim_heap().await;

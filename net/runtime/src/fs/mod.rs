@@ -25,5 +25,5 @@ pub use names::{
     remove_dir_all, remove_file, rename, rename_if, sync_dir, temp_path, write_atomic,
     write_temp_file,
 };
-pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs};
+pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs, release_free_slabs_slowly};
 pub use slab_remainders::SlabRemainders;

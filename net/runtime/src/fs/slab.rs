@@ -15,6 +15,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
+use std::time::Duration;
 
 /// The size of a slab: twice the largest window of a Raft group, with headers.
 pub const SLAB_BYTES: usize = (16 << 20) + (2 << 20);
@@ -25,6 +26,7 @@ const FREE_SLABS_MAX: usize = 32;
 /// Drops between two trims of the free list. It spans many checkpoints, because the slabs in use
 /// peak while one is written.
 const TRIM_INTERVAL_DROPS: u32 = 512;
+const SLOW_RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Slabs are aligned to a huge page.
 const HUGE_PAGE: usize = 2 << 20;
 
@@ -79,6 +81,19 @@ pub fn release_free_slabs() {
 /// Returns all of this thread's free slabs to the operating system.
 pub fn release_all_free_slabs() {
     FREE_LIST.set(FreeList::new());
+}
+
+/// Returns this thread's free slabs to the operating system one at a time, and at most as many as
+/// are free now. A hypervisor that reclaims freed pages stalls the guest's disks meanwhile.
+pub async fn release_free_slabs_slowly() {
+    let free = FREE_LIST.with_borrow(|kept| kept.slabs.len());
+    // The timers do not depend on `free`, because simulated worlds share their thread's list.
+    for nth in 0..FREE_SLABS_MAX {
+        if nth < free {
+            drop(FREE_LIST.with_borrow_mut(FreeList::take));
+        }
+        crate::time::sleep(SLOW_RELEASE_INTERVAL).await;
+    }
 }
 
 /// Memory of [`SLAB_BYTES`]; not cleared.
