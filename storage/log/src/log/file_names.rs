@@ -1,5 +1,6 @@
 //! Names of the files in a partition directory, as Kafka's `LogFileUtils` makes them.
 
+use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
@@ -45,7 +46,11 @@ impl FileKind {
 
 /// `<20-digit base offset><suffix>` in `dir`.
 pub(crate) fn segment_path(dir: &Path, base_offset: i64, kind: FileKind) -> PathBuf {
-    dir.join(format!("{base_offset:020}{}", kind.suffix()))
+    // One allocation, because every read and write of a segment builds its path.
+    let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 32);
+    path.extend([dir, Path::new("")]);
+    write!(path.as_mut_os_string(), "{base_offset:020}{}", kind.suffix()).expect("a string grows");
+    path
 }
 
 /// `path` with `suffix` appended to its name.
