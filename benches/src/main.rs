@@ -147,6 +147,7 @@ fn compare_systems(
         pairs: args.blocks.unwrap_or(if settings.quick { 1 } else { 8 }),
         broker_cpus: if is_local { place.broker_cpus.clone() } else { "(remote)".to_owned() },
         load_cpus: match args.load_nap {
+            0 if settings.wait == load::Wait::Sleep => format!("{}, sleeping", args.load_cpu),
             0 => args.load_cpu.to_string(),
             nap => format!("{} with sleeps of {nap} us", args.load_cpu),
         },

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Parser, ValueEnum};
 
+use crate::load::Wait;
 use crate::scenarios::Settings;
 use crate::systems::{Bootstrap, Departure, Durability, KafkaThreads, System};
 
@@ -146,6 +147,9 @@ pub struct Args {
     /// latency); for hosts that suspend a machine whose CPUs are all busy
     #[arg(long, default_value_t = 0)]
     pub load_nap: u64,
+    /// How a paced load waits; by default it sleeps in --headline and --backends, and else spins
+    #[arg(long)]
+    load_wait: Option<Wait>,
     #[arg(long, default_value_t = 19092, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: u16,
 }
@@ -182,6 +186,11 @@ impl Args {
             lead_in,
             warm_up: self.warm_up.unwrap_or(warm_up),
             nap: Duration::from_micros(self.load_nap),
+            wait: self.load_wait.unwrap_or(if self.is_headline() {
+                Wait::Sleep
+            } else {
+                Wait::Spin
+            }),
             rates: self.rate.clone(),
             partitions: self.partitions.clone(),
             departures: self.departure.iter().map(|leave| leave.departure()).collect(),

@@ -13,7 +13,9 @@ use tempfile::TempDir;
 
 use super::experiment::{Experiment, durability_of};
 use crate::sample::Sample;
-use crate::scenarios::{Settings, Stage, backlog, failover, ping, run_shared, run_topics, warm_up};
+use crate::scenarios::{
+    Settings, Stage, backlog, failover, ingest, ping, run_shared, run_topics, warm_up,
+};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 
 /// The controller would otherwise fence its own broker after a pause.
@@ -117,8 +119,11 @@ impl Contender {
             return Ok(());
         }
         // A new WAL zeroes its files until there are enough to recycle, which takes bytes, not time.
+        // A cluster is measured at once, so it must also have touched all its buffers.
+        let bytes = settings.backlog_bytes * if place.nodes > 1 { 2 } else { 1 };
         let mut stage = Stage::new(&nodes.cluster, system, Durability::Synced, settings, place)?;
-        watched(&nodes.cluster, 0.0, || backlog::write(&mut stage)).context("warming up")?;
+        watched(&nodes.cluster, 0.0, || ingest::fill(&mut stage, "warm-up", bytes))
+            .context("warming up")?;
         // The first round begins like the later ones, with nothing to flush.
         if place.nodes == 1 {
             nodes.remove_topics(system)?;

@@ -59,7 +59,7 @@ impl Experiment {
             Experiment::Latency => (1, 4.0, 135.0),
             Experiment::Shards => (22, 1.5, 40.0),
             Experiment::StartUp => (15, 0.0, 35.0),
-            Experiment::Replicated => (4, 4.0, 270.0),
+            Experiment::Replicated => (4, 4.0, 290.0),
             Experiment::Failover => (14, 0.0, 25.0),
         }
     }

@@ -14,6 +14,7 @@ use super::results::{Results, Section};
 use crate::host::{self, hold_cpu_latency_bound, wait_for_idle_device};
 use crate::interleave::print;
 use crate::limits::Probes;
+use crate::load::Wait;
 use crate::sample::Sample;
 use crate::scenarios::{Settings, cold_start, run_own};
 use crate::systems::{Durability, MillraceOptions, Place, Remote, System};
@@ -129,7 +130,13 @@ impl Request {
         }
         let systems = self.systems.iter().map(|it| (it.name().to_owned(), it.describe(place)));
         let cpus = ("broker CPUs".to_owned(), place.broker_cpus.clone());
-        host::facts(&place.dir).into_iter().chain([host::tuning(), cpus]).chain(systems).collect()
+        let wait = if self.settings.wait == Wait::Sleep { "sleeps" } else { "spins" };
+        let load = ("paced load".to_owned(), format!("{wait} between sends and responses"));
+        host::facts(&place.dir)
+            .into_iter()
+            .chain([host::tuning(), cpus, load])
+            .chain(systems)
+            .collect()
     }
 
     fn contenders(&self, nodes: u16) -> Vec<Contender> {
@@ -181,6 +188,8 @@ impl Request {
                 true => INGEST_BYTES_MAX / u64::from(replicas),
                 false => u64::MAX,
             },
+            // Without a disk write, the load's own wake-up would be most of the latency.
+            wait: if experiment == Experiment::Shards { Wait::Spin } else { self.settings.wait },
             waits_for_device: false,
             ..self.settings.clone()
         }

@@ -72,6 +72,10 @@ impl Agent for Consumer {
         failed
     }
 
+    fn next_due_ns(&self) -> u64 {
+        u64::MAX
+    }
+
     fn is_done(&self) -> bool {
         true
     }

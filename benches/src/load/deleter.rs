@@ -39,6 +39,11 @@ impl Agent for Deleter {
         check_deleted(&parse_response::<DeleteTopicsRequest>(frame, DELETE_TOPICS_VERSION)?)
     }
 
+    /// The engine wakes when the window opens.
+    fn next_due_ns(&self) -> u64 {
+        u64::MAX
+    }
+
     fn is_done(&self) -> bool {
         self.is_deleted
     }

@@ -1,10 +1,13 @@
 //! Drives agents until the window has passed and all responses have arrived or timed out.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use rustix::event::epoll;
+use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
+use rustix::io::Errno;
+use rustix::thread::set_current_timer_slack;
 
 use super::Recorder;
 use crate::clock::now_ns;
@@ -19,20 +22,38 @@ pub trait Agent {
     fn on_response(&mut self, now: u64, frame: &Bytes, recorder: &mut Recorder) -> Result<()>;
     /// Whether no more responses are expected.
     fn is_done(&self) -> bool;
+    /// When `tick` has more to do even without a response: `u64::MAX` for never, and 0 to keep the
+    /// engine from sleeping.
+    fn next_due_ns(&self) -> u64 {
+        0
+    }
+}
+
+/// How the load waits for its next send or response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Wait {
+    /// Poll without sleeping, which occupies the load's CPU
+    Spin,
+    /// Sleep while the load is paced; a wake-up counts as latency
+    Sleep,
 }
 
 pub struct Engine {
+    pub wait: Wait,
     agents: Vec<Box<dyn Agent>>,
     epoll: rustix::fd::OwnedFd,
 }
 
 /// How long to wait for responses after the window closes.
 const DRAIN_NS: u64 = 10_000_000_000;
+/// A long sleep ends this early and the rest is spun, so that a late wake-up delays no send.
+const WAKE_EARLY_NS: u64 = 100_000;
+const SLEEP_NS_MAX: u64 = 10_000_000;
 
 impl Engine {
     pub fn new() -> Result<Engine> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        Ok(Engine { agents: Vec::new(), epoll })
+        Ok(Engine { wait: Wait::Spin, agents: Vec::new(), epoll })
     }
 
     pub fn add(&mut self, mut agent: Box<dyn Agent>) -> Result<()> {
@@ -56,8 +77,8 @@ impl Engine {
     ) -> Result<()> {
         let (mut opened, mut closed) = (false, false);
         let mut events: Vec<epoll::Event> = Vec::with_capacity(256);
-        let zero = rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 };
-        let mut last = now_ns();
+        let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let (mut last, mut spins_until) = (now_ns(), 0);
         loop {
             // The recorder may close the window early.
             let (now, window) = (now_ns(), recorder.window);
@@ -86,6 +107,17 @@ impl Engine {
             if !nap.is_zero() {
                 std::thread::sleep(nap);
             }
+            if self.wait == Wait::Sleep && now >= spins_until {
+                let edges = [window.start_ns, window.end_ns].into_iter().filter(|edge| *edge > now);
+                let due = edges.fold(self.next_due_ns().min(now + SLEEP_NS_MAX), u64::min);
+                if due > now {
+                    let early = if due - now > 2 * WAKE_EARLY_NS { WAKE_EARLY_NS } else { 0 };
+                    if self.sleep_until(due - early)? {
+                        spins_until = due;
+                    }
+                    last = now_ns().min(due);
+                }
+            }
             events.clear();
             let capacity = rustix::buffer::spare_capacity(&mut events);
             epoll::wait(&self.epoll, capacity, Some(&zero))?;
@@ -93,6 +125,28 @@ impl Engine {
                 let agent = &mut self.agents[event.data.u64() as usize];
                 receive(agent.as_mut(), recorder).context("reading responses")?;
             }
+        }
+    }
+
+    fn next_due_ns(&mut self) -> u64 {
+        let due = |agent: &mut Box<dyn Agent>| match agent.connection().has_unsent() {
+            true => 0,
+            false => agent.next_due_ns(),
+        };
+        self.agents.iter_mut().map(due).min().unwrap_or(0)
+    }
+
+    /// Returns false if a socket became readable first. The timeout of `epoll_wait` has only
+    /// milliseconds, so this polls the epoll descriptor.
+    fn sleep_until(&self, wake_ns: u64) -> Result<bool> {
+        let timeout = Timespec::try_from(Duration::from_nanos(wake_ns.saturating_sub(now_ns())))?;
+        // The default slack of 50 µs is restored at once, because brokers would inherit a change.
+        set_current_timer_slack(Some(NonZeroU64::MIN))?;
+        let ready = poll(&mut [PollFd::new(&self.epoll, PollFlags::IN)], Some(&timeout));
+        set_current_timer_slack(None)?;
+        match ready {
+            Err(Errno::INTR) => Ok(false),
+            ready => Ok(ready? == 0),
         }
     }
 }

@@ -24,7 +24,7 @@ pub use batch_maker::{BatchTemplate, ProducerIdentity};
 pub use committer::Committer;
 pub use consumer::Consumer;
 pub use deleter::Deleter;
-pub use engine::{Agent, Engine};
+pub use engine::{Agent, Engine, Wait};
 pub use group_member::{GroupMember, GroupProgress};
 pub use open_loop::{OpenLoop, OpenLoopProducer};
 pub use payload::Payload;

@@ -163,6 +163,14 @@ impl Agent for OpenLoopProducer {
         Ok(())
     }
 
+    fn next_due_ns(&self) -> u64 {
+        let is_blocked = self.in_flight.len() >= self.plan.in_flight_max;
+        match is_blocked || self.next_ns >= self.plan.end_ns as f64 {
+            true => u64::MAX,
+            false => self.next_ns.ceil() as u64,
+        }
+    }
+
     fn is_done(&self) -> bool {
         self.due.is_empty() && self.in_flight.is_empty()
     }

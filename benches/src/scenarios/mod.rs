@@ -16,7 +16,7 @@ mod fan_out;
 mod full_fetch;
 mod groups;
 mod import;
-mod ingest;
+pub mod ingest;
 mod large_batches;
 mod large_requests;
 mod link;

@@ -12,7 +12,7 @@ use super::run_topics;
 use crate::clock::now_ns;
 use crate::host::{Snapshot, Usage, settle};
 use crate::load::{
-    Consumer, Engine, OpenLoop, OpenLoopProducer, ProducerIdentity, Recorder, Window,
+    Consumer, Engine, OpenLoop, OpenLoopProducer, ProducerIdentity, Recorder, Wait, Window,
 };
 use crate::sample::Sample;
 use crate::systems::{Cluster, Departure, Durability, Place, System, tls_address};
@@ -29,6 +29,7 @@ pub struct Settings {
     pub warm_up: f64,
     /// How long the load generator sleeps per iteration.
     pub nap: Duration,
+    pub wait: Wait,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
     /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30 and 31; empty for all.
@@ -159,6 +160,7 @@ impl<'a> Stage<'a> {
 
     /// Runs the engine over the window and returns the nodes' resource usage in it.
     pub fn run(&self, engine: &mut Engine, recorder: &mut Recorder) -> Result<Usage> {
+        engine.wait = self.settings.wait;
         if self.cluster.is_remote() {
             engine.run(recorder, self.settings.nap, || (), || ())?;
             return Ok(Usage::default());
