@@ -183,6 +183,7 @@ impl ImageInstaller<'_> {
         self.shard.segment_flush.forget(partitions);
         for partition in partitions {
             self.shard.offline().detach_spill(partition);
+            self.shard.extent_queues().forget(partition);
             let held = {
                 let mut state = partition.state.borrow_mut();
                 state.waiters.close();

@@ -43,6 +43,7 @@ pub(crate) fn apply_reference(shard: &Rc<ReplicaShard>, committed: &Committed) -
         apply_item(shard, &partition, item, false);
     }
     partition.state.borrow_mut().announce();
+    shard.extent_queues().release(bytes);
     shard.extents.replayed_bytes.update(|replayed| replayed + bytes as u64);
     bytes
 }

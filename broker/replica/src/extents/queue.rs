@@ -115,6 +115,28 @@ impl ExtentQueues<'_> {
         }
     }
 
+    /// Keeps a batch until the entry that refers to it is applied.
+    pub(super) fn keep_referenced(self, partition: &Partition, base_offset: i64, batch: Bytes) {
+        self.shard.extents.queued_bytes.update(|bytes| bytes + batch.len());
+        partition.extents.stages().referenced.push_back((base_offset, batch));
+    }
+
+    /// Drops the referenced batches of a removed partition. Its writer drops the queued ones.
+    pub fn forget(self, partition: &Partition) {
+        if partition.extents.has_unapplied_reference() {
+            let referenced = std::mem::take(&mut partition.extents.stages().referenced);
+            self.release(referenced.iter().map(|(_, batch)| batch.len()).sum());
+        }
+    }
+
+    /// Records that batches of this size have left the queues.
+    pub(super) fn release(self, bytes: usize) {
+        if self.is_full() {
+            self.shard.raft.wake_window_waiters();
+        }
+        self.shard.extents.queued_bytes.update(|queued| queued - bytes);
+    }
+
     /// Waits until the Raft log has every batch of the partitions for which `is_wanted` holds.
     pub async fn wait_drained(self, is_wanted: impl Fn(&PartitionState) -> bool) {
         let has_writer = || {

@@ -116,6 +116,9 @@ impl ExtentReplay<'_> {
         for reference in references {
             let mut rest =
                 Extents::of(&partition.log).read(reference.start, reference.bytes()).await?;
+            if !self.shard.still_has(partition) {
+                return Ok(());
+            }
             for (header, header_bytes) in &reference.headers {
                 let mut batch = rest.split_to(header.size.min(rest.len()));
                 if header.base_offset < end {
@@ -125,7 +128,7 @@ impl ExtentReplay<'_> {
                     corrupt.push(header);
                     batch = with_header(header_bytes, &batch, header.size);
                 }
-                partition.extents.stages().referenced.push_back((header.base_offset, batch));
+                self.shard.extent_queues().keep_referenced(partition, header.base_offset, batch);
             }
             runtime::task::yield_if_needed().await;
         }

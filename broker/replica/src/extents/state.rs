@@ -80,6 +80,7 @@ impl PartitionExtents {
 pub(crate) struct ShardExtents {
     /// The partitions with a writer task, and how many: a removed partition's may still be running.
     pub(super) writers: RefCell<BTreeMap<PartitionId, usize>>,
+    /// The bytes of batches that are queued, or referenced and not applied yet.
     pub(super) queued_bytes: Cell<usize>,
     /// The limits of the WAL apply to the queues too.
     pub(super) queued_bytes_max: usize,

@@ -12,7 +12,6 @@ use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::time::timeout;
 use storage::log::{Extents, SegmentPosition};
 
-use super::queue::ExtentQueues;
 use super::reference::ExtentRef;
 use crate::entry::{self, ItemKind};
 use crate::shard::{Partition, ReplicaShard};
@@ -83,11 +82,7 @@ impl Writer<'_> {
             .drain(..batches)
             .map(|it| it.bytes().len())
             .sum();
-        let was_full = ExtentQueues { shard: self.shard }.is_full();
-        self.shard.extents.queued_bytes.update(|queued| queued - bytes);
-        if was_full {
-            self.shard.raft.wake_window_waiters();
-        }
+        self.shard.extent_queues().release(bytes);
     }
 
     /// Markers are never part of an extent: recovery must know their outcome from the WAL alone.
@@ -108,7 +103,7 @@ impl Writer<'_> {
     }
 
     fn may_write(&self) -> bool {
-        ExtentQueues { shard: self.shard }.may_write(self.partition, &self.partition.state.borrow())
+        self.shard.extent_queues().may_write(self.partition, &self.partition.state.borrow())
     }
 
     /// Moves the batches from `base_offset` on into the Raft log, or waits for earlier ones.
@@ -185,13 +180,13 @@ impl Writer<'_> {
         {
             return false;
         }
-        {
-            let (stages, min) = (&mut *self.partition.extents.stages(), self.bytes_min());
-            let base_offsets = stages.queued.iter().map(|batch| batch.base_offset);
-            stages.referenced.extend(base_offsets.zip(batches));
-            stages.credit =
-                (stages.credit + run.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
+        for (nth, batch) in batches.into_iter().enumerate() {
+            let base_offset = self.partition.extents.stages().queued[nth].base_offset;
+            self.shard.extent_queues().keep_referenced(self.partition, base_offset, batch);
         }
+        let (credit, min) = (self.partition.extents.stages().credit, self.bytes_min());
+        self.partition.extents.stages().credit =
+            (credit + run.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
         self.pop(run.batches);
         self.shard.metrics.produce_extents.add(1);
         self.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
