@@ -144,6 +144,10 @@ impl LogOpener<'_> {
         let drives = &self.shard.node.drives;
         let drive = match &recovered {
             Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments))),
+            // Extents were written while the node had only its first drive.
+            None if self.shard.extent_replay().refers_to(placement.id, placement.group) => {
+                DriveLease::new(drives.find(None))
+            }
             None => drives.place(placement.id, None),
         };
         let dir = drive.path.join(format!("{}-{}", topic.name, placement.id.index));

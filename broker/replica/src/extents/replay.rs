@@ -76,6 +76,11 @@ impl ExtentReplay<'_> {
         }
     }
 
+    /// Whether the recovered log of `group` refers to batches of a partition that is not open yet.
+    pub(crate) fn refers_to(self, id: PartitionId, group: RaftGroupId) -> bool {
+        self.shard.extents.replay.references.borrow().contains_key(&(id, group))
+    }
+
     /// Starts reading the extents of a partition that was just opened.
     pub(crate) fn partition_opened(self, partition: &Rc<Partition>) {
         let replay = &self.shard.extents.replay;

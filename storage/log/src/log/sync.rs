@@ -54,6 +54,10 @@ impl Log {
             Unsynced::of(self)
         };
         for (base, kind) in unsynced.files.keys() {
+            // The writer of an extent syncs the same descriptor, and only one of two concurrent
+            // syncs would see an error.
+            let is_active = (*base, *kind) == (unsynced.state.active.base_offset, FileKind::Log);
+            let _permit = if is_active { Some(self.lock().await?) } else { None };
             Syncer::of(self).sync_file(*base, *kind).await?;
         }
         if unsynced.names {
