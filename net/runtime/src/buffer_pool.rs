@@ -5,11 +5,13 @@
 //! that another thread drops goes back to its origin: a fetch reads on one shard and may be sent
 //! from another, which would otherwise collect buffers that it never uses.
 //!
-//! Invariants: a thread keeps at most [`FREE_BYTES_MAX`], and a buffer is at most twice as large as
-//! requested. A process with a small footprint keeps none.
+//! Invariants: a thread keeps at most [`FREE_BYTES_MAX`], and as much again may be on its way back.
+//! A buffer is at most twice as large as requested. A process with a small footprint keeps none.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, ThreadId};
 
@@ -32,28 +34,44 @@ struct Pool {
     /// The most recently used buffer is last.
     free: VecDeque<Vec<u8>>,
     free_bytes: usize,
-    origin: Origin,
+    origin: Arc<Origin>,
     returned: Receiver<Vec<u8>>,
 }
 
 /// The way back to the thread that allocated a buffer.
-#[derive(Clone)]
 struct Origin {
     thread: ThreadId,
     sender: Sender<Vec<u8>>,
+    /// The capacity of the buffers in the channel.
+    sent_bytes: AtomicUsize,
+}
+
+impl Origin {
+    fn send(&self, buffer: Vec<u8>) {
+        let add = |sent| Some(sent + buffer.capacity()).filter(|sent| *sent <= FREE_BYTES_MAX);
+        if self.sent_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok() {
+            drop(self.sender.send(buffer));
+        }
+    }
 }
 
 impl Pool {
     fn new() -> Pool {
         let (sender, returned) = channel();
-        let origin = Origin { thread: thread::current().id(), sender };
+        let origin =
+            Arc::new(Origin { thread: thread::current().id(), sender, sent_bytes: 0.into() });
         Pool { free: VecDeque::new(), free_bytes: 0, origin, returned }
     }
 
-    fn take(&mut self, capacity: usize) -> Vec<u8> {
+    fn receive_returned(&mut self) {
         while let Ok(buffer) = self.returned.try_recv() {
+            self.origin.sent_bytes.fetch_sub(buffer.capacity(), Ordering::Relaxed);
             self.put(buffer);
         }
+    }
+
+    fn take(&mut self, capacity: usize) -> Vec<u8> {
+        self.receive_returned();
         let fits = |buffer: &Vec<u8>| (capacity..=2 * capacity).contains(&buffer.capacity());
         let Some(buffer) = self.free.iter().rposition(fits).and_then(|at| self.free.remove(at))
         else {
@@ -100,7 +118,7 @@ pub fn freeze(mut buffer: Vec<u8>) -> Bytes {
 /// Frees this thread's unused buffers.
 pub fn release() {
     POOL.with_borrow_mut(|pool| {
-        pool.returned.try_iter().for_each(drop);
+        pool.receive_returned();
         (pool.free, pool.free_bytes) = (VecDeque::new(), 0);
     });
 }
@@ -111,7 +129,7 @@ fn is_pooled(capacity: usize) -> bool {
 
 struct Lent {
     buffer: Vec<u8>,
-    origin: Origin,
+    origin: Arc<Origin>,
 }
 
 impl AsRef<[u8]> for Lent {
@@ -128,7 +146,7 @@ impl Drop for Lent {
             let mut pool = pool.borrow_mut();
             match pool.origin.thread == self.origin.thread {
                 true => pool.put(buffer),
-                false => drop(self.origin.sender.send(buffer)),
+                false => self.origin.send(buffer),
             }
         });
     }
@@ -174,6 +192,13 @@ mod tests {
         assert_eq!(dropper.join().expect("no panic"), 0);
         drop(take(MIB / 4));
         assert_eq!(free_bytes(), MIB);
+    }
+
+    #[test]
+    fn the_buffers_on_their_way_back_are_bounded() {
+        let buffers: Vec<_> = (0..10).map(|_| filled(8 * MIB)).collect();
+        thread::spawn(move || drop(buffers)).join().expect("no panic");
+        assert_eq!(POOL.with_borrow(|pool| pool.returned.try_iter().count()), 8);
     }
 
     #[test]
