@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use runtime::sync::{Permit, Semaphore};
 use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
@@ -62,8 +63,10 @@ impl<'a> WaitingParts<'a> {
                 }
             }
         }
-        // `join_all` stops early after futures that wake themselves. The queued ones cannot.
-        let (mut outcomes, more) = join(join_all(queued), self.append_locked(first_in_queue)).await;
+        // The set stops early after futures that wake themselves. The queued ones cannot. Unlike a
+        // short `join_all`, it does not poll all of them whenever one gets its lock.
+        let queued = FuturesUnordered::from_iter(queued).collect::<Vec<_>>();
+        let (mut outcomes, more) = join(queued, self.append_locked(first_in_queue)).await;
         outcomes.extend(more);
         outcomes
     }
