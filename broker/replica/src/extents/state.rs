@@ -13,7 +13,8 @@ use runtime::sync::{Notify, Semaphore};
 use super::replay::ReplayState;
 
 /// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
-const WRITES_MAX: usize = 16;
+/// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
+const WRITES_MAX: usize = 4;
 
 /// A batch that has its offsets and is in no Raft entry yet.
 pub(super) struct QueuedBatch {
