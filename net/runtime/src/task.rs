@@ -52,7 +52,8 @@ pub async fn yield_now() {
 }
 
 /// Yields if this task has used up its time slice or urgent input is waiting. A few nanoseconds if
-/// not: call it in every loop whose length a client or a file decides.
+/// not: call it in every loop whose length a client or a file decides. Only a background task
+/// yields to input at once; the others first run for a fraction of their slice.
 pub async fn yield_if_needed() {
     world::task::yield_if_needed().await;
 }

@@ -30,6 +30,10 @@ use crate::task::Class;
 /// The most tasks polled in one phase of a turn. The reactor, the timers and remote wake-ups are
 /// checked between turns.
 const POLLS_PER_PHASE: u32 = 64;
+/// A task runs this long before it yields to pending events, unless it is background work. On a
+/// saturated shard events are always pending. A connection that yielded after each request would
+/// spread its pipelined requests over several commits, and their responses over several sends.
+const RUN_NS_MIN: u64 = 100_000;
 /// The activity of the executor itself, in the log line of a stall.
 const REACTOR_ACTIVITY: &str = "timers and I/O events";
 /// The longest sleep without a timer.
@@ -50,6 +54,8 @@ pub(super) struct Executor {
     spin_ns: u64,
     realtime: Realtime,
     polled_since: Cell<u64>,
+    /// How long the running task ignores pending events.
+    run_ns_min: Cell<u64>,
     stalls: RefCell<StallDetector>,
     load: Arc<Load>,
 }
@@ -148,6 +154,7 @@ impl Executor {
             spin_ns: opts.spin.as_nanos() as u64,
             realtime: Realtime::of_this_thread(realtime_priority, is_required)?,
             polled_since: Cell::new(0),
+            run_ns_min: Cell::new(0),
             stalls: RefCell::new(StallDetector::new(Load::current())),
             load: Load::current(),
         })
@@ -211,9 +218,12 @@ impl Executor {
         drop(waker);
     }
 
-    /// Whether the running task should yield: its time slice is over, or events are pending.
+    /// Whether the running task should yield: its time slice is over, or it has had its minimum
+    /// time and events are pending.
     pub fn should_yield(&self, reactor: &Reactor) -> bool {
-        reactor.has_events() || !self.remote.woken.is_empty() || self.is_slice_used()
+        let ran_ns = now_ns().saturating_sub(self.polled_since.get());
+        let has_events = || reactor.has_events() || !self.remote.woken.is_empty();
+        ran_ns > self.slice_ns || (ran_ns >= self.run_ns_min.get() && has_events())
     }
 
     pub fn is_slice_used(&self) -> bool {
@@ -287,6 +297,7 @@ impl Executor {
         let taken = self.tasks.borrow_mut().slots[slot].as_mut().and_then(take);
         let Some((name, mut future)) = taken else { return };
         ACTIVITY.set(name);
+        self.run_ns_min.set(if header.class == Class::Background { 0 } else { RUN_NS_MIN });
         self.running.set(Some((slot, Cause::Yielded)));
         let waker = Waker::from(Arc::clone(header));
         let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
