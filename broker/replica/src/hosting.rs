@@ -60,7 +60,10 @@ impl GroupHost<'_> {
             }
             shard.hosting.committed.notify_waiters();
         };
-        task::spawn(Class::Control, commit).detach();
+        // Without peers no election depends on this loop. It then waits for the connections that
+        // are ready, so that each write carries all their requests.
+        let is_clustered = self.shard.node.config.quorum.is_clustered();
+        task::spawn(if is_clustered { Class::Control } else { Class::Latency }, commit).detach();
         self.shard.retention().run_retention();
         self.shard.compactor().run_compaction();
         self.shard.transactions().run_gauges();

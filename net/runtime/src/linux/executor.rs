@@ -64,6 +64,8 @@ pub(super) struct Executor {
 struct Tasks {
     slots: Vec<Option<Task>>,
     free: Vec<usize>,
+    /// The number of control tasks, ready or not.
+    control: usize,
 }
 
 struct Task {
@@ -180,6 +182,7 @@ impl Executor {
                 ended: AtomicBool::new(false),
                 remote: Arc::clone(&self.remote),
             });
+            tasks.control += usize::from(class == Class::Control);
             tasks.slots[slot] =
                 Some(Task { header: Arc::clone(&header), name, future: Some(future) });
             header
@@ -242,9 +245,13 @@ impl Executor {
             if done() {
                 break;
             }
+            let has_round_ended = self.ready.borrow_mut().end_turn(self.polled_since.get());
             if self.has_ready() {
                 self.realtime.ran(self.polled_since.get());
-                reactor.poll();
+                // Within a round, only a control task would run sooner for this system call.
+                if has_round_ended || self.tasks.borrow().control > 0 {
+                    reactor.poll();
+                }
             } else {
                 self.park(reactor);
             }
@@ -267,8 +274,8 @@ impl Executor {
     }
 
     fn run_tasks(&self) {
-        self.ready.borrow_mut().begin_turn();
         self.end_stretch(REACTOR_ACTIVITY);
+        self.ready.borrow_mut().begin_turn(self.polled_since.get());
         self.run_phase(Phase::Control, 2 * self.slice_ns);
         self.run_phase(Phase::Main, 2 * self.slice_ns);
         self.run_phase(Phase::Deferred, self.slice_ns);
@@ -328,6 +335,7 @@ impl Executor {
             }
             let task = slot.take();
             tasks.free.push(header.slot);
+            tasks.control -= usize::from(header.class == Class::Control);
             task
         };
         drop(task);

@@ -2,6 +2,9 @@
 //!
 //! The executor works in turns, and checks timers and sockets between them. A turn has three
 //! phases. Each is bounded in polls and in time, so no class can starve another.
+//!
+//! A round consists of the turns that poll the latency tasks that were ready when it began. A task
+//! that an event wakes during a round runs after those tasks, whenever the event is fetched.
 
 use std::collections::VecDeque;
 
@@ -9,6 +12,8 @@ use crate::task::Class;
 
 /// Other tasks polled for each background task while both are ready.
 const POLLS_PER_BACKGROUND: u32 = 16;
+/// The longest round, which bounds how long an event is left in the kernel.
+const ROUND_NS_MAX: u64 = 4_000_000;
 
 /// A part of a turn.
 #[derive(Clone, Copy)]
@@ -40,6 +45,9 @@ pub(super) struct RunQueues<T> {
     deferred: VecDeque<T>,
     background: VecDeque<T>,
     polls_since_background: u32,
+    /// The tasks at the front of `latency` that belong to the current round, and its deadline.
+    round_tasks: usize,
+    round_end_ns: u64,
 }
 
 impl<T> Default for RunQueues<T> {
@@ -51,6 +59,8 @@ impl<T> Default for RunQueues<T> {
             deferred: VecDeque::new(),
             background: VecDeque::new(),
             polls_since_background: 0,
+            round_tasks: 0,
+            round_end_ns: 0,
         }
     }
 }
@@ -72,8 +82,19 @@ impl<T> RunQueues<T> {
         control + self.latency.len() + self.deferred.len() + self.background.len()
     }
 
-    pub fn begin_turn(&mut self) {
+    pub fn begin_turn(&mut self, now_ns: u64) {
         self.control.append(&mut self.control_yielded);
+        if self.round_tasks == 0 {
+            (self.round_tasks, self.round_end_ns) = (self.latency.len(), now_ns + ROUND_NS_MAX);
+        }
+    }
+
+    /// Returns whether the round ends with this turn.
+    pub fn end_turn(&mut self, now_ns: u64) -> bool {
+        if now_ns >= self.round_end_ns {
+            self.round_tasks = 0;
+        }
+        self.round_tasks == 0
     }
 
     pub fn pop(&mut self, phase: Phase) -> Option<T> {
@@ -85,6 +106,7 @@ impl<T> RunQueues<T> {
                 return self.background.pop_front();
             }
             Phase::Main => (self.latency.pop_front())
+                .inspect(|_| self.round_tasks = self.round_tasks.saturating_sub(1))
                 .or_else(|| self.control.pop_front())
                 .or_else(|| self.control_yielded.pop_front()),
         };
@@ -119,6 +141,23 @@ mod tests {
         assert_eq!(drain(&mut queues, Phase::Control), ["tick"]);
         assert_eq!(drain(&mut queues, Phase::Main), ["produce", "commit"]);
         assert_eq!(drain(&mut queues, Phase::Deferred), ["metadata"]);
+    }
+
+    #[test]
+    fn a_round_ends_when_its_tasks_have_run_or_its_time_is_over() {
+        let mut queues = RunQueues::default();
+        queues.push("first", Class::Latency, Cause::Woken);
+        queues.push("second", Class::Latency, Cause::Woken);
+        for (task, is_last) in [("first", false), ("second", true)] {
+            queues.begin_turn(0);
+            assert_eq!(queues.pop(Phase::Main), Some(task));
+            queues.push(task, Class::Latency, Cause::Yielded);
+            assert_eq!(queues.end_turn(0), is_last, "tasks that yield do not prolong the round");
+        }
+        queues.begin_turn(1);
+        assert!(!queues.end_turn(ROUND_NS_MAX));
+        queues.begin_turn(ROUND_NS_MAX);
+        assert!(queues.end_turn(ROUND_NS_MAX + 1));
     }
 
     #[test]
