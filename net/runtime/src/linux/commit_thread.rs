@@ -27,8 +27,9 @@ use super::time::now_ns;
 
 /// Larger writes than this always go to the thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// A shard writes inline only while the average write takes less than this.
-const INLINE_NS_MAX: u64 = 250_000;
+/// A shard writes inline only while the average write takes less than this: the time slice of a
+/// task, for which the shard's other work may have to wait anyway.
+const INLINE_NS_MAX: u64 = 500_000;
 /// The latest write has a weight of 1/N in that average.
 const LATENCY_WEIGHT: u64 = 8;
 
