@@ -2,7 +2,8 @@
 //!
 //! A connection follows its traffic ([`ShardAffinity`]) unless that would pile the socket and TLS
 //! work of many clients on one core: a busy shard gets no connections, and a saturated one returns
-//! them one by one to the shards that accepted them.
+//! them one by one to the shards that accepted them. Slow readers stay on those shards too, or
+//! their unsent responses would fill the memory share of one shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,6 +23,19 @@ const TARGET_BUSY_PERCENT_MAX: u32 = 60;
 const SATURATED_PERCENT_MIN: u32 = 90;
 /// Reading a shard's CPU time is a system call, so it is done at most this often.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+/// An average over a longer time says little about the present.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// One request that writes or reads partitions.
+#[derive(Clone, Copy)]
+pub struct Traffic {
+    /// The shard of its connection.
+    pub here: ShardId,
+    /// The shard that owns most of its partitions.
+    pub owner: Option<ShardId>,
+    /// Its client has lately kept responses waiting.
+    pub is_slow: bool,
+}
 
 /// What one shard knows about the load of all shards.
 #[derive(Default)]
@@ -35,29 +49,33 @@ pub struct MovePolicy {
 struct Sample {
     at: Instant,
     busy: Duration,
-    /// Between the previous sample and this one.
-    percent: u32,
+    /// Between the previous sample and this one, unless there was no recent one.
+    percent: Option<u32>,
 }
 
 impl MovePolicy {
-    /// Counts a request that is mostly for `owner` on a connection of shard `here`, and asks for a
-    /// move if one is due. `busy` returns the CPU time that a shard has used so far.
+    /// Counts a request and asks for a move if one is due.
+    /// `busy` returns the CPU time that a shard has used so far.
     pub fn record(
         &self,
         affinity: &mut ShardAffinity,
-        (here, owner): (ShardId, Option<ShardId>),
+        Traffic { here, owner, is_slow }: Traffic,
         now: Instant,
         busy: impl Fn(ShardId) -> Duration,
     ) {
         let Some(earned) = affinity.record(owner, now) else { return };
         let percent = |shard| self.busy_percent(shard, now, &busy);
-        if earned != here {
-            if percent(earned) <= TARGET_BUSY_PERCENT_MAX {
+        let has_room = |shard| percent(shard).is_some_and(|it| it <= TARGET_BUSY_PERCENT_MAX);
+        let home = affinity.home().filter(|home| *home != here);
+        if is_slow {
+            home.into_iter().for_each(|home| affinity.request_move(here, home, now));
+        } else if earned != here {
+            if has_room(earned) {
                 affinity.request_move(here, earned, now);
             }
-        } else if let Some(home) = affinity.home().filter(|home| *home != here)
-            && percent(here) >= SATURATED_PERCENT_MIN
-            && percent(home) <= TARGET_BUSY_PERCENT_MAX
+        } else if let Some(home) = home
+            && percent(here).is_some_and(|it| it >= SATURATED_PERCENT_MIN)
+            && has_room(home)
             && self.returned.get().is_none_or(|at| now >= at + SAMPLE_INTERVAL)
         {
             self.returned.set(Some(now));
@@ -70,15 +88,19 @@ impl MovePolicy {
         shard: ShardId,
         now: Instant,
         busy: impl Fn(ShardId) -> Duration,
-    ) -> u32 {
+    ) -> Option<u32> {
         let mut samples = self.samples.borrow_mut();
-        let first = || Sample { at: now, busy: busy(shard), percent: 0 };
+        let first = || Sample { at: now, busy: busy(shard), percent: None };
         let last = samples.entry(shard).or_insert_with(first);
         let elapsed = now.saturating_duration_since(last.at);
         if elapsed >= SAMPLE_INTERVAL {
             let busy = busy(shard);
             let percent = 100.0 * busy.saturating_sub(last.busy).div_duration_f64(elapsed);
-            *last = Sample { at: now, busy, percent: percent as u32 };
+            *last = Sample {
+                at: now,
+                busy,
+                percent: (elapsed <= SAMPLE_AGE_MAX).then_some(percent as u32),
+            };
         }
         last.percent
     }
@@ -122,7 +144,8 @@ mod tests {
         for ms in millis {
             let busy =
                 |shard: ShardId| Duration::from_micros(10 * ms * percent * u64::from(shard.0));
-            policy.record(affinity, (here, Some(OWNER)), Instant::from_nanos(ms * 1_000_000), busy);
+            let traffic = Traffic { here, owner: Some(OWNER), is_slow: false };
+            policy.record(affinity, traffic, Instant::from_nanos(ms * 1_000_000), busy);
             if affinity.destination().is_some() {
                 break;
             }
@@ -133,26 +156,45 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_is_known_to_be_busy_gets_no_connection() {
+    fn a_connection_moves_only_to_a_shard_that_is_known_to_have_room() {
         for (percent, expected) in [(50, Some(OWNER)), (70, None)] {
             let policy = MovePolicy::default();
             let new =
                 |millis| sent_to(&policy, &mut ShardAffinity::default(), HOME, percent, millis);
-            assert_eq!(new(0..10), Some(OWNER));
-            assert_eq!(new(1_000..2_000), expected);
+            assert_eq!(new(0..200), None);
+            assert_eq!(new(200..1_000), expected);
+            assert_eq!(new(60_000..60_200), None, "the last sample is too old");
         }
+    }
+
+    /// The state of a connection that has moved from `HOME` to `OWNER`.
+    fn moved() -> ShardAffinity {
+        let mut moved = ShardAffinity::default();
+        assert_eq!(sent_to(&MovePolicy::default(), &mut moved, HOME, 0, 0..1_000), Some(OWNER));
+        moved
     }
 
     #[test]
     fn a_saturated_shard_returns_one_connection_per_interval() {
-        let mut moved = ShardAffinity::default();
-        sent_to(&MovePolicy::default(), &mut moved, HOME, 0, 0..10);
-        assert_eq!(sent_to(&MovePolicy::default(), &mut { moved }, OWNER, 80, 10..2_000), None);
+        assert_eq!(sent_to(&MovePolicy::default(), &mut moved(), OWNER, 80, 1_000..3_000), None);
         let policy = MovePolicy::default();
-        assert_eq!(sent_to(&policy, &mut { moved }, OWNER, 95, 10..300), Some(HOME));
-        assert_eq!(sent_to(&policy, &mut { moved }, OWNER, 95, 300..500), None);
-        assert_eq!(sent_to(&policy, &mut { moved }, OWNER, 95, 500..600), Some(HOME));
+        assert_eq!(sent_to(&policy, &mut moved(), OWNER, 95, 1_000..1_600), Some(HOME));
+        assert_eq!(sent_to(&policy, &mut moved(), OWNER, 95, 1_600..1_750), None);
+        assert_eq!(sent_to(&policy, &mut moved(), OWNER, 95, 1_750..1_850), Some(HOME));
         let accepted_here = &mut ShardAffinity::default();
-        assert_eq!(sent_to(&policy, accepted_here, OWNER, 95, 600..2_000), None);
+        assert_eq!(sent_to(&policy, accepted_here, OWNER, 95, 1_850..3_000), None);
+    }
+
+    #[test]
+    fn a_slow_reader_returns_to_the_shard_that_accepted_it_and_stays_there() {
+        for (here, expected) in [(OWNER, Some(HOME)), (HOME, None)] {
+            let (policy, mut affinity) = (MovePolicy::default(), moved());
+            for ms in 1_000..2_000 {
+                let traffic = Traffic { here, owner: Some(OWNER), is_slow: true };
+                let now = Instant::from_nanos(ms * 1_000_000);
+                policy.record(&mut affinity, traffic, now, |_| Duration::ZERO);
+            }
+            assert_eq!(affinity.destination(), expected);
+        }
     }
 }

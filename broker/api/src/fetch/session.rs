@@ -1,7 +1,7 @@
 //! Incremental fetch sessions (KIP-227; Kafka's `FetchSessionCache`, `FetchContext`).
 //!
-//! Each shard caches the sessions of the connections it accepted. A session belongs to the node,
-//! not to a connection, so it migrates when its client reconnects to another shard
+//! Each shard caches the sessions of its connections. A session belongs to the node, not to a
+//! connection, so it migrates when its client moves or reconnects to another shard
 //! (`session_migration.rs`). This module does no I/O.
 //!
 //! Bounds: [`FetchSessions::new`] takes this shard's number of slots, and its sessions hold at most
@@ -104,7 +104,7 @@ pub(super) struct SessionParts {
 /// The sessions of one shard.
 #[derive(Debug)]
 pub struct FetchSessions {
-    slots: usize,
+    pub(super) slots: usize,
     partitions_max: usize,
     by_id: HashMap<i32, Session>,
 }

@@ -31,6 +31,21 @@ pub async fn migrate_session(shard: &Rc<ApiShard>, id: i32) {
     let found = join_all(lookups).await.into_iter().flatten().next();
     if let Some(parts) = found {
         let now_ms = shard.replicas.clock_ms().max(0) as u64;
-        shard.sessions.borrow_mut().put(id, Session::from_parts(parts), now_ms);
+        claim_free_slots(shard);
+        let mut sessions = shard.sessions.borrow_mut();
+        sessions.put(id, Session::from_parts(parts), now_ms);
+        shard.metrics.fetch_sessions.set(sessions.len() as u64);
     }
+}
+
+/// Lets this shard use the slots that the others leave free, because the consumers of a hot
+/// partition gather on one shard. It always has its equal share, since it can evict only its own
+/// sessions; so a node has less than twice its slots.
+pub fn claim_free_slots(shard: &ApiShard) {
+    let of_node = shard.node.config.limits.fetch_sessions_max;
+    let others =
+        shard.node.metrics.shards.iter().enumerate().filter(|(at, _)| *at != shard.id.index());
+    let elsewhere: usize = others.map(|(_, it)| it.fetch_sessions.get() as usize).sum();
+    let equal_share = (of_node / shard.count).max(1);
+    shard.sessions.borrow_mut().slots = of_node.saturating_sub(elsewhere).max(equal_share);
 }

@@ -360,6 +360,9 @@ fn update_session(
     context: FetchContext,
     results: &mut Vec<PartitionResponse>,
 ) -> i32 {
+    if matches!(context, FetchContext::Full { .. }) {
+        Routing::of(ctx).claim_fetch_session_slots();
+    }
     let (mut sessions, now_ms) = ctx.fetch_sessions();
     let session_id = match context {
         FetchContext::Sessionless(_) => 0,

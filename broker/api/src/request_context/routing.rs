@@ -5,9 +5,11 @@ use context::Sharded;
 use metadata::{ClientListener, NodeId, broker_id};
 use protocol::ErrorCode;
 use runtime::shards::ShardId;
-use server::{Entrance, ShardAffinity};
+use server::{Entrance, ReadPace, ShardAffinity};
 
 use super::{Authorized, AuthorizedTopic, ByShard, Partition, RequestContext};
+use crate::connection_moves::Traffic;
+use crate::fetch::session_migration::claim_free_slots;
 
 /// The routing of one request.
 #[derive(Clone, Copy)]
@@ -79,9 +81,14 @@ impl<'a> Routing<'a> {
             let load = shard.node.metrics.shards[of.index()].load.get();
             load.map(|load| load.busy()).unwrap_or_default()
         };
-        connection.update_affinity(|affinity| {
-            shard.move_policy.record(affinity, (shard.id, owner), *received, busy);
-        });
+        let is_slow = connection.read_pace() == ReadPace::Slow;
+        let traffic = Traffic { here: shard.id, owner, is_slow };
+        connection.update_affinity(|it| shard.move_policy.record(it, traffic, *received, busy));
+    }
+
+    /// Prepares this shard for a new fetch session.
+    pub fn claim_fetch_session_slots(self) {
+        claim_free_slots(&self.0.shard);
     }
 
     /// Keeps the connection here for the requests in flight, which need state of this shard.
