@@ -52,7 +52,6 @@ mutants! {
     DeletedTopicKeepsFiles = "deleted-topic-keeps-files",
     DeletionForgotten = "deletion-forgotten",
     ExtentNotSynced = "extent-not-synced",
-    ExtentsTruncatedAtStart = "extents-truncated-at-start",
     FollowerAppliesTooMuch = "follower-applies-too-much",
     FollowerSkipsItsDisk = "follower-skips-its-disk",
     FullDiskDropsCommits = "full-disk-drops-commits",

@@ -15,6 +15,8 @@ mod cluster;
 mod consumer;
 #[cfg(simulation)]
 mod corruption;
+#[cfg(all(simulation, test))]
+mod extent_crashes;
 #[cfg(simulation)]
 mod faults;
 #[cfg(simulation)]

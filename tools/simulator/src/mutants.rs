@@ -50,7 +50,6 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::AcknowledgedBeforeDurable, "produce is acknowledged once offsets are assigned"),
     mutant(Mutant::CommitBeforeDurable, "an offset commit is acknowledged before it is durable"),
     mutant(Mutant::ExtentNotSynced, "the WAL refers to batches that are not synced"),
-    mutant(Mutant::ExtentsTruncatedAtStart, "a start truncates batches that the WAL refers to"),
     mutant(Mutant::CheckpointClaimsTooMuch, "entries applied during a flush count as flushed"),
     mutant(Mutant::CheckpointWithoutSync, "segments are not synced before a checkpoint"),
     mutant(Mutant::WrittenOutNotSynced, "the file system is not synced before a checkpoint"),

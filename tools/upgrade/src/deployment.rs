@@ -19,6 +19,8 @@ const SETTINGS: &str = "millrace.shards=2\nmillrace.shards.pin=false\n\
 pub struct Deployment {
     members: Vec<Member>,
     pub cluster: Cluster,
+    /// Lines for later starts, with keys that the nodes are known to support.
+    pub settings: &'static str,
 }
 
 impl Deployment {
@@ -30,7 +32,7 @@ impl Deployment {
         let members: Vec<Member> = (1..).zip(hosts).map(member).collect();
         let node = |member: &Member| Node::new(member.command(binary), member.dir.join("log"));
         let cluster = Cluster { nodes: members.iter().map(node).collect() };
-        Deployment { members, cluster }
+        Deployment { members, cluster, settings: "" }
     }
 
     pub fn requests(&self) -> Requests {
@@ -42,11 +44,12 @@ impl Deployment {
         for member in &self.members {
             member.configure(&format!(
                 "{}{SETTINGS}offsets.topic.replication.factor={}\nmillrace.metrics.listen={}\n\
-                 millrace.checkpoint.interval.ms={}\n",
+                 millrace.checkpoint.interval.ms={}\n{}",
                 member.properties(&testkit::voters(&self.members)),
                 self.members.len(),
                 member.http(),
                 checkpoint_interval.as_millis(),
+                self.settings,
             ))?;
         }
         self.cluster.nodes.iter_mut().try_for_each(Node::start)?;

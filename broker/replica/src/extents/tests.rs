@@ -125,6 +125,8 @@ fn a_restart_keeps_referenced_batches_and_drops_an_unreferenced_tail() {
             assert_eq!(produce(&bench, &[(1, LARGE)]).await, [1], "a retry is deduplicated");
             let cached = partition(&bench).state.borrow().tail.batches_from(0);
             assert_eq!(cached.len(), 3);
+            partition(&bench).log.append(&[], &[]).await.unwrap();
+            assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached[..2].concat());
             assert_eq!(stored(&bench, 1).await.unwrap(), cached[1]);
             assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached.concat());
         },

@@ -183,10 +183,7 @@ impl<'a> Extents<'a> {
     pub fn restore(self, end: SegmentPosition, end_offset: i64) {
         let mut inner = self.log.inner.borrow_mut();
         let state = inner.state;
-        if end.segment == state.active.base_offset
-            && end_offset > state.end_offset
-            && !Mutant::ExtentsTruncatedAtStart.is_on()
-        {
+        if end.segment == state.active.base_offset && end_offset > state.end_offset {
             let active = ActiveState { log_bytes: end.position, ..state.active };
             inner.ahead = Some(Box::new(WrittenAhead { active, end_offset, is_in_file: true }));
         }
