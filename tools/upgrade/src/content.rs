@@ -35,7 +35,7 @@ pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> 
     deployment.cluster.stop(TIMEOUT)?;
     if version >= 6 {
         // On a single node, the WAL then only refers to the larger batches.
-        deployment.settings = "millrace.extent.min.bytes=160\n";
+        deployment.settings = "millrace.extent.min.bytes=135\n";
     }
     deployment.start(if has_checkpoints { FREQUENT_CHECKPOINTS } else { NO_CHECKPOINTS })?;
     second_round(&requests)?;
