@@ -150,7 +150,7 @@ fn a_missing_wal_fails_startup_instead_of_being_recreated() {
 #[test]
 fn a_corrupt_wal_fails_startup_with_file_and_position() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &[]);
+    let node = Node::start(data.path(), 1, &["millrace.extent.min.bytes=0"]);
     create(&node, "damaged", 1, &[]);
     write(&node, "damaged", 0, 2_000, 1_000);
     node.kill();

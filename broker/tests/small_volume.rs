@@ -82,7 +82,7 @@ fn a_volume_filled_by_large_wal_files_opens_and_recovers() {
     small_disk::with("a_volume_filled_by_large_wal_files_opens_and_recovers", 128, |disk| {
         let data = disk.join("data");
         let large = ["millrace.wal.file.bytes=134217728", "millrace.disk.reserve.bytes=0"];
-        let node = Node::start(&data, 1, &large);
+        let node = Node::start(&data, 1, &[&large[..], &["millrace.extent.min.bytes=0"]].concat());
         create(&node, "t", 1, &KEEP_ALL);
         let accepted = fill(&node, "t", 1);
         node.kill();
