@@ -15,8 +15,9 @@ use std::time::Duration;
 const READY: Duration = Duration::from_secs(30);
 /// Within this further time, all nodes must report the same leader for every partition.
 const LEADERS: Duration = Duration::from_secs(3);
-/// All acknowledged records must be read within this time.
-const READ: Duration = Duration::from_secs(10);
+/// All acknowledged records must be read within this time. The bulk topic alone can take 400 small
+/// fetches, at 25 ms each on the slowest network.
+const READ: Duration = Duration::from_secs(20);
 /// All reassignments must end within this time; one whose seal was aborted backs off first.
 const REASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(70);
 /// All nodes must have the same metadata within this time.
