@@ -66,7 +66,7 @@ impl TimestampPatch {
         } else {
             let difference = ::crc32c::crc32c(old) ^ ::crc32c::crc32c(&new);
             let stored = layout::u32_at(batch, layout::CRC);
-            stored ^ ::crc32c::crc32c_combine(difference, 0, records.len())
+            stored ^ crate::crc32c_combine(difference, 0, records.len())
         };
         Self { attributes, max_timestamp, crc }
     }

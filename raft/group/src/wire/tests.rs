@@ -22,7 +22,7 @@ fn append(payloads: &[usize]) -> Message {
     (message.log_term, message.index, message.commit) = (4, 70, u64::MAX);
     for (position, len) in payloads.iter().enumerate() {
         let payload = Bytes::from(vec![position as u8; *len]);
-        let checksum = crc32c::crc32c(&payload);
+        let checksum = record::crc32c(&payload);
         let mut entry = raft_entry(EntryKind::Inline, payload, Some(checksum));
         (entry.term, entry.index) = (5, 71 + position as u64);
         message.entries.push(entry);
@@ -60,12 +60,12 @@ fn body_of(messages: &[Message]) -> Bytes {
     let (body, sum) = batch.take_body();
     let body = body.concat();
     assert_eq!((body.len(), batch.is_empty()), (bytes, true));
-    assert_eq!(sum, crc32c::crc32c(&body));
+    assert_eq!(sum, record::crc32c(&body));
     body.into()
 }
 
 fn decode(body: Bytes) -> Result<Vec<(RaftGroupId, Message)>, WireError> {
-    let sum = crc32c::crc32c(&body);
+    let sum = record::crc32c(&body);
     decode_messages(body, sum)
 }
 
@@ -98,7 +98,7 @@ fn a_large_payload_carries_its_checksum_which_must_match() {
     let read = decode(body.clone()).unwrap();
     assert!(read.iter().map(|(_, message)| message).eq(&messages));
     let large = &read[0].1.entries[1];
-    assert_eq!(checksum_of(large), Some(crc32c::crc32c(&large.data)));
+    assert_eq!(checksum_of(large), Some(record::crc32c(&large.data)));
     // The body's checksum is correct, but the payload or its own checksum is corrupt.
     let payload = large.data.as_ptr() as usize - body.as_ptr() as usize;
     for at in [payload - 1, payload, payload + large.data.len() - 1] {

@@ -110,7 +110,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "runtime",
         ],
     ),
-    ("raft_group", &["storage", "runtime"]),
+    ("raft_group", &["storage", "record", "runtime"]),
     ("client", &["security", "protocol", "record", "sasl", "tls"]),
     (
         "importer",
