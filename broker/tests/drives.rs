@@ -10,7 +10,7 @@ use protocol::messages::MetadataRequest;
 
 use crate::node::place::{Place, connect, create, places, read, voters, wait_in_sync, write};
 use crate::node::process::binary;
-use crate::node::requests::alter_broker;
+use crate::node::requests::{alter_broker, batch, fetch, produce};
 use crate::node::{Node, eventually};
 
 fn drive(place: &Place, name: char) -> PathBuf {
@@ -79,6 +79,28 @@ fn a_single_directory_gains_drives_and_is_emptied_and_removed() {
     let _node = Node::run(command(place, "", "bc"));
     assert_eq!(['b', 'c'].map(|name| partitions_on(place, name)), moved);
     assert_eq!(read(place, "t"), (0..80).collect());
+}
+
+#[test]
+fn batches_that_bypassed_the_wal_survive_a_crash_and_a_start_with_more_drives() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let mut without_checkpoints = command(place, "", "a");
+    without_checkpoints.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
+    let node = Node::run(without_checkpoints);
+    create(place, "t", 4, 1);
+    let large = batch(500_000, None);
+    assert_eq!(produce(&mut node.connect(), "t", 0..4, &large), [0; 4]);
+    node.kill();
+    let written = [0, 1, 2, 3].map(|index| segment_bytes(&drive(place, 'a'), index));
+    assert_eq!(written, [large.len() as u64; 4], "the batches are in their segments");
+
+    let node = Node::run(command(place, "", "cba"));
+    let response = node.connect().call_up_to(&fetch("t", 0..4), 12).unwrap();
+    let partitions = response.responses[0].partitions.iter();
+    let served = partitions.map(|it| (it.error_code, it.records.as_ref().map(|it| it.len())));
+    assert_eq!(served.collect::<Vec<_>>(), [(0, Some(large.len())); 4]);
+    assert_eq!(partitions_on(place, 'a').len(), 4);
 }
 
 #[test]

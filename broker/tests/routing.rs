@@ -84,6 +84,16 @@ fn a_connection_follows_its_traffic_and_keeps_its_sessions() {
 }
 
 #[test]
+fn one_shard_may_use_all_fetch_session_slots_of_its_node() {
+    let two = TwoShards::start("max.incremental.fetch.session.cache.slots=6");
+    let mut connection = two.node.connect();
+    // Each request is for both shards, so the connection does not move.
+    let open = fetch("t", 0..2).with_session_epoch(0);
+    let ids = (0..8).map(|_| connection.call_up_to(&open, 12).unwrap().session_id);
+    assert_eq!(ids.filter(|id| *id != 0).count(), 6);
+}
+
+#[test]
 fn a_connection_stays_when_moves_are_off() {
     let two = TwoShards::start("millrace.connection.move.enable=false");
     let mut connection = two.node.connect();

@@ -16,7 +16,7 @@ use record::{BatchBuilder, Codec, ProducerFields};
 use runtime::fs::WriteBackend;
 use runtime::shards::Context;
 use runtime::sim::{DiskFaults, DiskOperation, FaultRule, NodeHandle, World};
-use storage::log::{CompactionBounds, Log, LogConfig, LogError, LogState};
+use storage::log::{CompactionBounds, Extents, Log, LogConfig, LogError, LogState};
 use storage::wal::{FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader};
 
 const DIR: &str = "/t-0";
@@ -109,6 +109,33 @@ fn a_corrupt_segment_is_rolled_even_if_the_first_attempt_finds_the_disk_full() {
         assert!(log.append(&[], &[]).await.is_err_and(|error| error.is_disk_full()));
         log.append(&[], &[]).await.expect("there is space again");
         assert_eq!(log.sync().await.unwrap().active.base_offset, 6, "in a segment of its own");
+    });
+}
+
+#[test]
+fn an_extent_is_not_referred_to_while_an_earlier_sync_of_its_segment_is_about_to_fail() {
+    on_a_disk(|node| async move {
+        let (store, mut model) = (store(), Model::default());
+        let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..1).await;
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        append(&log, &mut model, 1..2).await;
+        assert!(Extents::of(&log).is_open());
+        node.with_disk(|disk| {
+            let (path, operation) = ("*.log".to_owned(), DiskOperation::Sync);
+            disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 });
+            disk.faults_mut().sync = Duration::from_secs(10)..Duration::from_secs(11);
+        });
+        let overtake = async {
+            while node.with_disk(|disk| disk.rules()) > 0 {
+                runtime::time::sleep(Duration::from_millis(1)).await;
+            }
+            node.with_disk(|disk| disk.faults_mut().sync = DiskFaults::default().sync);
+            Extents::of(&log).write(&[], model.append(&[2], 200, Codec::None), |_| true).await
+        };
+        let (synced, written) = join(log.sync(), overtake).await;
+        assert!(matches!(synced, Err(LogError::Failed { .. })), "{synced:?}");
+        assert!(matches!(written, Err(LogError::Failed { .. })), "{written:?}");
     });
 }
 
