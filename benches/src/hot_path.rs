@@ -80,6 +80,10 @@ fn count_memory(
     let environment =
         [("LD_PRELOAD", counter.library.as_path()), ("HOT_PATH_COUNTS", counter.counts.as_path())];
     let mut cluster = Cluster::format(system, dir.path(), place)?;
+    if system == System::Millrace {
+        // The library sees only the allocations that reach the C library.
+        cluster.add_settings("millrace.allocator.cache.bytes=0\n")?;
+    }
     cluster.start_in(&environment)?;
     cluster.ready()?;
     let mut stage = Stage::new(&cluster, system, durability, settings, place)?;

@@ -2,6 +2,11 @@
 
 use std::process::ExitCode;
 
+use runtime::allocator::CachingAllocator;
+
+#[global_allocator]
+static ALLOCATOR: CachingAllocator = CachingAllocator;
+
 #[cfg(not(simulation))]
 fn main() -> ExitCode {
     millrace::cli::run()

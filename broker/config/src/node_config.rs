@@ -136,6 +136,8 @@ pub struct NodeConfig {
     pub extent_bytes_min: Option<usize>,
     /// The memory budget; `None` derives it from the cgroup's limit or the RAM.
     pub memory_bytes: Option<u64>,
+    /// Free blocks that each shard keeps for its next allocations.
+    pub allocator_cache_bytes: usize,
     /// Partition replicas per node; `None` derives the limit from the memory budget.
     pub node_partitions_max: Option<usize>,
     /// Per shard.
@@ -245,6 +247,7 @@ impl NodeConfig {
             },
             wal_file_bytes: v.number("millrace.wal.file.bytes"),
             memory_bytes: values.integer("millrace.memory.bytes").map(|bytes| bytes as u64),
+            allocator_cache_bytes: v.size("millrace.allocator.cache.bytes"),
             node_partitions_max: values.integer("millrace.node.partitions.max").map(|n| n as usize),
             tail_cache_bytes: v.size("millrace.tail.cache.bytes"),
             checkpoint_interval: v.millis("millrace.checkpoint.interval.ms"),

@@ -4,9 +4,11 @@
 //! usually 30 s. So waiting requests are only listed here, and a sweep every [`SWEEP_INTERVAL`] expires
 //! the overdue ones. A timeout may be that much late; Kafka's purgatory promises no better.
 //!
-//! Bound: one entry per request of the last sweep interval, 24 bytes each plus the request's join.
+//! Bound: at most one entry per request of the last sweep interval, 24 bytes each plus its join.
+//! A new request drops the oldest completed ones, so that their memory is reused at once.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ type Waiting = (Instant, Weak<ProduceJoin>);
 /// The deadlines of a shard's pending produce requests.
 #[derive(Default)]
 pub struct ProduceTimeouts {
-    waiting: Rc<RefCell<Vec<Waiting>>>,
+    waiting: Rc<RefCell<VecDeque<Waiting>>>,
 }
 
 impl ProduceTimeouts {
@@ -32,7 +34,10 @@ impl ProduceTimeouts {
     pub fn watch(&self, join: &Rc<ProduceJoin>, time_limit: Duration) {
         let mut waiting = self.waiting.borrow_mut();
         let asleep = waiting.is_empty();
-        waiting.push((Instant::now() + time_limit, Rc::downgrade(join)));
+        while waiting.front().is_some_and(|(_, join)| join.strong_count() == 0) {
+            waiting.pop_front();
+        }
+        waiting.push_back((Instant::now() + time_limit, Rc::downgrade(join)));
         drop(waiting);
         if asleep {
             let waiting = self.waiting.clone();
@@ -42,7 +47,7 @@ impl ProduceTimeouts {
 }
 
 /// Runs until no request is waiting, so an idle shard has no timer.
-async fn run_sweep_loop(waiting: Rc<RefCell<Vec<Waiting>>>) {
+async fn run_sweep_loop(waiting: Rc<RefCell<VecDeque<Waiting>>>) {
     loop {
         time::sleep(SWEEP_INTERVAL).await;
         let now = Instant::now();

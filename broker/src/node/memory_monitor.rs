@@ -132,6 +132,7 @@ async fn release(shard: &Rc<Shard>, is_short: bool, has_traffic: bool) {
             there.replicas.flusher().flush_after_burst().await;
         }
         there.replicas.flusher().release_caches();
+        runtime::allocator::release_cache();
         match has_traffic && !is_short {
             true => there.spawn(Class::Background, |_| release_free_slabs_slowly()),
             false => release_all_free_slabs(),

@@ -82,6 +82,7 @@ impl Shard {
 
     /// Starts the tasks that live as long as the shard. The first keeps every service alive.
     pub fn start_tasks(self: &Rc<Self>) {
+        runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host().start(PeerTransport::new(&self.cluster));
         self.catalog.start();

@@ -21,6 +21,7 @@
     reason = "this crate is what the rest of the workspace uses instead"
 )]
 
+pub mod allocator;
 pub mod buffer_pool;
 pub mod collections;
 pub mod fs;

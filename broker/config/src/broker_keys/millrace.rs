@@ -46,6 +46,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Maximum partition replicas on a node; requests that would add more fail with POLICY_VIOLATION. Unset: one per 25 KiB of the memory budget."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
         .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments. A small memory budget lowers the default."),
+    int("millrace.allocator.cache.bytes").default("4194304").valid(Between(0, 1 << 26))
+        .applied("Bytes of small freed memory blocks that each shard keeps for reuse. 0 turns this cache off, as heap profilers need; so does a memory budget below 512 MiB per shard."),
     long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
         .applied("Committed bytes of one Raft group by which an in-sync replica may lag before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
     long("millrace.checkpoint.interval.ms").default("10000").valid(AtLeast(100))
