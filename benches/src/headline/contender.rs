@@ -23,6 +23,9 @@ const KAFKA_SURVIVES_PAUSE: &str = "broker.session.timeout.ms=3600000\n";
 /// The topics of a warm-up are removed after each slice, to bound the disk space.
 const WARM_UP_SLICE_SECONDS: f64 = 10.0;
 const NATIVE_WARM_UP_SECONDS: f64 = 2.0;
+/// After its warm-up a new node trims its WAL. A hypervisor also reclaims the freed memory, every
+/// two seconds, and stalls the disk meanwhile.
+const REST_AFTER_WARM_UP: Duration = Duration::from_secs(7);
 /// Local nodes are killed if a step takes this much longer than its load.
 const STEP_SLACK: Duration = Duration::from_secs(75);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -122,7 +125,8 @@ impl Contender {
         // A cluster is measured at once, so it must also have touched all its buffers.
         let bytes = settings.backlog_bytes * if place.nodes > 1 { 2 } else { 1 };
         let mut stage = Stage::new(&nodes.cluster, system, Durability::Synced, settings, place)?;
-        watched(&nodes.cluster, 0.0, || ingest::fill(&mut stage, "warm-up", bytes))
+        let fill = if place.nodes > 1 { ingest::fill } else { ingest::fill_through_wal };
+        watched(&nodes.cluster, 0.0, || fill(&mut stage, "warm-up", bytes))
             .context("warming up")?;
         // The first round begins like the later ones, with nothing to flush.
         if place.nodes == 1 {
@@ -130,6 +134,9 @@ impl Contender {
             nodes.stop_and_remove_files()?;
             nodes.cluster.start()?;
             nodes.cluster.ready()?;
+            if settings.waits_for_device && !settings.quick {
+                std::thread::sleep(REST_AFTER_WARM_UP);
+            }
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::systems::{Durability, MillraceOptions, Place, Remote, System};
 
 const ROUNDS: usize = 3;
 /// Added to the budget for starting the shared nodes, besides their warm-up.
-const START_SECONDS: f64 = 45.0;
+const START_SECONDS: f64 = 80.0;
 /// No experiment begins that could end after this time.
 const RUN_SECONDS_MAX: f64 = 19.0 * 60.0;
 const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -19,6 +19,9 @@ pub const BIG_BATCHES: Ingest =
     Ingest { scenario: 4, record_bytes: 1024, batch_bytes: 1 << 20, batches_per_request: 1 };
 pub const SMALL_RECORDS: Ingest =
     Ingest { scenario: 5, record_bytes: 100, batch_bytes: 64 << 10, batches_per_request: 16 };
+/// Too small to bypass Millrace's WAL.
+const WAL_BATCHES: Ingest =
+    Ingest { scenario: 4, record_bytes: 1024, batch_bytes: 24 << 10, batches_per_request: 16 };
 
 pub const PARTITIONS: i32 = 16;
 const PRODUCERS: usize = 4;
@@ -58,10 +61,19 @@ pub fn saturate(stage: &mut Stage<'_>, topic: &str, kind: &Ingest) -> Result<(Re
 
 /// Creates a topic that holds `bytes` in large batches, written to the device.
 pub fn fill(stage: &mut Stage<'_>, purpose: &str, bytes: u64) -> Result<String> {
+    fill_with(stage, purpose, bytes, &BIG_BATCHES)
+}
+
+/// Like [`fill`], in batches that all pass through Millrace's WAL.
+pub fn fill_through_wal(stage: &mut Stage<'_>, purpose: &str, bytes: u64) -> Result<String> {
+    fill_with(stage, purpose, bytes, &WAL_BATCHES)
+}
+
+fn fill_with(stage: &mut Stage<'_>, purpose: &str, bytes: u64, kind: &Ingest) -> Result<String> {
     let topic = stage.topic(purpose, PARTITIONS)?;
     let mut recorder = Recorder::new(stage.window(FILL_SECONDS_MAX));
     recorder.bytes_max = bytes;
-    let mut engine = producers(stage, &topic, &BIG_BATCHES, recorder.window)?;
+    let mut engine = producers(stage, &topic, kind, recorder.window)?;
     engine.run(&mut recorder, stage.settings.nap, || (), || ())?;
     let errors = &recorder.errors;
     ensure!(recorder.is_full(), "{topic} did not accept {bytes} bytes; error codes: {errors:?}");
