@@ -10,8 +10,15 @@ use crate::scenarios::Settings;
 use crate::systems::{Bootstrap, Departure, Durability, KafkaThreads, System};
 
 /// Options whose values a headline run chooses itself.
-const FIXED_IN_HEADLINE: [&str; 6] =
-    ["against_itself", "durability", "unprivileged", "rate", "partitions", "departure"];
+const FIXED_IN_HEADLINE: [&str; 7] = [
+    "against_itself",
+    "durability",
+    "unprivileged",
+    "rate",
+    "total_rate",
+    "partitions",
+    "departure",
+];
 
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Side {
@@ -90,6 +97,9 @@ pub struct Args {
     /// Rates of scenarios 1 and 3; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
+    /// Records per second in scenarios 9 and 24, for hosts that their default rates saturate
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
     /// default
     #[arg(long, value_delimiter = ',')]
@@ -192,6 +202,7 @@ impl Args {
                 Wait::Spin
             }),
             rates: self.rate.clone(),
+            total_rate: self.total_rate,
             partitions: self.partitions.clone(),
             departures: self.departure.iter().map(|leave| leave.departure()).collect(),
             backlog_bytes: self.backlog_mb.unwrap_or(backlog_mb) * 1_000_000,

@@ -19,6 +19,9 @@ pub fn text(conditions: &Conditions, rows: &[Row], all: &[Measured]) -> String {
     for (side, system) in conditions.systems.iter().enumerate() {
         let _ = writeln!(out, "side {side}: {system}");
     }
+    if !rows.is_empty() {
+        out.push_str("left is side 0, right is side 1, and the ratio is right / left\n");
+    }
     let _ = writeln!(
         out,
         "broker on CPU {}, load on CPU {}; {} pair(s) of blocks, {:.0} s per point, warmed up {:.0} s\n",

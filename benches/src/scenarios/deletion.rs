@@ -16,8 +16,9 @@ pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let stored = stage.cluster.stored_bytes(&topic);
     let mut engine = Engine::new()?;
     engine.add(Box::new(Deleter::new(stage.connect(stage.cluster.address())?, &topic)))?;
-    let (recorder, usage) = ping::run_beside(stage, RATE, engine)?;
-    let mut sample = stage.sample(24, &format!("{RATE}/s"));
+    let rate = stage.settings.total_rate.unwrap_or(RATE);
+    let (recorder, usage) = ping::run_beside(stage, rate, engine)?;
+    let mut sample = stage.sample(24, &format!("{rate}/s"));
     sample.take_load(&recorder, usage);
     let left = stage.cluster.stored_bytes(&topic);
     sample.set("removed of the topic", 100.0 - 100.0 * left as f64 / stored as f64);

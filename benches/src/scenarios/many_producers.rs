@@ -14,13 +14,14 @@ const BYTES_PER_SECOND: f64 = 50e6;
 const LINGER_SECONDS: f64 = 0.005;
 
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
-    PRODUCERS.iter().map(|&producers| run_producers(stage, producers)).collect()
+    let rate = stage.settings.total_rate.map_or(BYTES_PER_SECOND / RECORD_BYTES as f64, f64::from);
+    PRODUCERS.iter().map(|&producers| run_producers(stage, producers, rate)).collect()
 }
 
-fn run_producers(stage: &mut Stage<'_>, producers: u32) -> Result<Sample> {
+fn run_producers(stage: &mut Stage<'_>, producers: u32, rate: f64) -> Result<Sample> {
     let topic = stage.topic("producers", PARTITIONS)?;
     let window = stage.window(stage.settings.seconds);
-    let per_second = BYTES_PER_SECOND / RECORD_BYTES as f64 / f64::from(producers);
+    let per_second = rate / f64::from(producers);
     let begin_ns = crate::clock::now_ns() + 100_000_000;
     let mut engine = Engine::new()?;
     for number in 0..producers {

@@ -32,6 +32,8 @@ pub struct Settings {
     pub wait: Wait,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
+    /// Records per second of scenarios 9 and 24, instead of their defaults.
+    pub total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30 and 31; empty for all.
     pub partitions: Vec<i32>,
     /// How leaders fail in scenario 14.
