@@ -134,7 +134,7 @@ impl Contender {
             nodes.stop_and_remove_files()?;
             nodes.cluster.start()?;
             nodes.cluster.ready()?;
-            if settings.waits_for_device && !settings.quick {
+            if !settings.quick {
                 std::thread::sleep(REST_AFTER_WARM_UP);
             }
         }
