@@ -97,8 +97,8 @@ pub struct Args {
     /// Rates of scenarios 1 and 3; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Records per second in scenarios 9 and 24, for hosts that their default rates saturate
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Records per second in scenarios 9 and 24, at least 500; for hosts that the defaults saturate
+    #[arg(long, value_parser = clap::value_parser!(u32).range(500..))]
     total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
     /// default
@@ -113,7 +113,7 @@ pub struct Args {
     /// Seconds of load on a fresh JVM before its first point
     #[arg(long, value_parser = seconds)]
     warm_up: Option<f64>,
-    /// Megabytes of the backlog in scenario 23; the deleted topic of 24 has twice as many
+    /// Megabytes of the backlog in scenario 23, at least 64; scenario 24 deletes twice as many
     #[arg(long, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
     backlog_mb: Option<u64>,
     /// Do not wait for an idle device before a block, or for dirty pages after a point
