@@ -13,6 +13,11 @@ use crate::node::records::write;
 
 fn start_from_environment(data: &Path) -> Command {
     let mut command = Command::new(binary());
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"KAFKA_") {
+            command.env_remove(name);
+        }
+    }
     command.args(["start", "--env"]).env("KAFKA_LOG_DIRS", data).env("KAFKA_MILLRACE_SHARDS", "1");
     command.env("KAFKA_LISTENERS", format!("PLAINTEXT://{}:9092", own_host()));
     command
