@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use context::in_process::{Error, RESPONSE_TIMEOUT, Request, Response};
 use metadata::{FormatVersion, NodeId};
@@ -100,7 +100,7 @@ impl Forwarded {
 }
 
 impl PeerCall for Forwarded {
-    const METHOD: u16 = 160;
+    const METHOD: RegisteredMethod = RegisteredMethod::ForwardRequest;
     /// The frame and the throttle time in milliseconds. An error without a reason means that the
     /// node does not serve clients now.
     type Response = Result<(Frame, u64), Option<String>>;

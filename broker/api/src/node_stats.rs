@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::in_process::Error;
 use context::node_stats::{
     CoordinatedGroup, GroupLag, LedPartition, LedTopic, NodeLoad, NodeStats, Query, ShardLoad,
@@ -39,7 +39,7 @@ pub async fn call(shard: Rc<ApiShard>, node: NodeId, query: Query) -> Result<Nod
 pub(crate) struct StatsCall(Query);
 
 impl PeerCall for StatsCall {
-    const METHOD: u16 = 161;
+    const METHOD: RegisteredMethod = RegisteredMethod::NodeStats;
     type Response = NodeStats;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> NodeStats {

@@ -45,10 +45,8 @@ use storage::log::BATCH_OFFSETS_MAX;
 
 use crate::catch_up::urgency::is_catch_up_urgent;
 use crate::corrupt_source::{may_skip_corruption, skip_corruption};
-use crate::messages::{
-    CORRUPT, DESCRIBE_GROUP, METADATA_SNAPSHOT, READ_BATCHES, UNAVAILABLE, decode_call,
-    decode_extended, encode,
-};
+use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, decode_extended, encode};
+use crate::methods::BuiltInMethod;
 use crate::offline_peers::skip_unavailable;
 use crate::reassignment::Side;
 use crate::reassignment::throttle::{charge_throttle, chunk_bytes_max, may_copy};
@@ -194,14 +192,14 @@ impl ReplicaCopier<'_> {
         status.is_none_or(|status| status.committed >= offer.start.index)
     }
 
-    /// Handles [`METADATA_SNAPSHOT`].
+    /// Handles [`BuiltInMethod::MetadataSnapshot`].
     pub(crate) fn snapshot_metadata(self) -> Vec<Bytes> {
         let writer = self.shard.metadata_writer();
         let records = writer.snapshot();
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
 
-    /// Handles [`DESCRIBE_GROUP`].
+    /// Handles [`BuiltInMethod::DescribeGroup`].
     pub(crate) fn describe_group(self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let group = RaftGroupId(decode_call(body)?);
         let image = self.shard.image();
@@ -243,7 +241,7 @@ impl ReplicaCopier<'_> {
             // yet.
             return Err(CopyError::TooEarly);
         }
-        let state = self.call_peer(peer, DESCRIBE_GROUP, encode(&group.0)).await?;
+        let state = self.call_peer(peer, BuiltInMethod::DescribeGroup, encode(&group.0)).await?;
         let (mut state, marks) = decode_extended::<GroupState, Vec<RemoteMark>>(&state)?;
         for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
             copy.remote = mark;
@@ -293,7 +291,7 @@ impl ReplicaCopier<'_> {
     }
 
     async fn copy_metadata(self, peer: PeerId, offered: RaftIndex) -> Result<RaftIndex, CopyError> {
-        let snapshot = self.call_peer(peer, METADATA_SNAPSHOT, Bytes::new()).await?;
+        let snapshot = self.call_peer(peer, BuiltInMethod::MetadataSnapshot, Bytes::new()).await?;
         let snapshot: MetadataSnapshot = decode_call(&snapshot)?;
         if snapshot.index < offered.0 {
             // The source has restarted, and its state lags until the group has a leader.
@@ -418,7 +416,7 @@ impl ReplicaCopier<'_> {
         }
         let PartitionCopy { topic, index, log_start: offset, end, .. } = *copy;
         let ask = ReadBatches { topic, index, offset, bytes_max: 1, can_wait: false, end };
-        let bytes = match self.call_peer(peer, READ_BATCHES, encode(&ask)).await {
+        let bytes = match self.call_peer(peer, BuiltInMethod::ReadBatches, encode(&ask)).await {
             Err(CallError::Failed(failure)) if failure.code == CORRUPT => {
                 // Another replica may supply that batch, now or later, and it must fit then.
                 return Ok((offset - BATCH_OFFSETS_MAX).max(0));
@@ -435,11 +433,11 @@ impl ReplicaCopier<'_> {
     pub(crate) async fn call_peer(
         self,
         peer: PeerId,
-        method: u16,
+        method: BuiltInMethod,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         let cluster = self.shard.cluster().expect("only nodes of a cluster copy groups");
-        cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await
+        cluster.peers.call(peer, method.number(), vec![body], CALL_TIMEOUT).await
     }
 }
 

@@ -21,10 +21,9 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
 
 use crate::cluster_state::LeaseSender;
-use crate::messages::{
-    BEGIN_CHANGE, COMMIT_CHANGE, Commit, LEASE_EXPIRED, Lease, NOT_CONTROLLER, decode_call, encode,
-};
+use crate::messages::{Commit, LEASE_EXPIRED, Lease, NOT_CONTROLLER, decode_call, encode};
 use crate::metadata_writer::{Change, ChangeError};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// How long the leader waits for the records of a lease.
@@ -91,7 +90,8 @@ impl ChangeLeases<'_> {
     async fn acquire_lease(self) -> Option<(NodeId, u64)> {
         let leader =
             self.metadata_leader().filter(|leader| *leader != self.shard.node.node_id())?;
-        let lease = self.call_leader(leader, BEGIN_CHANGE, Bytes::new()).await.ok()?;
+        let lease =
+            self.call_leader(leader, BuiltInMethod::BeginChange, Bytes::new()).await.ok()?;
         let lease: Lease = decode_call(&lease).ok()?;
         timeout(LEASE_TIMEOUT, self.shard.metadata_writer().wait_applied(lease.index))
             .await
@@ -106,7 +106,7 @@ impl ChangeLeases<'_> {
         records: Vec<u8>,
     ) -> Result<u64, ChangeError> {
         let body = encode(&Commit { lease, records });
-        let index = self.call_leader(leader, COMMIT_CHANGE, body).await;
+        let index = self.call_leader(leader, BuiltInMethod::CommitChange, body).await;
         let index = index.map_err(|_| ChangeError::NotController)?;
         decode_call(&index).map_err(|_| ChangeError::NotController)
     }
@@ -114,15 +114,15 @@ impl ChangeLeases<'_> {
     pub(crate) async fn call_leader(
         self,
         leader: NodeId,
-        method: u16,
+        method: BuiltInMethod,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         let cluster = self.shard.cluster().expect("only nodes of a cluster call others");
         let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-        cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await
+        cluster.peers.call(peer, method.number(), vec![body], CALL_TIMEOUT).await
     }
 
-    /// Handles [`BEGIN_CHANGE`].
+    /// Handles [`BuiltInMethod::BeginChange`].
     pub(crate) async fn grant_lease(self) -> Result<Vec<Bytes>, CallFailure> {
         let rejected = || CallFailure::new(NOT_CONTROLLER, "this node is not the metadata leader");
         let cluster = self.shard.cluster().ok_or_else(rejected)?.clone();
@@ -161,7 +161,7 @@ impl ChangeLeases<'_> {
         }
     }
 
-    /// Handles [`COMMIT_CHANGE`].
+    /// Handles [`BuiltInMethod::CommitChange`].
     pub(crate) async fn handle_commit_change(self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let over = || CallFailure::new(LEASE_EXPIRED, "the metadata lease has expired");
         let commit: Commit = decode_call(&body)?;

@@ -1,7 +1,8 @@
 //! Lets a copy continue past a range that is corrupt on its source and available nowhere else.
 //!
-//! Lives on: the shard that receives the copy; the source handles [`RESUME_POINT`]. The range is
-//! stored as missing (`broker/replica/src/missing_range.rs`), never as a gap, and is queued for repair.
+//! Lives on: the shard that receives the copy; the source handles
+//! [`BuiltInMethod::ResumePoint`]. The range is stored as missing
+//! (`broker/replica/src/missing_range.rs`), never as a gap, and is queued for repair.
 //!
 //! Catch-up skips at once: its Raft group may have no majority without this replica, and no other
 //! copy is deleted. A reassignment ends with the deletion of the old replicas, so it first gives
@@ -17,7 +18,8 @@ use replica::{CopyBuffer, CopyError, GAP_MAX, Partition, store_missing, without_
 use rpc::{CallFailure, PeerId};
 use runtime::time::Instant;
 
-use crate::messages::{RESUME_POINT, UNAVAILABLE, decode_call, encode};
+use crate::messages::{UNAVAILABLE, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::replica_reads::ReadBatches;
 use crate::shard::ClusterShard;
 
@@ -43,7 +45,7 @@ impl SkipDelay {
     }
 }
 
-/// Handles [`RESUME_POINT`].
+/// Handles [`BuiltInMethod::ResumePoint`].
 pub(crate) async fn find_resume_point(
     shard: &Rc<ClusterShard>,
     body: Bytes,
@@ -88,7 +90,7 @@ pub(crate) async fn skip_corruption(
 ) -> Result<usize, CopyError> {
     let body = encode(&(ask.topic, ask.index, ask.offset));
     let (resume, read_offset): (i64, i64) =
-        decode_call(&shard.copier().call_peer(peer, RESUME_POINT, body).await?)?;
+        decode_call(&shard.copier().call_peer(peer, BuiltInMethod::ResumePoint, body).await?)?;
     if resume <= ask.offset {
         // Nothing is lost here: the batch is valid, and the index leads to it by `read_offset`.
         return shard

@@ -73,9 +73,7 @@ impl ClusterFormation<'_> {
         Ok(of(formed))
     }
 
-    /// Handles [`FIND_LEADER`].
-    ///
-    /// [`FIND_LEADER`]: super::messages::WHO_LEADS
+    /// Handles `BuiltInMethod::FindLeader`.
     pub(crate) fn cluster_view(self) -> ClusterView {
         let image = self.shard.metadata_writer().latest();
         let first = image.groups.get(&METADATA_GROUP).filter(|_| !image.cluster_id.is_empty());

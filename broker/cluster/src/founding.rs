@@ -16,7 +16,8 @@ use rpc::{CallError, Rejection};
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
-use crate::messages::{ClusterView, FIND_LEADER, decode_extended};
+use crate::messages::{ClusterView, decode_extended};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 use crate::startup::StartError;
 
@@ -25,7 +26,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The state of a node's metadata log; extends the response to [`FIND_LEADER`].
+/// The state of a node's metadata log; extends the response to [`BuiltInMethod::FindLeader`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MetadataLog {
     Absent,
@@ -115,7 +116,11 @@ pub(crate) async fn find_or_found(shard: &Rc<ClusterShard>) -> Result<Beginning,
 async fn poll(shard: &Rc<ClusterShard>, voter: &Voter, voters: &[NodeId]) -> Poll {
     let Some(cluster) = shard.cluster() else { return Poll::Pending };
     let (host, port) = (voter.address.host.as_str(), voter.address.port);
-    match cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), POLL_TIMEOUT).await {
+    match cluster
+        .peers
+        .call_address(host, port, BuiltInMethod::FindLeader.number(), Vec::new(), POLL_TIMEOUT)
+        .await
+    {
         Ok((peer, response)) if peer.node == voter.node_id => match decode_extended(&response) {
             Ok((known, log)) if agrees(&known, log.as_ref(), voters) => Poll::Agrees,
             _ => Poll::Pending,

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::catch_up::{GroupState, MetadataSnapshot};
 use crate::founding::MetadataLog;
 use crate::messages::*;
+use crate::methods::{BuiltInMethod, RegisteredMethod};
 use crate::quorum::QuorumReport;
 use crate::reassignment::calls::{ReassignmentRef, SealedAt};
 use crate::replica_reads::ReadBatches;
@@ -94,12 +95,26 @@ fn every_body_keeps_its_bytes() {
 #[test]
 fn messages_and_calls_keep_their_numbers() {
     assert_eq!([RAFT, HEARTBEAT, LEADERS], [1, 2, 3]);
-    let metadata = [FIND_LEADER, JOIN, BEGIN_CHANGE, COMMIT_CHANGE, METADATA_SNAPSHOT];
-    assert_eq!(metadata, [1, 2, 3, 4, 5]);
-    assert_eq!([DESCRIBE_GROUP, READ_BATCHES, LOG_START, RESUME_POINT], [6, 7, 8, 9]);
-    let reassignment =
-        [REASSIGNMENT_PROGRESS, SEAL_PARTITIONS, COMPLETE_COPIES, DESCRIBE_PARTITION];
-    assert_eq!(reassignment, [20, 21, 22, 23]);
-    assert_eq!([TRANSFER_LEADERSHIP, QUORUM, CHANGE_VOTERS, FORMAT_SUPPORT], [30, 31, 32, 90]);
-    assert_eq!([DISK_REPORT, OFFLINE_REPLICAS, CHECKPOINTED_ENDS], [45, 50, 51]);
+    assert_eq!(
+        numbered(BuiltInMethod::from_number),
+        "1=FindLeader 2=Join 3=BeginChange 4=CommitChange 5=MetadataSnapshot 6=DescribeGroup \
+         7=ReadBatches 8=LogStart 9=ResumePoint 20=ReassignmentProgress 21=SealPartitions \
+         22=CompleteCopies 23=DescribePartition 30=TransferLeadership 31=Quorum 32=ChangeVoters \
+         45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds 90=FormatSupport \
+         150=AbortedTransactions 151=CleanedOffset 270=LeaderChanges"
+    );
+    assert_eq!(
+        numbered(RegisteredMethod::from_number),
+        "100=VerifyPartitions 101=WriteMarkers 120=ShareCoordinator 121=ShareHasMembers \
+         122=ShareHighWatermark 123=ShareAppend 160=ForwardRequest 161=NodeStats \
+         170=PartitionEnds 171=SharePositions 190=FindSchemaIds 210=RemoteSegments \
+         220=LinkProgress 221=LinkCommit 222=LinkDrain 223=LinkNotices 240=MeasureLoad \
+         241=DescribeBalancer"
+    );
+}
+
+/// Every method that a node serves, with its number.
+fn numbered<M: Debug>(from_number: fn(u16) -> Option<M>) -> String {
+    let method = |number| Some(format!("{number}={:?}", from_number(number)?));
+    (0..=u16::MAX).filter_map(method).collect::<Vec<_>>().join(" ")
 }

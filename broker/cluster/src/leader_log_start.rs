@@ -13,7 +13,8 @@ use metadata::PartitionId;
 use replica::Partition;
 use rpc::{CallError, PeerId};
 
-use crate::messages::{LOG_START, decode_call, encode};
+use crate::messages::{decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// Concurrent calls to one leader.
@@ -46,7 +47,8 @@ pub(crate) async fn adopt_leaders_log_starts(
 async fn adopt_log_start(shard: &Rc<ClusterShard>, leader: PeerId, partition: &Partition) -> bool {
     let Some(cluster) = shard.cluster() else { return false };
     let request = vec![encode(&(partition.id.topic, partition.id.index))];
-    match cluster.peers.call(leader, LOG_START, request, CALL_TIMEOUT).await {
+    match cluster.peers.call(leader, BuiltInMethod::LogStart.number(), request, CALL_TIMEOUT).await
+    {
         Ok(response) => {
             if let Ok(start) = decode_call(&response) {
                 partition.log.retention().request_log_start(start);

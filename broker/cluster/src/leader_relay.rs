@@ -26,7 +26,8 @@ use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_state::Cluster;
-use crate::messages::{LEADER_CHANGES, LEADERS, decode_call, encode};
+use crate::messages::{LEADERS, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::offline_announcer::publish_offline;
 use crate::shard::ClusterShard;
 
@@ -41,7 +42,7 @@ const FAILURE_TIME_MAX: Duration = Duration::from_millis(1_500);
 /// How often a node asks for all leaders without a reason.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The request of [`LEADER_CHANGES`].
+/// The request of [`BuiltInMethod::LeaderChanges`].
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaderQuery {
     /// The serial of the last response; `None` asks for all leaders.
@@ -49,7 +50,7 @@ struct LeaderQuery {
     has_offline_replicas: bool,
 }
 
-/// The response of [`LEADER_CHANGES`].
+/// The response of [`BuiltInMethod::LeaderChanges`].
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaderChanges {
     serial: u64,
@@ -181,8 +182,12 @@ impl RelayFollower<'_> {
             LeaderQuery { serial, has_offline_replicas: image.offline.count_on(image.node) > 0 };
         let (me, peer) = (image.node, PeerId { node: node.0, shard: METADATA_SHARD });
         drop(image);
-        let call =
-            self.cluster.peers.call(peer, LEADER_CHANGES, vec![encode(&query)], CALL_TIMEOUT);
+        let call = self.cluster.peers.call(
+            peer,
+            BuiltInMethod::LeaderChanges.number(),
+            vec![encode(&query)],
+            CALL_TIMEOUT,
+        );
         let mut changes: LeaderChanges = decode_call(&call.await.ok()?).ok()?;
         self.last = Some((node, changes.serial));
         // Two nodes that are cut off must not confirm to each other that leaders are alive.
@@ -215,7 +220,7 @@ impl RelayFollower<'_> {
     }
 }
 
-/// Handles [`LEADER_CHANGES`].
+/// Handles [`BuiltInMethod::LeaderChanges`].
 pub(crate) async fn handle_leader_changes(
     shard: &Rc<ClusterShard>,
     from: NodeId,
@@ -223,7 +228,7 @@ pub(crate) async fn handle_leader_changes(
 ) -> Result<Vec<Bytes>, CallFailure> {
     let query: LeaderQuery = decode_call(&body)?;
     let Some(cluster) = shard.cluster() else {
-        return Err(CallFailure::unknown_method(LEADER_CHANGES));
+        return Err(CallFailure::unknown_method(BuiltInMethod::LeaderChanges.number()));
     };
     if !query.has_offline_replicas {
         publish_offline(shard, from, OfflineSet::new());

@@ -28,7 +28,8 @@ use runtime::time::{Instant, sleep};
 
 use crate::cluster_state::{Cluster, GroupPace};
 use crate::leader_relay::relays;
-use crate::messages::{LEADERS, TRANSFER_LEADERSHIP, TransferLeadership, decode_call, encode};
+use crate::messages::{LEADERS, TransferLeadership, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// The time between two rounds.
@@ -347,14 +348,16 @@ impl GroupLeaders<'_> {
         };
         let body = vec![encode(&TransferLeadership { group: group.0, to })];
         let peer = PeerId { node: leader.0, shard };
-        if let Err(error) =
-            cluster.peers.call(peer, TRANSFER_LEADERSHIP, body, TRANSFER_CALL_TIMEOUT).await
+        if let Err(error) = cluster
+            .peers
+            .call(peer, BuiltInMethod::TransferLeadership.number(), body, TRANSFER_CALL_TIMEOUT)
+            .await
         {
             tracing::debug!(%group, leader = leader.0, %error, "leadership transfer failed");
         }
     }
 
-    /// Handles [`TRANSFER_LEADERSHIP`].
+    /// Handles [`BuiltInMethod::TransferLeadership`].
     pub(crate) fn handle_transfer_leadership(
         self,
         body: &Bytes,

@@ -32,7 +32,8 @@
 //! - `left_over_groups.rs`: retiring groups without partitions;
 //! - `schema_lookup.rs`: whether the schema ids in a produced batch are registered;
 //! - `link.rs`: the Raft transport between shards, and the peer listener;
-//! - `messages.rs`: the peer protocol's messages; `peer_calls.rs`: the calls of the layers above.
+//! - `messages.rs`, `methods.rs`: the peer protocol's messages, and the numbers of its calls;
+//! - `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
 
 mod balancing;
@@ -58,6 +59,7 @@ mod link;
 mod liveness;
 mod messages;
 mod metadata_writer;
+mod methods;
 mod offline_announcer;
 mod offline_peers;
 mod peer_calls;
@@ -89,6 +91,7 @@ pub use isr_monitor::IsrTracker;
 pub use leaders::GroupLeaders;
 pub use link::{PeerLink, PeerTransport};
 pub use metadata_writer::{Change, ChangeError, Controller, MetadataWriter};
+pub use methods::RegisteredMethod;
 pub use peer_calls::{PeerCall, PeerCalls};
 pub use peer_disks::DiskReports;
 pub use producer_ids::next_producer_id;

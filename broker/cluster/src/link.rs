@@ -32,13 +32,8 @@ use crate::founding::MetadataLog;
 use crate::leader_relay::{handle_leader_changes, run_relay_loop};
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
-use crate::messages::{
-    ABORTED_TRANSACTIONS, BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, CLEANED_OFFSET,
-    COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP, DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER,
-    FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN, LEADER_CHANGES, LEADERS, LOG_START,
-    METADATA_SNAPSHOT, OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES, REASSIGNMENT_PROGRESS,
-    RESUME_POINT, SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
-};
+use crate::messages::{HEARTBEAT, Heartbeat, LEADERS, RAFT, decode, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 use crate::upgrade::FormatSupport;
@@ -142,33 +137,47 @@ impl Handler for Receiver {
             return serve(shard, body);
         }
         Box::pin(async move {
+            let unknown = || CallFailure::unknown_method(method);
+            let method = BuiltInMethod::from_number(method).ok_or_else(unknown)?;
             match method {
-                DESCRIBE_GROUP => shard.copier().describe_group(&body),
-                LOG_START => shard.replica_reader().handle_log_start(&body),
-                READ_BATCHES => shard.replica_reader().read_for_copy(body).await,
-                RESUME_POINT => find_resume_point(&shard, body).await,
-                REASSIGNMENT_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
+                BuiltInMethod::DescribeGroup => shard.copier().describe_group(&body),
+                BuiltInMethod::LogStart => shard.replica_reader().handle_log_start(&body),
+                BuiltInMethod::ReadBatches => shard.replica_reader().read_for_copy(body).await,
+                BuiltInMethod::ResumePoint => find_resume_point(&shard, body).await,
+                BuiltInMethod::ReassignmentProgress
+                | BuiltInMethod::SealPartitions
+                | BuiltInMethod::CompleteCopies
+                | BuiltInMethod::DescribePartition => {
                     shard.reassignment_calls().handle_reassignment_call(method, body).await
                 }
-                CHECKPOINTED_ENDS => offline_peers::checkpointed_ends(&shard, &body),
-                ABORTED_TRANSACTIONS => transaction_peers::handle_aborted(&shard, body).await,
-                CLEANED_OFFSET => transaction_peers::handle_cleaned_offset(&shard, &body),
-                TRANSFER_LEADERSHIP => shard.leaders().handle_transfer_leadership(&body),
-                other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
-                METADATA_SNAPSHOT => Ok(shard.copier().snapshot_metadata()),
-                OFFLINE_REPLICAS => offline_announcer::receive(&shard, from, &body),
-                FIND_LEADER => {
+                BuiltInMethod::CheckpointedEnds => offline_peers::checkpointed_ends(&shard, &body),
+                BuiltInMethod::AbortedTransactions => {
+                    transaction_peers::handle_aborted(&shard, body).await
+                }
+                BuiltInMethod::CleanedOffset => {
+                    transaction_peers::handle_cleaned_offset(&shard, &body)
+                }
+                BuiltInMethod::TransferLeadership => {
+                    shard.leaders().handle_transfer_leadership(&body)
+                }
+                _ if shard.id != METADATA_SHARD => Err(unknown()),
+                BuiltInMethod::MetadataSnapshot => Ok(shard.copier().snapshot_metadata()),
+                BuiltInMethod::OfflineReplicas => offline_announcer::receive(&shard, from, &body),
+                BuiltInMethod::FindLeader => {
                     Ok(vec![encode(&(shard.formation().cluster_view(), MetadataLog::of(&shard)))])
                 }
-                LEADER_CHANGES => handle_leader_changes(&shard, NodeId(from.node), body).await,
-                FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
-                QUORUM => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
-                CHANGE_VOTERS => shard.voters().handle_voter_change(body).await,
-                DISK_REPORT => shard.disks().handle_disk_report(NodeId(from.node), body).await,
-                JOIN => shard.formation().handle_join(&body),
-                BEGIN_CHANGE => shard.leases().grant_lease().await,
-                COMMIT_CHANGE => shard.leases().handle_commit_change(body).await,
-                other => Err(CallFailure::unknown_method(other)),
+                BuiltInMethod::LeaderChanges => {
+                    handle_leader_changes(&shard, NodeId(from.node), body).await
+                }
+                BuiltInMethod::FormatSupport => Ok(vec![encode(&FormatSupport::of(&shard))]),
+                BuiltInMethod::Quorum => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
+                BuiltInMethod::ChangeVoters => shard.voters().handle_voter_change(body).await,
+                BuiltInMethod::DiskReport => {
+                    shard.disks().handle_disk_report(NodeId(from.node), body).await
+                }
+                BuiltInMethod::Join => shard.formation().handle_join(&body),
+                BuiltInMethod::BeginChange => shard.leases().grant_lease().await,
+                BuiltInMethod::CommitChange => shard.leases().handle_commit_change(body).await,
             }
         })
     }

@@ -1,10 +1,10 @@
 //! The peer protocol, apart from the content of Raft messages.
 //!
-//! One-way messages have kinds and calls have methods. Bodies are postcard, except Raft's. A
-//! message that cannot be decoded comes from another version or from something that is not a peer,
-//! and closes the connection. Numbers are never reused. Readers ignore bytes after a body, so a
-//! body gains fields by appending them (`metadata::Extensions`); a new kind of call is safe, because
-//! older nodes respond that they do not know it.
+//! One-way messages have kinds and calls have methods (`methods.rs`). Bodies are postcard, except
+//! Raft's. A message that cannot be decoded comes from another version or from something that is
+//! not a peer, and closes the connection. Numbers are never reused. Readers ignore bytes after a
+//! body, so a body gains fields by appending them (`metadata::Extensions`); a new kind of call is
+//! safe, because older nodes respond that they do not know it.
 
 use metadata::{NodeId, TopicId};
 use rpc::{BadMessage, CallFailure};
@@ -17,60 +17,6 @@ pub const RAFT: u16 = 1;
 pub const HEARTBEAT: u16 = 2;
 /// A list of [`metadata::LeaderAnnouncement`], to all nodes or to the one that relays them.
 pub const LEADERS: u16 = 3;
-
-/// Asks for the metadata leader. Responds with [`ClusterView`], extended by `founding::MetadataLog`.
-pub const FIND_LEADER: u16 = 1;
-/// A node that is not a voter asks the leader to replicate the metadata to it: [`Join`], extended
-/// by the latest format version that it supports. The response is empty.
-pub const JOIN: u16 = 2;
-/// Requests a lease to change metadata. The request is empty; responds with [`Lease`].
-pub const BEGIN_CHANGE: u16 = 3;
-/// The change itself: [`Commit`]; responds with the index (u64) of its entry.
-pub const COMMIT_CHANGE: u16 = 4;
-/// The image as records, for a lagging replica; `catch_up.rs` has the type of the response.
-pub const METADATA_SNAPSHOT: u16 = 5;
-/// A replica's state of a data group; `catch_up.rs` has the type of the response.
-pub const DESCRIBE_GROUP: u16 = 6;
-/// Committed batches of a partition; `replica_reads.rs` has the type of the request.
-pub const READ_BATCHES: u16 = 7;
-/// A replica's log start offset: topic id and partition index; responds with the offset (i64).
-pub const LOG_START: u16 = 8;
-/// Where a replica's log is readable again after corruption: topic id, partition index and offset;
-/// responds with the two offsets of a `storage::log::ResumePoint`.
-pub const RESUME_POINT: u16 = 9;
-/// A node whose disk is full, or no longer is, sends its `DiskReport` and gets the receiver's.
-pub const DISK_REPORT: u16 = 45;
-/// Asks the leader of a data group to transfer leadership: [`TransferLeadership`]. The response is empty.
-pub const TRANSFER_LEADERSHIP: u16 = 30;
-/// The metadata group as its leader sees it; `quorum.rs` has the type of the response.
-pub const QUORUM: u16 = 31;
-/// Adds or removes a voter of the metadata group; `voters.rs` has the types.
-pub const CHANGE_VOTERS: u16 = 32;
-/// The format versions that a node supports; `upgrade.rs` has the type of the response.
-pub const FORMAT_SUPPORT: u16 = 90;
-
-/// Asks which of the given reassignments have nearly caught up. `reassignment/calls.rs` has the
-/// types of this call and the next three.
-pub const REASSIGNMENT_PROGRESS: u16 = 20;
-/// Asks for the end offsets of sealed partitions.
-pub const SEAL_PARTITIONS: u16 = 21;
-/// Completes the copies of sealed partitions, and responds which are durable up to their ends.
-pub const COMPLETE_COPIES: u16 = 22;
-/// The leader's state of one partition.
-pub const DESCRIBE_PARTITION: u16 = 23;
-
-/// The caller's offline replicas (`offline_announcer.rs`). The response is empty.
-pub const OFFLINE_REPLICAS: u16 = 50;
-/// Where the checkpointed segments of these partitions end (`offline_peers.rs`).
-pub const CHECKPOINTED_ENDS: u16 = 51;
-
-/// The aborted transactions in a range of offsets (`transaction_peers.rs`).
-pub const ABORTED_TRANSACTIONS: u16 = 150;
-/// How far a replica has compacted a partition: its id; responds with the offset (i64).
-pub const CLEANED_OFFSET: u16 = 151;
-
-/// Waits briefly for changes of group leaders, in large clusters (`leader_relay.rs`).
-pub const LEADER_CHANGES: u16 = 270;
 
 /// This node does not lead the metadata group, or cannot handle the call now.
 pub const NOT_CONTROLLER: u16 = 1;

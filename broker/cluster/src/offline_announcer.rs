@@ -21,7 +21,8 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
 
 use crate::leader_relay::{is_large, relays};
-use crate::messages::{OFFLINE_REPLICAS, decode_call, encode};
+use crate::messages::{decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// The pause between announcements while a replica is offline or a node missed the last one.
@@ -62,7 +63,12 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
         let others = image.live_nodes().filter(|(node, _)| node.0 != image.node.0);
         let calls = others.map(|(node, _)| {
             let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-            cluster.peers.call(peer, OFFLINE_REPLICAS, vec![body.clone()], CALL_TIMEOUT)
+            cluster.peers.call(
+                peer,
+                BuiltInMethod::OfflineReplicas.number(),
+                vec![body.clone()],
+                CALL_TIMEOUT,
+            )
         });
         let responses = join_all(calls).await;
         let reached_all =
@@ -71,7 +77,7 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
     }
 }
 
-/// Handles [`OFFLINE_REPLICAS`].
+/// Handles [`BuiltInMethod::OfflineReplicas`].
 pub(crate) fn receive(
     shard: &Rc<ClusterShard>,
     from: PeerId,

@@ -15,13 +15,14 @@ use replica::{CopyBuffer, CopyError, GAP_MAX};
 use rpc::{CallError, CallFailure, PeerId};
 use storage::log::BATCH_OFFSETS_MAX;
 
-use crate::messages::{CHECKPOINTED_ENDS, CORRUPT, RESUME_POINT, UNAVAILABLE, decode_call, encode};
+use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::replica_reads::ReadBatches;
 use crate::shard::ClusterShard;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Handles [`CHECKPOINTED_ENDS`]; an offline or unknown partition has no end.
+/// Handles [`BuiltInMethod::CheckpointedEnds`]; an offline or unknown partition has no end.
 pub(crate) fn checkpointed_ends(
     shard: &Rc<ClusterShard>,
     body: &Bytes,
@@ -51,7 +52,12 @@ pub(crate) async fn checkpointed_by_peers(
         }
     }
     let calls = requests.iter().map(|(peer, ids)| async move {
-        let call = cluster.peers.call(*peer, CHECKPOINTED_ENDS, vec![encode(ids)], CALL_TIMEOUT);
+        let call = cluster.peers.call(
+            *peer,
+            BuiltInMethod::CheckpointedEnds.number(),
+            vec![encode(ids)],
+            CALL_TIMEOUT,
+        );
         decode_call::<Vec<Option<i64>>>(&call.await.ok()?).ok()
     });
     let mut stored = BTreeMap::new();
@@ -84,8 +90,9 @@ pub(crate) async fn fetch_from_peers(
             Ok(_) => return Ok(None),
             Err(CopyError::Corrupt { offset, is_confirmed: true }) => {
                 let body = encode(&(id.topic, id.index, offset));
-                let (resume, read_offset): (i64, i64) =
-                    decode_call(&shard.copier().call_peer(peer, RESUME_POINT, body).await?)?;
+                let (resume, read_offset): (i64, i64) = decode_call(
+                    &shard.copier().call_peer(peer, BuiltInMethod::ResumePoint, body).await?,
+                )?;
                 if resume > offset {
                     return Ok(Some(resume.min(limit).min(copied.end + GAP_MAX)));
                 }

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::messages::{decode_call, encode};
+use crate::methods::RegisteredMethod;
 use crate::shard::ClusterShard;
 
 type Served = HandlerFuture<Result<Vec<Bytes>, CallFailure>>;
@@ -24,8 +25,8 @@ type Serve = fn(Rc<ClusterShard>, Bytes) -> Served;
 /// A request that a shard of any node can serve.
 #[allow(async_fn_in_trait, reason = "the futures never leave their shard")]
 pub trait PeerCall: Serialize + DeserializeOwned + Send + 'static {
-    /// The method number, from 100 on; `messages.rs` has the lower ones. It is never reused.
-    const METHOD: u16;
+    /// The method, which no other type may have.
+    const METHOD: RegisteredMethod;
     /// The response.
     type Response: Serialize + DeserializeOwned + Send + 'static;
 
@@ -35,11 +36,17 @@ pub trait PeerCall: Serialize + DeserializeOwned + Send + 'static {
 
 /// The registered calls of a shard, by method.
 #[derive(Default)]
-pub(crate) struct PeerMethods(RefCell<BTreeMap<u16, Serve>>);
+pub(crate) struct PeerMethods(RefCell<BTreeMap<RegisteredMethod, Serve>>);
 
 impl PeerMethods {
-    pub(crate) fn get(&self, method: u16) -> Option<Serve> {
-        self.0.borrow().get(&method).copied()
+    pub(crate) fn get(&self, number: u16) -> Option<Serve> {
+        self.0.borrow().get(&RegisteredMethod::from_number(number)?).copied()
+    }
+
+    /// Every node registers every call at boot, so a duplicate fails each test that starts one.
+    fn insert(&self, method: RegisteredMethod, serve: Serve) {
+        let earlier = self.0.borrow_mut().insert(method, serve);
+        assert!(earlier.is_none(), "peer method {method:?} is registered twice");
     }
 }
 
@@ -55,8 +62,7 @@ impl PeerCalls<'_> {
         let serve: Serve = |shard, body| {
             Box::pin(async move { Ok(vec![encode(&decode_call::<C>(&body)?.serve(shard).await)]) })
         };
-        let earlier = self.shard.peer_methods.0.borrow_mut().insert(C::METHOD, serve);
-        assert!(earlier.is_none(), "peer method {} is registered twice", C::METHOD);
+        self.shard.peer_methods.insert(C::METHOD, serve);
     }
 
     /// The node and shard that lead a partition, if known.
@@ -81,9 +87,23 @@ impl PeerCalls<'_> {
             return Some(self.shard.on(to.shard, |there| call.serve(there)).await);
         }
         let peers = &self.shard.cluster()?.peers;
-        let response = peers.call(to, C::METHOD, vec![encode(&call)], limit).await;
+        let response = peers.call(to, C::METHOD.number(), vec![encode(&call)], limit).await;
         let failed =
-            |error: &_| tracing::debug!(%to, method = C::METHOD, %error, "peer call failed");
+            |error: &_| tracing::debug!(%to, method = ?C::METHOD, %error, "peer call failed");
         decode_call(&response.inspect_err(failed).ok()?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "peer method MeasureLoad is registered twice")]
+    fn two_calls_cannot_share_a_method() {
+        let methods = PeerMethods::default();
+        for _ in 0..2 {
+            methods.insert(RegisteredMethod::MeasureLoad, |_, _| Box::pin(async { Ok(vec![]) }));
+        }
     }
 }

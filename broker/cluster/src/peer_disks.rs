@@ -16,7 +16,8 @@ use replica::DiskReport;
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::time::Instant;
 
-use crate::messages::{DISK_REPORT, decode_call, encode};
+use crate::messages::{decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 const REPORT_LIFETIME: Duration = Duration::from_secs(5);
@@ -84,7 +85,12 @@ impl DiskReports<'_> {
         let image = self.shard.image();
         let exchange = async |node: NodeId| {
             let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-            let call = cluster.peers.call(peer, DISK_REPORT, vec![encode(&own)], CALL_TIMEOUT);
+            let call = cluster.peers.call(
+                peer,
+                BuiltInMethod::DiskReport.number(),
+                vec![encode(&own)],
+                CALL_TIMEOUT,
+            );
             let report = match call.await {
                 Ok(response) => decode_call(&response).ok(),
                 // An earlier release does not report; it gives leadership back if it is full.
@@ -99,7 +105,7 @@ impl DiskReports<'_> {
         join_all(others.copied().map(exchange)).await;
     }
 
-    /// Handles [`DISK_REPORT`].
+    /// Handles [`BuiltInMethod::DiskReport`].
     pub(crate) async fn handle_disk_report(
         self,
         from: NodeId,

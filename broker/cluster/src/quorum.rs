@@ -16,7 +16,8 @@ use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_state::Cluster;
-use crate::messages::{QUORUM, decode_call};
+use crate::messages::decode_call;
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// How long to wait for a leader that can respond.
@@ -76,8 +77,11 @@ impl QuorumMonitor<'_> {
             }
             if let Some(leader) = self.shard.leases().metadata_leader()
                 && leader != self.shard.node.node_id()
-                && let Ok(response) =
-                    self.shard.leases().call_leader(leader, QUORUM, Bytes::new()).await
+                && let Ok(response) = self
+                    .shard
+                    .leases()
+                    .call_leader(leader, BuiltInMethod::Quorum, Bytes::new())
+                    .await
                 && let Ok(Some(report)) = decode_call::<Option<QuorumReport>>(&response)
             {
                 return Some(report);

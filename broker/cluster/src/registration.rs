@@ -21,8 +21,9 @@ use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
 use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 
-use crate::messages::{ClusterView, FIND_LEADER, JOIN, JOIN_REJECTED, Join, decode_call, encode};
+use crate::messages::{ClusterView, JOIN_REJECTED, Join, decode_call, encode};
 use crate::metadata_writer::Change;
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 use crate::startup::StartError;
 use crate::upgrade::{self, Trigger};
@@ -143,7 +144,10 @@ impl Registration<'_> {
     /// at once sends no other join request.
     async fn announce_address(self) {
         let join = self.join_request().await;
-        let sent = self.contacts().into_iter().map(|contact| self.ask(contact, JOIN, join.clone()));
+        let sent = self
+            .contacts()
+            .into_iter()
+            .map(|contact| self.ask(contact, BuiltInMethod::Join, join.clone()));
         join_all(sent).await;
     }
 
@@ -163,14 +167,15 @@ impl Registration<'_> {
         let contacts = self.contacts();
         let (mut responded, mut foreign, mut permanent, mut last) = (0, 0, 0, None);
         for contact in &contacts {
-            match self.ask(*contact, FIND_LEADER, Bytes::new()).await {
+            match self.ask(*contact, BuiltInMethod::FindLeader, Bytes::new()).await {
                 Ok(Some(response)) => {
                     responded += 1;
                     if self.follow_hint(&response).await? {
                         return Ok(());
                     }
                     // There is no leader: the peer needs this node's address to send its votes.
-                    let _ = self.ask(*contact, JOIN, self.join_request().await).await;
+                    let _ =
+                        self.ask(*contact, BuiltInMethod::Join, self.join_request().await).await;
                 }
                 Ok(None) => {}
                 Err(rejection) => {
@@ -218,7 +223,7 @@ impl Registration<'_> {
         self.record_addresses(known);
         let me = self.shard.node.node_id();
         let Some(leader) = known.leader.filter(|leader| *leader != me) else { return Ok(false) };
-        match self.ask(leader, JOIN, self.join_request().await).await {
+        match self.ask(leader, BuiltInMethod::Join, self.join_request().await).await {
             Ok(joined) => Ok(joined.is_some()),
             Err(rejection) => Err(StartError::Metadata(rejection.into_message())),
         }
@@ -233,8 +238,13 @@ impl Registration<'_> {
         let servers = voters.chain(&quorum.bootstrap).filter(|server| Some(*server) != own);
         let asked = servers.map(|server| async move {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked =
-                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
+            let asked = cluster.peers.call_address(
+                host,
+                port,
+                BuiltInMethod::FindLeader.number(),
+                Vec::new(),
+                CALL_TIMEOUT,
+            );
             let response = asked.await.map(|(_, response)| response);
             let response = self.check_response(&format!("the node at {server}"), response)?;
             Ok(response.and_then(|response| decode_call::<ClusterView>(&response).ok()))
@@ -318,8 +328,13 @@ impl Registration<'_> {
         let mut rejection = None;
         for server in &self.shard.node.config.quorum.bootstrap {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked =
-                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
+            let asked = cluster.peers.call_address(
+                host,
+                port,
+                BuiltInMethod::FindLeader.number(),
+                Vec::new(),
+                CALL_TIMEOUT,
+            );
             let response = asked.await.map(|(peer, response)| {
                 cluster.peers.prefer_address(peer.node, host, port);
                 response
@@ -332,8 +347,13 @@ impl Registration<'_> {
                             // Both addresses may have changed: the peer needs this node's to send
                             // its votes.
                             let join = vec![self.join_request().await];
-                            let sent =
-                                cluster.peers.call_address(host, port, JOIN, join, CALL_TIMEOUT);
+                            let sent = cluster.peers.call_address(
+                                host,
+                                port,
+                                BuiltInMethod::Join.number(),
+                                join,
+                                CALL_TIMEOUT,
+                            );
                             let _ = sent.await;
                         }
                         return Ok(Some(known));
@@ -377,12 +397,12 @@ impl Registration<'_> {
     async fn ask(
         self,
         node: NodeId,
-        method: u16,
+        method: BuiltInMethod,
         body: Bytes,
     ) -> Result<Option<Bytes>, JoinRejection> {
         let Some(cluster) = self.shard.cluster() else { return Ok(None) };
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        let response = cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await;
+        let response = cluster.peers.call(peer, method.number(), vec![body], CALL_TIMEOUT).await;
         self.check_response(&format!("node {}", node.0), response)
     }
 

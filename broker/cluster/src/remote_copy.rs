@@ -15,6 +15,7 @@ use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 use storage::log::LeaderEpochs;
 
+use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
 use crate::shard::ClusterShard;
 
@@ -53,7 +54,7 @@ pub(crate) struct RemoteSegments {
 }
 
 impl PeerCall for RemoteSegments {
-    const METHOD: u16 = 210;
+    const METHOD: RegisteredMethod = RegisteredMethod::RemoteSegments;
     /// With the leader epochs that begin before the local log, as `(epoch, start offset)`.
     type Response = Option<(RemoteUpdate, Vec<(i32, i64)>)>;
 

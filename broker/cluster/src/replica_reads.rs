@@ -15,9 +15,8 @@ use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
 use storage::log::{self, ReadRequest};
 
-use crate::messages::{
-    CORRUPT, LOG_START, READ_BATCHES, THROTTLED, UNAVAILABLE, decode_call, encode,
-};
+use crate::messages::{CORRUPT, THROTTLED, UNAVAILABLE, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::reassignment::Side;
 use crate::reassignment::throttle::{charge_throttle, chunk_bytes_max, may_copy};
 use crate::shard::ClusterShard;
@@ -56,7 +55,7 @@ pub struct ReplicaReader<'a> {
 }
 
 impl ReplicaReader<'_> {
-    /// Handles [`READ_BATCHES`].
+    /// Handles [`BuiltInMethod::ReadBatches`].
     pub(crate) async fn read_for_copy(self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let ReadBatches { topic, index, offset, bytes_max, can_wait, end } = decode_call(&body)?;
         let id = PartitionId { topic, index };
@@ -88,7 +87,7 @@ impl ReplicaReader<'_> {
         Ok(read)
     }
 
-    /// Handles [`LOG_START`].
+    /// Handles [`BuiltInMethod::LogStart`].
     pub(crate) fn handle_log_start(self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let (topic, index) = decode_call(body)?;
         let partition = self.shard.replicas.partition(PartitionId { topic, index });
@@ -100,8 +99,11 @@ impl ReplicaReader<'_> {
     pub(crate) async fn log_start_of_peers(self, id: PartitionId) -> Option<i64> {
         let mut starts: Vec<i64> = Vec::new();
         for replica in self.other_replicas(id) {
-            let ask =
-                self.shard.copier().call_peer(replica, LOG_START, encode(&(id.topic, id.index)));
+            let ask = self.shard.copier().call_peer(
+                replica,
+                BuiltInMethod::LogStart,
+                encode(&(id.topic, id.index)),
+            );
             if let Ok(Ok(response)) = timeout(REPLICA_WAIT_MAX, ask).await {
                 starts.extend(decode_call::<i64>(&response));
             }
@@ -118,7 +120,11 @@ impl ReplicaReader<'_> {
     ) -> Result<Bytes, CallError> {
         self.shard
             .copier()
-            .call_peer(from, READ_BATCHES, encode(&ReadBatches::at_once(id, offset, 0)))
+            .call_peer(
+                from,
+                BuiltInMethod::ReadBatches,
+                encode(&ReadBatches::at_once(id, offset, 0)),
+            )
             .await
     }
 
@@ -169,7 +175,11 @@ impl ReplicaReader<'_> {
         others.retain(|other| *other != peer);
         let mut is_confirmed = true;
         for source in std::iter::once(peer).chain(others) {
-            let error = match self.shard.copier().call_peer(source, READ_BATCHES, encode(ask)).await
+            let error = match self
+                .shard
+                .copier()
+                .call_peer(source, BuiltInMethod::ReadBatches, encode(ask))
+                .await
             {
                 Ok(bytes) => match copied.take(&bytes, ask.end) {
                     _ if copied.end > before => return Ok(bytes.len()),

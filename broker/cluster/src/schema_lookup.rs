@@ -17,6 +17,7 @@ use runtime::time::{Instant, timeout};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata_writer::Change;
+use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
 use crate::shard::ClusterShard;
 
@@ -42,7 +43,7 @@ impl Default for SchemaIndex {
 pub(crate) struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
 
 impl PeerCall for FindSchemaIds {
-    const METHOD: u16 = 190;
+    const METHOD: RegisteredMethod = RegisteredMethod::FindSchemaIds;
     type Response = Option<Vec<bool>>;
 
     async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {

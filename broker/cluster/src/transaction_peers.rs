@@ -12,9 +12,8 @@ use rpc::{CallError, CallFailure};
 use runtime::time::timeout;
 use storage::log::AbortedTransaction;
 
-use crate::messages::{
-    ABORTED_TRANSACTIONS, CLEANED_OFFSET, CORRUPT, UNAVAILABLE, decode_call, encode,
-};
+use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::replica_reads::REPLICA_WAIT_MAX;
 use crate::shard::ClusterShard;
 
@@ -23,7 +22,7 @@ type Query = (PartitionId, i64, i64, bool);
 /// The fields of an [`AbortedTransaction`], in the order of the index file.
 type Entry = [i64; 4];
 
-/// Handles [`ABORTED_TRANSACTIONS`].
+/// Handles [`BuiltInMethod::AbortedTransactions`].
 pub(crate) async fn handle_aborted(
     shard: &Rc<ClusterShard>,
     body: Bytes,
@@ -53,7 +52,8 @@ pub(crate) async fn aborted_elsewhere(
         AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset }
     };
     for peer in shard.replica_reader().other_replicas(id) {
-        let call = shard.copier().call_peer(peer, ABORTED_TRANSACTIONS, encode(&query));
+        let call =
+            shard.copier().call_peer(peer, BuiltInMethod::AbortedTransactions, encode(&query));
         match timeout(REPLICA_WAIT_MAX, call)
             .await
             .map(|it| it.map(|body| decode_call::<Vec<Entry>>(&body)))
@@ -66,7 +66,7 @@ pub(crate) async fn aborted_elsewhere(
     Err(failed)
 }
 
-/// Handles [`CLEANED_OFFSET`].
+/// Handles [`BuiltInMethod::CleanedOffset`].
 pub(crate) fn handle_cleaned_offset(
     shard: &ClusterShard,
     body: &Bytes,
@@ -87,7 +87,7 @@ pub(crate) async fn cleaned_by_peers(shard: &Rc<ClusterShard>, id: PartitionId) 
     }
     let mut cleaned = i64::MAX;
     for peer in peers {
-        let call = shard.copier().call_peer(peer, CLEANED_OFFSET, encode(&id));
+        let call = shard.copier().call_peer(peer, BuiltInMethod::CleanedOffset, encode(&id));
         let Ok(Ok(body)) = timeout(REPLICA_WAIT_MAX, call).await else { return 0 };
         cleaned = cleaned.min(decode_call(&body).unwrap_or(0));
     }

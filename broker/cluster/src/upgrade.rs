@@ -17,14 +17,15 @@ use rpc::{CallError, CallFailure, PeerId};
 use runtime::time::sleep;
 use serde::{Deserialize, Serialize};
 
-use crate::messages::{FORMAT_SUPPORT, decode_call};
+use crate::messages::decode_call;
 use crate::metadata_writer::{Change, ChangeError};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The response to [`FORMAT_SUPPORT`].
+/// The response to [`BuiltInMethod::FormatSupport`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct FormatSupport {
     latest: FormatVersion,
@@ -149,7 +150,12 @@ async fn poll(shard: &Rc<ClusterShard>, node: NodeId) -> Option<FormatSupport> {
         return Some(FormatSupport::of(shard));
     }
     let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-    match shard.cluster()?.peers.call(peer, FORMAT_SUPPORT, Vec::new(), POLL_TIMEOUT).await {
+    match shard
+        .cluster()?
+        .peers
+        .call(peer, BuiltInMethod::FormatSupport.number(), Vec::new(), POLL_TIMEOUT)
+        .await
+    {
         Ok(response) => decode_call(&response).ok(),
         Err(CallError::Failed(CallFailure { code: CallFailure::UNKNOWN_METHOD, .. })) => {
             Some(FormatSupport { latest: FormatVersion::V1, auto_finalize: false })

@@ -22,7 +22,8 @@ use rpc::{CallFailure, PeerId};
 use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 
-use crate::messages::{CHANGE_VOTERS, decode_call, encode};
+use crate::messages::{decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// Upper limit for the timeout of a voter change.
@@ -94,7 +95,10 @@ impl Voters<'_> {
                 Some(leader) => {
                     let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
                     let body = vec![encode(&change)];
-                    let response = cluster.peers.call(peer, CHANGE_VOTERS, body, limit).await;
+                    let response = cluster
+                        .peers
+                        .call(peer, BuiltInMethod::ChangeVoters.number(), body, limit)
+                        .await;
                     let decode = |response: Bytes| decode_call(&response).ok();
                     response.ok().and_then(decode).unwrap_or(Err(VoterChangeError::NotLeader))
                 }
@@ -175,7 +179,7 @@ impl Voters<'_> {
         }
     }
 
-    /// Handles [`CHANGE_VOTERS`].
+    /// Handles [`BuiltInMethod::ChangeVoters`].
     pub(crate) async fn handle_voter_change(self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let change: VoterChange = decode_call(&body)?;
         let outcome = self.change_voters_here(change).await;

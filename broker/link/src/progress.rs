@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
@@ -38,7 +38,7 @@ pub(crate) struct Progress {
 }
 
 impl PeerCall for ProgressCall {
-    const METHOD: u16 = 220;
+    const METHOD: RegisteredMethod = RegisteredMethod::LinkProgress;
     /// One entry per partition; `None` if the shard does not lead it.
     type Response = Vec<Option<Progress>>;
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, PeerCall};
+use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
 use context::{Sharded, excerpt};
 use metadata::{
     CopyRecord, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, PartitionId, TopicId,
@@ -136,7 +136,7 @@ pub(crate) struct DrainCall {
 }
 
 impl PeerCall for DrainCall {
-    const METHOD: u16 = 222;
+    const METHOD: RegisteredMethod = RegisteredMethod::LinkDrain;
     type Response = Result<BTreeMap<TopicId, usize>, LinkError>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {

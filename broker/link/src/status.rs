@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use futures_util::future::join;
 use metadata::{MirrorState, PartitionId};
@@ -51,7 +51,7 @@ pub struct PartitionStatus {
 pub(crate) struct NoticesCall(String);
 
 impl PeerCall for NoticesCall {
-    const METHOD: u16 = 223;
+    const METHOD: RegisteredMethod = RegisteredMethod::LinkNotices;
     type Response = Vec<String>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use metadata::PartitionId;
 use runtime::time::Instant;
@@ -44,7 +44,7 @@ pub(crate) enum Next {
 }
 
 impl PeerCall for PartitionEnds {
-    const METHOD: u16 = 170;
+    const METHOD: RegisteredMethod = RegisteredMethod::PartitionEnds;
     /// One entry per position; `None` if the shard has no replica of the partition.
     type Response = Vec<Option<PartitionEnd>>;
 

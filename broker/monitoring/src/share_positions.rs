@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use coordinator_runtime::ShareStateShard;
 use futures_util::future::join_all;
@@ -26,7 +26,7 @@ const GROUPS_PER_CALL_MAX: usize = 128;
 pub(crate) struct SharePositions(Vec<(i32, String)>);
 
 impl PeerCall for SharePositions {
-    const METHOD: u16 = 171;
+    const METHOD: RegisteredMethod = RegisteredMethod::SharePositions;
     /// The positions of each group; none if its coordinator is not loaded on that shard.
     type Response = Vec<Vec<Summary>>;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use coordinator::GroupError;
 use metadata::{PartitionId, PartitionPlacement};
@@ -46,7 +46,7 @@ async fn call<C: PeerCall>(
 struct CoordinatorCall(Request);
 
 impl PeerCall for CoordinatorCall {
-    const METHOD: u16 = 120;
+    const METHOD: RegisteredMethod = RegisteredMethod::ShareCoordinator;
     type Response = Result<Response, ShareError>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
@@ -79,7 +79,7 @@ pub(crate) async fn call_share_coordinator(
 struct HasMembers(String);
 
 impl PeerCall for HasMembers {
-    const METHOD: u16 = 121;
+    const METHOD: RegisteredMethod = RegisteredMethod::ShareHasMembers;
     type Response = Option<bool>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Option<bool> {
@@ -107,7 +107,7 @@ pub(crate) async fn has_members(shard: &Rc<ShareShard>, group_id: &str) -> Optio
 struct HighWatermark(PartitionId);
 
 impl PeerCall for HighWatermark {
-    const METHOD: u16 = 122;
+    const METHOD: RegisteredMethod = RegisteredMethod::ShareHighWatermark;
     type Response = Option<i64>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Option<i64> {
@@ -124,7 +124,7 @@ pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> O
 struct Append(PartitionId, Vec<u8>);
 
 impl PeerCall for Append {
-    const METHOD: u16 = 123;
+    const METHOD: RegisteredMethod = RegisteredMethod::ShareAppend;
     type Response = Result<(), Failure>;
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {

@@ -16,6 +16,7 @@ use runtime::task::{compute, yield_if_slice_used};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
+use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
 use crate::shard::ClusterShard;
 
@@ -46,7 +47,7 @@ struct PartitionSample {
 }
 
 impl PeerCall for MeasureLoad {
-    const METHOD: u16 = 240;
+    const METHOD: RegisteredMethod = RegisteredMethod::MeasureLoad;
     type Response = ShardSample;
 
     async fn serve(self, shard: Rc<ClusterShard>) -> ShardSample {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::measurement::measure;
 use super::rounds::{complete_plan, survey};
 use super::survey::{PlannedMove, Survey, obstacle};
+use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
 use crate::shard::ClusterShard;
 
@@ -198,7 +199,7 @@ impl BalancerReport {
 pub(crate) struct DescribeBalancer;
 
 impl PeerCall for DescribeBalancer {
-    const METHOD: u16 = 241;
+    const METHOD: RegisteredMethod = RegisteredMethod::DescribeBalancer;
     /// `None` if the node is not the controller.
     type Response = Option<BalancerReport>;
 

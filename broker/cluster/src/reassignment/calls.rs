@@ -12,10 +12,8 @@ use runtime::shards::ShardId;
 use serde::{Deserialize, Serialize};
 
 use crate::catch_up::PartitionCopy;
-use crate::messages::{
-    COMPLETE_COPIES, DESCRIBE_PARTITION, REASSIGNMENT_PROGRESS, SEAL_PARTITIONS, UNAVAILABLE,
-    decode_call, encode,
-};
+use crate::messages::{UNAVAILABLE, decode_call, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// Identifies one reassignment in a call.
@@ -35,7 +33,7 @@ impl ReassignmentRef {
     }
 }
 
-/// The response to [`SEAL_PARTITIONS`] for one partition.
+/// The response to [`BuiltInMethod::SealPartitions`] for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct SealedAt {
     pub end: i64,
@@ -56,11 +54,11 @@ impl ReassignmentCalls<'_> {
     /// Handles the reassignment calls.
     pub(crate) async fn handle_reassignment_call(
         self,
-        method: u16,
+        method: BuiltInMethod,
         body: Bytes,
     ) -> Result<Vec<Bytes>, CallFailure> {
         let response = match method {
-            REASSIGNMENT_PROGRESS => {
+            BuiltInMethod::ReassignmentProgress => {
                 let near = |there: Rc<ClusterShard>, asked| async move {
                     there.reassignment_calls().near_copies(asked)
                 };
@@ -68,10 +66,10 @@ impl ReassignmentCalls<'_> {
                     &self.ask_holders(decode_call(&body)?, ReassignmentRef::partition, near).await,
                 )
             }
-            SEAL_PARTITIONS => {
+            BuiltInMethod::SealPartitions => {
                 encode(&self.shard.reassignment_copier().sealed_ends(decode_call(&body)?).await)
             }
-            COMPLETE_COPIES => {
+            BuiltInMethod::CompleteCopies => {
                 let asked: Vec<(ReassignmentRef, SealedAt)> = decode_call(&body)?;
                 // The shard that will receive a partition must know where it comes from.
                 let seals: Vec<ReassignmentRef> = asked.iter().map(|(seal, _)| *seal).collect();
@@ -85,7 +83,7 @@ impl ReassignmentCalls<'_> {
                     &known.iter().zip(complete).map(|(known, it)| *known && it).collect::<Vec<_>>(),
                 )
             }
-            DESCRIBE_PARTITION => {
+            BuiltInMethod::DescribePartition => {
                 let copy = self.describe_led(decode_call(&body)?)?;
                 // With `memory` durability, a crash could lose batches on the leader that the copy
                 // keeps.
@@ -93,7 +91,7 @@ impl ReassignmentCalls<'_> {
                 all_durable.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
                 if copy.remote.is_set() { encode(&(&copy, copy.remote)) } else { encode(&copy) }
             }
-            other => return Err(CallFailure::unknown_method(other)),
+            other => return Err(CallFailure::unknown_method(other.number())),
         };
         Ok(vec![response])
     }
@@ -103,7 +101,7 @@ impl ReassignmentCalls<'_> {
         self,
         node: NodeId,
         shard: ShardId,
-        method: u16,
+        method: BuiltInMethod,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         if node != self.shard.node.node_id() {

@@ -1,8 +1,8 @@
 //! Copies a partition to the adding replicas, in rounds; the last round runs under the seal.
 //!
 //! Lives on: every shard. On a cluster node one task copies the shard's adding replicas, and
-//! [`COMPLETE_COPIES`] copies the remainder of sealed partitions. Both copy from the leader of the
-//! old group.
+//! the call `CompleteCopies` copies the remainder of sealed partitions. Both copy from the leader
+//! of the old group.
 //!
 //! A partition that lacks much is copied alone, and paced. For one that lacks little, the cost is
 //! in round trips and syncs, so those are copied together and share the syncs.
@@ -25,7 +25,8 @@ use super::CopyProgress;
 use super::calls::{ReassignmentRef, SealedAt};
 use super::throttle::may_be_throttled;
 use crate::catch_up::PartitionCopy;
-use crate::messages::{DESCRIBE_PARTITION, decode_extended, encode};
+use crate::messages::{decode_extended, encode};
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// The time between two rounds.
@@ -219,7 +220,8 @@ impl ReassignmentCopier<'_> {
         let shard = self.shard.link().host_on(leader, group).ok_or(CopyError::UnknownNode)?;
         let peer = PeerId { node: leader.0, shard };
         let asked = encode(&(id.topic, id.index));
-        let described = self.shard.copier().call_peer(peer, DESCRIBE_PARTITION, asked).await?;
+        let described =
+            self.shard.copier().call_peer(peer, BuiltInMethod::DescribePartition, asked).await?;
         let (mut copy, remote): (PartitionCopy, _) = decode_extended(&described)?;
         copy.remote = remote.unwrap_or_default();
         let lag = copy.end - partition.state.borrow().high_watermark();

@@ -18,10 +18,9 @@ use serde::de::DeserializeOwned;
 use super::calls::{ReassignmentRef, SealedAt};
 use super::seals::Seals;
 use super::steps::{self, End, Seen, Step};
-use crate::messages::{
-    COMPLETE_COPIES, REASSIGNMENT_PROGRESS, SEAL_PARTITIONS, decode_call, encode,
-};
+use crate::messages::{decode_call, encode};
 use crate::metadata_writer::Change;
+use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
 /// The pause after a round that committed nothing.
@@ -189,8 +188,9 @@ impl ReassignmentDriver<'_> {
                 asked.iter().map(|(reassignment, ())| *reassignment).collect();
             (*host, reassignments)
         });
-        let responses =
-            self.ask_all(REASSIGNMENT_PROGRESS, bodies.collect(), PROGRESS_TIMEOUT).await;
+        let responses = self
+            .ask_all(BuiltInMethod::ReassignmentProgress, bodies.collect(), PROGRESS_TIMEOUT)
+            .await;
         confirmed_by_all(image, by_host.into_values().zip(responses))
     }
 
@@ -216,7 +216,7 @@ impl ReassignmentDriver<'_> {
         // any partition.
         let asked = by_leader.clone().into_iter().collect();
         let responses: Vec<Option<Vec<Option<SealedAt>>>> =
-            self.ask_all(SEAL_PARTITIONS, asked, time_limit / 2).await;
+            self.ask_all(BuiltInMethod::SealPartitions, asked, time_limit / 2).await;
         let ended = by_leader
             .into_values()
             .zip(responses)
@@ -225,7 +225,8 @@ impl ReassignmentDriver<'_> {
             ended.filter_map(|(reassignment, end)| Some((reassignment, end?))).collect();
         let by_host = self.by_target(image, &ended);
         let bodies = by_host.iter().map(|(host, asked)| (*host, asked.clone())).collect();
-        let responses = self.ask_all(COMPLETE_COPIES, bodies, deadline - Instant::now()).await;
+        let responses =
+            self.ask_all(BuiltInMethod::CompleteCopies, bodies, deadline - Instant::now()).await;
         let complete = confirmed_by_all(image, by_host.into_values().zip(responses));
         let end = |(reassignment, at): &(ReassignmentRef, SealedAt)| {
             let end = End { offset: at.end, leader_epoch: at.leader_epoch };
@@ -263,7 +264,7 @@ impl ReassignmentDriver<'_> {
     /// Sends the calls concurrently; `None` for each that fails or times out.
     async fn ask_all<Q: Serialize, A: DeserializeOwned>(
         self,
-        method: u16,
+        method: BuiltInMethod,
         asked: Vec<(Host, Q)>,
         time_limit: Duration,
     ) -> Vec<Option<A>> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::{Sharded, excerpt};
 use coordinator::{
     CommittedOffset, GroupError, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
@@ -57,7 +57,7 @@ pub(crate) struct CommitCall {
 }
 
 impl PeerCall for CommitCall {
-    const METHOD: u16 = 221;
+    const METHOD: RegisteredMethod = RegisteredMethod::LinkCommit;
     /// A sentence for each group that failed.
     type Response = Vec<String>;
 

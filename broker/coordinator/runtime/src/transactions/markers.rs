@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, PeerCall};
+use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use coordinator::{GroupError, Request, Response};
 use coordinator_core::{Marker, Producer};
@@ -58,7 +58,7 @@ pub(super) struct WriteMarkers {
 }
 
 impl PeerCall for WriteMarkers {
-    const METHOD: u16 = 101;
+    const METHOD: RegisteredMethod = RegisteredMethod::WriteMarkers;
     type Response = Vec<Result<(), MarkerError>>;
 
     async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {

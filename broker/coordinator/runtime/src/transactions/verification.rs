@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
+use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use coordinator_core::Producer;
 use coordinator_transaction::{Operation, Protocol, Reply, Request, TransactionError};
@@ -37,7 +37,7 @@ pub(super) enum Verdict {
 }
 
 impl PeerCall for VerifyPartitions {
-    const METHOD: u16 = 100;
+    const METHOD: RegisteredMethod = RegisteredMethod::VerifyPartitions;
     type Response = Verdict;
 
     async fn serve(self, shard: Rc<ClusterShard>) -> Verdict {
