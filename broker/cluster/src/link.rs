@@ -385,7 +385,30 @@ impl PeerLink<'_> {
                 MetadataRecord::RemoveNode { node } | MetadataRecord::ExpelNode { node } => {
                     nodes.remove(&node);
                 }
-                _ => {}
+                MetadataRecord::RegisterNode { .. }
+                | MetadataRecord::CreateRaftGroup { .. }
+                | MetadataRecord::CreateTopic { .. }
+                | MetadataRecord::AddPartitions { .. }
+                | MetadataRecord::DeleteTopic { .. }
+                | MetadataRecord::AlterConfig { .. }
+                | MetadataRecord::ProducerIds { .. }
+                | MetadataRecord::ClusterId { .. }
+                | MetadataRecord::Fence { .. }
+                | MetadataRecord::Unfence { .. }
+                | MetadataRecord::BeginReassignment { .. }
+                | MetadataRecord::SealReassignment { .. }
+                | MetadataRecord::UnsealReassignment { .. }
+                | MetadataRecord::FinishReassignment { .. }
+                | MetadataRecord::CancelReassignment { .. }
+                | MetadataRecord::ChangeRaftGroup { .. }
+                | MetadataRecord::FinalizeFormat { .. }
+                | MetadataRecord::Security(_)
+                | MetadataRecord::Copy(_)
+                | MetadataRecord::Capacity(_)
+                | MetadataRecord::Balancer(_)
+                | MetadataRecord::Link(_)
+                | MetadataRecord::Drive(_)
+                | MetadataRecord::Remote(_) => {}
             }
         }
         nodes

@@ -82,13 +82,14 @@ impl BalancerState {
     }
 
     pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let round = self.round.map(|id| BalancerRecord::Round { id, now_ms: 0 });
-        let holds = self.held_until_ms.iter().map(|(id, until_ms)| BalancerRecord::Hold {
+        let BalancerState { round, held_until_ms, drained } = self;
+        let round = round.map(|id| BalancerRecord::Round { id, now_ms: 0 });
+        let holds = held_until_ms.iter().map(|(id, until_ms)| BalancerRecord::Hold {
             partitions: vec![*id],
             until_ms: *until_ms,
         });
-        let drained = self.drained.iter();
         let drained = drained
+            .iter()
             .map(|(node, epoch)| BalancerRecord::Drained { node: *node, epoch: Some(*epoch) });
         round.into_iter().chain(holds).chain(drained).map(MetadataRecord::Balancer)
     }

@@ -78,11 +78,11 @@ pub struct Image {
     pub remote_directory: Option<Arc<str>>,
     /// Some node has registered a shard-direct listener. Spares other clusters the lookups.
     pub(crate) has_shard_endpoints: bool,
-    format_version: FormatVersion,
-    security: Arc<SecurityImage>,
+    pub(crate) format_version: FormatVersion,
+    pub(crate) security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
     /// The defaults without dynamic changes.
-    file_defaults: Arc<BrokerValues>,
+    pub(crate) file_defaults: Arc<BrokerValues>,
 }
 
 /// One topic incarnation.

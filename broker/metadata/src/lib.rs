@@ -25,6 +25,7 @@ mod offline_replicas;
 mod placement;
 mod reassignment;
 mod record;
+mod record_version;
 mod remote;
 mod slots;
 mod snapshot;

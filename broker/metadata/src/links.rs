@@ -130,8 +130,9 @@ impl Links {
     }
 
     pub(crate) fn to_records(&self) -> impl Iterator<Item = LinkRecord> {
-        let links = self.iter().map(|link| LinkRecord::SetLink((**link).clone()));
-        links.chain(self.mirrors.iter().map(|(topic, mirror)| LinkRecord::SetMirror {
+        let Links { links, mirrors } = self;
+        let links = links.values().map(|link| LinkRecord::SetLink((**link).clone()));
+        links.chain(mirrors.iter().map(|(topic, mirror)| LinkRecord::SetMirror {
             topic: *topic,
             mirror: (**mirror).clone(),
         }))

@@ -46,33 +46,35 @@ pub struct RemovedNode {
 
 impl RemovedNode {
     pub fn to_records(&self, id: NodeId) -> [MetadataRecord; 2] {
-        let gone = match self.expelled {
+        let RemovedNode { node, expelled } = self;
+        let gone = match expelled {
             true => MetadataRecord::ExpelNode { node: id },
             false => MetadataRecord::RemoveNode { node: id },
         };
-        [self.node.to_record(id), gone]
+        [node.to_record(id), gone]
     }
 }
 
 impl RegisteredNode {
     pub(crate) fn to_record(&self, node: NodeId) -> MetadataRecord {
-        let rack = self.rack.as_deref().map(str::to_owned);
-        let endpoints = self.endpoints.to_vec();
-        let register = match self.is_broker {
+        let RegisteredNode { rack, endpoints, fenced, link, is_broker } = self;
+        let rack = rack.as_deref().map(str::to_owned);
+        let endpoints = endpoints.to_vec();
+        let register = match is_broker {
             true => MetadataRecord::RegisterBroker,
             false => MetadataRecord::RegisterController,
         };
-        match &self.link {
+        match link {
             None => MetadataRecord::RegisterNode { node, rack, endpoints },
-            Some(link) => register(BrokerRecord {
+            Some(NodeLink { directory, peer, shards, epoch }) => register(BrokerRecord {
                 node,
                 rack,
                 endpoints,
-                directory: link.directory,
-                peer: (link.peer.0.to_string(), link.peer.1),
-                shards: link.shards,
-                epoch: link.epoch,
-                fenced: self.fenced,
+                directory: *directory,
+                peer: (peer.0.to_string(), peer.1),
+                shards: *shards,
+                epoch: *epoch,
+                fenced: *fenced,
             }),
         }
     }

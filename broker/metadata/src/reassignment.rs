@@ -233,15 +233,12 @@ impl Reassignments {
     }
 
     pub(crate) fn to_records(&self) -> Vec<MetadataRecord> {
+        // The other fields are indexes.
+        let Reassignments { by_partition, by_target: _, sealed: _ } = self;
         let mut out = Vec::new();
-        for (&PartitionId { topic, index }, reassignment) in self.iter() {
-            out.push(MetadataRecord::BeginReassignment {
-                topic,
-                index,
-                to: reassignment.to,
-                id: reassignment.id,
-            });
-            if let Some(at) = reassignment.sealed {
+        for (&PartitionId { topic, index }, &ReassignmentState { to, id, sealed }) in by_partition {
+            out.push(MetadataRecord::BeginReassignment { topic, index, to, id });
+            if let Some(at) = sealed {
                 out.push(MetadataRecord::SealReassignment { topic, index, at });
             }
         }

@@ -7,6 +7,7 @@
 //!
 //! Encoding: postcard (varint integers, enum variants by position). Variants are only ever
 //! appended, never reordered; a variant that needs another field gets a successor.
+//! `record_version.rs` gives each its format version.
 
 use security::SecurityRecord;
 use serde::{Deserialize, Serialize};
@@ -173,24 +174,6 @@ pub enum MetadataRecord {
     Drive(DriveRecord),
     /// Tiered storage.
     Remote(crate::RemoteRecord),
-}
-
-impl MetadataRecord {
-    /// The format version that a node needs to read this record.
-    pub fn format_version(&self) -> FormatVersion {
-        match self {
-            MetadataRecord::FinalizeFormat { version } => *version,
-            MetadataRecord::Drive(_) => FormatVersion::V5,
-            MetadataRecord::RegisterController(_) => FormatVersion::V2,
-            MetadataRecord::Remote(_) => FormatVersion::V5,
-            MetadataRecord::Security(_) => FormatVersion::V3,
-            MetadataRecord::Copy(_) => FormatVersion::V5,
-            MetadataRecord::Capacity(_) => FormatVersion::V5,
-            MetadataRecord::Balancer(_) => FormatVersion::V5,
-            MetadataRecord::Link(_) => FormatVersion::V5,
-            _ => FormatVersion::V1,
-        }
-    }
 }
 
 /// The registration of a node in a cluster of several nodes.

@@ -1,73 +1,108 @@
 //! An image as the records that recreate it: the snapshot of the metadata log.
+//!
+//! Each part of the image is destructured without `..`, here and in the `to_records` of its own
+//! file, so that a new field does not compile until it is stored or declared volatile or derived.
+//! The golden tests check that the effect of every record survives a snapshot.
 
 use crate::capacity::CapacityRecord;
 use crate::drives::DriveRecord;
 use crate::format_version::FormatVersion;
+use crate::group_leaders::RaftGroupView;
 use crate::image::{Image, Topic};
-use crate::record::{ConfigChange, MetadataRecord};
+use crate::record::MetadataRecord;
+use crate::remote::RemoteRecord;
 
 impl Topic {
     pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        [self.to_record()].into_iter().chain(self.copy_records())
-    }
-
-    pub(crate) fn to_record(&self) -> MetadataRecord {
-        MetadataRecord::CreateTopic {
-            topic: self.id,
-            name: self.name.to_string(),
-            partitions: self.partitions.to_vec(),
-            configs: self.overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
-        }
+        // `config` and `internal` are derived.
+        let Topic { id, name, partitions, overrides, copy, config: _, internal: _ } = self;
+        let create = MetadataRecord::CreateTopic {
+            topic: *id,
+            name: name.to_string(),
+            partitions: partitions.to_vec(),
+            configs: overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
+        };
+        let copy = copy.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
+        [create].into_iter().chain(copy.flat_map(|copy| copy.to_records(*id)))
     }
 }
 
 impl Image {
     /// The records that recreate this image (leadership is not part of it).
     pub fn to_records(&self) -> Vec<MetadataRecord> {
-        let mut out = records_before_topics(self);
+        let (mut out, after) = records_around_topics(self);
         out.extend(self.topics().flat_map(|topic| topic.to_records()));
-        out.extend(records_after_topics(self));
+        out.extend(after);
         out
     }
 }
 
-pub(crate) fn records_before_topics(image: &Image) -> Vec<MetadataRecord> {
-    let mut out = Vec::new();
-    if image.format_version() > FormatVersion::V1 {
-        out.push(MetadataRecord::FinalizeFormat { version: image.format_version() });
+/// The records that precede those of the topics, and the records that follow them.
+pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<MetadataRecord>) {
+    let Image {
+        format_version,
+        cluster_id,
+        nodes,
+        removed,
+        partition_limits,
+        drive_failures,
+        groups,
+        reassignments,
+        balancer,
+        links,
+        configs,
+        security,
+        remote_directory,
+        next_producer_id,
+        // The caller adds the topics, and stores the index beside the snapshot.
+        topics: _,
+        index: _,
+        // Local to this node.
+        version: _,
+        node: _,
+        shards: _,
+        file_defaults: _,
+        // Volatile.
+        controller: _,
+        suspected_leaders: _,
+        silent_leaders: _,
+        offline: _,
+        // Derived.
+        has_shard_endpoints: _,
+    } = image;
+
+    let mut before = Vec::new();
+    if *format_version > FormatVersion::V1 {
+        before.push(MetadataRecord::FinalizeFormat { version: *format_version });
     }
-    if image.nodes.values().any(|node| node.link.is_some()) {
-        out.push(MetadataRecord::ClusterId { id: image.cluster_id.to_string() });
+    if nodes.values().any(|node| node.link.is_some()) {
+        before.push(MetadataRecord::ClusterId { id: cluster_id.to_string() });
     }
-    out.extend(image.nodes.iter().map(|(id, node)| node.to_record(*id)));
-    out.extend(image.removed.iter().flat_map(|(id, node)| node.to_records(*id)));
-    out.extend(image.partition_limits.iter().map(|(&node, &partitions_max)| {
+    before.extend(nodes.iter().map(|(id, node)| node.to_record(*id)));
+    before.extend(removed.iter().flat_map(|(id, node)| node.to_records(*id)));
+    before.extend(partition_limits.iter().map(|(&node, &partitions_max)| {
         MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max })
     }));
-    out.extend(DriveRecord::all_of(image));
-    for (group, view) in &image.groups {
-        let voters = view.voters.to_vec();
-        out.push(MetadataRecord::CreateRaftGroup { group: *group, voters });
-    }
-    out
-}
-
-pub(crate) fn records_after_topics(image: &Image) -> Vec<MetadataRecord> {
-    let mut out = image.reassignments.to_records();
-    out.extend(image.balancer.to_records());
-    out.extend(image.links.to_records().map(MetadataRecord::Link));
-    for (resource, values) in image.configs.iter() {
-        let changes = values
+    before.extend(
+        drive_failures
             .iter()
-            .map(|(k, v)| ConfigChange { key: k.clone(), value: Some(v.clone()) })
-            .collect();
-        out.push(MetadataRecord::AlterConfig { resource: resource.clone(), changes });
+            .map(|(&drive, &count)| MetadataRecord::Drive(DriveRecord::Failures { drive, count })),
+    );
+    for (group, view) in groups {
+        // Leadership is volatile, and the shard is local to this node.
+        let RaftGroupView { voters, leader: _, term: _, isr: _, shard: _ } = view;
+        before.push(MetadataRecord::CreateRaftGroup { group: *group, voters: voters.to_vec() });
     }
+
+    let mut after = reassignments.to_records();
+    after.extend(balancer.to_records());
+    after.extend(links.to_records().map(MetadataRecord::Link));
+    after.extend(configs.to_records());
     if !runtime::Mutant::SecurityNotInSnapshot.is_on() {
-        out.extend(image.security().to_records().into_iter().map(MetadataRecord::Security));
+        after.extend(security.to_records().into_iter().map(MetadataRecord::Security));
     }
-    let directory = image.remote_directory.iter().map(|name| name.to_string());
-    out.extend(directory.map(|name| MetadataRecord::Remote(crate::RemoteRecord::Directory(name))));
-    out.push(MetadataRecord::ProducerIds { next: image.next_producer_id });
-    out
+    let directory = remote_directory.iter().map(|name| name.to_string());
+    after.extend(directory.map(|name| MetadataRecord::Remote(RemoteRecord::Directory(name))));
+    after.push(MetadataRecord::ProducerIds { next: *next_producer_id });
+    (before, after)
 }

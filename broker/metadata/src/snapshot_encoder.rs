@@ -45,8 +45,8 @@ impl SnapshotEncoder {
     /// The snapshot of `image`, for `decode_records`.
     pub fn encode(&mut self, image: &Image) -> Vec<u8> {
         self.update_buckets(&image.topics);
-        let head = EncodedRecords::of(snapshot::records_before_topics(image));
-        let tail = EncodedRecords::of(snapshot::records_after_topics(image));
+        let (head, tail) = snapshot::records_around_topics(image);
+        let (head, tail) = (EncodedRecords::of(head), EncodedRecords::of(tail));
         let parts = || [&head].into_iter().chain(self.buckets.values()).chain([&tail]);
         let format = parts().map(|part| part.format).fold(FormatVersion::V1, Ord::max);
         let count: usize = parts().map(|part| part.count).sum();

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use imbl::OrdMap;
 
-use crate::record::{ConfigChange, ConfigResource};
+use crate::record::{ConfigChange, ConfigResource, MetadataRecord};
 
 /// The overrides of each resource that has any; read it as a map.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +35,18 @@ impl StoredConfigs {
             ConfigResource::Topic(_) | ConfigResource::Broker(_) => 0,
         };
         name + values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    }
+
+    pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
+        // `bytes` is derived.
+        let StoredConfigs { by_resource, bytes: _ } = self;
+        by_resource.iter().map(|(resource, values)| {
+            let changes = values
+                .iter()
+                .map(|(k, v)| ConfigChange { key: k.clone(), value: Some(v.clone()) })
+                .collect();
+            MetadataRecord::AlterConfig { resource: resource.clone(), changes }
+        })
     }
 
     pub(crate) fn alter(&mut self, resource: &ConfigResource, changes: &[ConfigChange]) {

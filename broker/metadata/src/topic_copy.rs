@@ -76,16 +76,15 @@ impl Topic {
     pub fn is_read_only(&self) -> bool {
         self.copy.as_ref().is_some_and(|copy| copy.is_read_only)
     }
+}
 
-    /// The records that recreate [`Topic::copy`] in a snapshot.
-    pub(crate) fn copy_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let copy = self.copy.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
-        let records = copy.flat_map(|copy| {
-            let (topic, source) = (self.id, copy.source.clone());
-            let promotion = (!copy.is_read_only).then_some(CopyRecord::Promote { topic });
-            [CopyRecord::Begin { topic, writer: copy.writer, source }].into_iter().chain(promotion)
-        });
-        records.map(MetadataRecord::Copy)
+impl TopicCopy {
+    /// The records that recreate this state of `topic` in a snapshot.
+    pub(crate) fn to_records(&self, topic: TopicId) -> impl Iterator<Item = MetadataRecord> {
+        let TopicCopy { writer, source, is_read_only } = self;
+        let begin = CopyRecord::Begin { topic, writer: *writer, source: source.clone() };
+        let promotion = (!is_read_only).then_some(CopyRecord::Promote { topic });
+        [begin].into_iter().chain(promotion).map(MetadataRecord::Copy)
     }
 }
 

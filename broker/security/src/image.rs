@@ -162,14 +162,17 @@ impl SecurityImage {
 
     /// The records that recreate this state; none for the initial state.
     pub fn to_records(&self) -> Vec<SecurityRecord> {
-        let acls = self.acls.matching(&AclFilter::default());
+        // Without `..`, so that a new field cannot be left out of the snapshot.
+        let SecurityImage { acls, roles, scram_users, had_scram_credentials, tokens, quotas } =
+            self;
+        let acls = acls.matching(&AclFilter::default());
         let mut records: Vec<_> = acls.into_iter().map(SecurityRecord::CreateAcl).collect();
-        records.extend(self.roles.iter().map(|(role, member)| SecurityRecord::AddRoleMember {
+        records.extend(roles.iter().map(|(role, member)| SecurityRecord::AddRoleMember {
             role: role.clone(),
             member: member.clone(),
         }));
-        records.extend(self.had_scram_credentials.then_some(SecurityRecord::HadScramCredentials));
-        for (user, credentials) in &self.scram_users {
+        records.extend(had_scram_credentials.then_some(SecurityRecord::HadScramCredentials));
+        for (user, credentials) in scram_users {
             for (mechanism, credential) in ScramMechanism::ALL.into_iter().zip(credentials) {
                 let (user, credential) = (user.clone(), credential.clone());
                 if credential.is_some() {
@@ -181,9 +184,9 @@ impl SecurityImage {
                 }
             }
         }
-        let tokens = self.tokens.iter();
+        let tokens = tokens.iter();
         records.extend(tokens.map(|token| SecurityRecord::SetToken(Box::new(token.clone()))));
-        for (entity, limits) in self.quotas.iter() {
+        for (entity, limits) in quotas.iter() {
             records.extend(limits.into_iter().map(|(kind, value)| SecurityRecord::SetQuota {
                 entity: entity.clone(),
                 kind,

@@ -3,7 +3,9 @@
 
 use cluster::{Change, ChangeError};
 use context::excerpt;
-use metadata::{ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, TopicId};
+use metadata::{
+    ConfigChange, ConfigResource, CopyRecord, FormatVersion, Image, MetadataRecord, TopicId,
+};
 use protocol::ApiKey;
 use runtime::task::yield_if_slice_used;
 use security::{QuotaKind, SecurityImage, SecurityRecord};
@@ -109,7 +111,31 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         MetadataRecord::DeleteTopic { topic } => {
             image.topic_by_id(*topic).map_or(0, |topic| topic.partitions.len())
         }
-        _ => 0,
+        MetadataRecord::RegisterNode { .. }
+        | MetadataRecord::CreateRaftGroup { .. }
+        | MetadataRecord::AlterConfig { .. }
+        | MetadataRecord::ProducerIds { .. }
+        | MetadataRecord::ClusterId { .. }
+        | MetadataRecord::RegisterBroker(_)
+        | MetadataRecord::Fence { .. }
+        | MetadataRecord::Unfence { .. }
+        | MetadataRecord::RemoveNode { .. }
+        | MetadataRecord::BeginReassignment { .. }
+        | MetadataRecord::SealReassignment { .. }
+        | MetadataRecord::UnsealReassignment { .. }
+        | MetadataRecord::FinishReassignment { .. }
+        | MetadataRecord::CancelReassignment { .. }
+        | MetadataRecord::ExpelNode { .. }
+        | MetadataRecord::ChangeRaftGroup { .. }
+        | MetadataRecord::FinalizeFormat { .. }
+        | MetadataRecord::RegisterController(_)
+        | MetadataRecord::Security(_)
+        | MetadataRecord::Copy(_)
+        | MetadataRecord::Capacity(_)
+        | MetadataRecord::Balancer(_)
+        | MetadataRecord::Link(_)
+        | MetadataRecord::Drive(_)
+        | MetadataRecord::Remote(_) => 0,
     }
 }
 
@@ -131,7 +157,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::AddPartitions { topic, partitions } => {
             format!("added {} partition(s) to topic {}", partitions.len(), name(topic))
         }
-        MetadataRecord::Copy(metadata::CopyRecord::Promote { topic }) => {
+        MetadataRecord::Copy(CopyRecord::Promote { topic }) => {
             format!("promoted topic {}", name(topic))
         }
         MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
@@ -159,6 +185,25 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
             let changes: Vec<_> = changes.iter().map(change).collect();
             format!("altered the configs of {target}: {}", changes.join(", "))
         }
-        _ => return None,
+        MetadataRecord::RegisterNode { .. }
+        | MetadataRecord::CreateRaftGroup { .. }
+        | MetadataRecord::ProducerIds { .. }
+        | MetadataRecord::ClusterId { .. }
+        | MetadataRecord::RegisterBroker(_)
+        | MetadataRecord::Fence { .. }
+        | MetadataRecord::Unfence { .. }
+        | MetadataRecord::RemoveNode { .. }
+        | MetadataRecord::SealReassignment { .. }
+        | MetadataRecord::UnsealReassignment { .. }
+        | MetadataRecord::FinishReassignment { .. }
+        | MetadataRecord::ExpelNode { .. }
+        | MetadataRecord::ChangeRaftGroup { .. }
+        | MetadataRecord::FinalizeFormat { .. }
+        | MetadataRecord::RegisterController(_)
+        | MetadataRecord::Copy(CopyRecord::Begin { .. })
+        | MetadataRecord::Capacity(_)
+        | MetadataRecord::Balancer(_)
+        | MetadataRecord::Drive(_)
+        | MetadataRecord::Remote(_) => return None,
     })
 }
