@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use crate::broker_values::BrokerValues;
 
-/// The common prefix of the balancer's keys.
-pub const BALANCER_KEY_PREFIX: &str = "millrace.balancer.";
-
 /// `millrace.balancer.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BalancerMode {

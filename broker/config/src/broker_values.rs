@@ -126,7 +126,7 @@ impl BrokerValues {
 }
 
 /// The key that a name sets: itself, or what follows `listener.name.<listener>.[<mechanism>.]`.
-pub(crate) fn key_without_prefix(name: &str) -> Option<&'static Key> {
+pub fn key_without_prefix(name: &str) -> Option<&'static Key> {
     match name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
         Some((_, rest)) => broker_key(rest).or_else(|| broker_key(rest.split_once('.')?.1)),
         None => broker_key(name),

@@ -2,6 +2,7 @@
 //! broker key that each inherits from.
 
 use crate::key::{Key, boolean, int, list, long, string};
+use crate::key_format::KeyFormat::{V1, V2};
 use crate::validator::Validator::{AtLeast, OneOf, ShareOffsetReset};
 
 const OFFLOAD: &str = "Assignments are computed on the shard of the group's coordinator.";
@@ -10,33 +11,33 @@ const STREAMS: &str =
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
-    int("consumer.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a consumer group is removed after this long without a heartbeat."),
-    int("consumer.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a consumer group."),
-    int("consumer.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a consumer group."),
-    int("share.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a share group is removed after this long without a heartbeat."),
-    int("share.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a share group."),
-    int("share.record.lock.duration.ms").default("30000").valid(AtLeast(1000)).applied("How long a member of a share group holds the records that it acquires."),
-    int("share.delivery.count.limit").default("5").valid(AtLeast(2)).applied("Delivery attempts per record in a share group."),
-    int("share.partition.max.record.locks").default("2000").valid(AtLeast(100)).applied("How far a share group's deliveries may run ahead of its oldest unfinished record in a partition."),
-    string("share.auto.offset.reset").default("latest").valid(ShareOffsetReset).applied("Where a share group starts in a partition that it has not fetched before."),
-    string("share.isolation.level").default("read_uncommitted").valid(OneOf(&["read_committed", "read_uncommitted"])).applied("With read_committed, a share group skips aborted transactions and waits for open ones."),
-    boolean("share.renew.acknowledge.enable").default("true").applied("Whether members of a share group may renew their acquisition locks."),
-    int("share.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a share group."),
-    int("streams.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a streams group is removed after this long without a heartbeat."),
-    int("streams.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a streams group."),
-    int("streams.num.standby.replicas").default("0").valid(AtLeast(0)).applied("Standby replicas of each stateful task of a streams group."),
-    int("streams.initial.rebalance.delay.ms").default("3000").valid(AtLeast(0)).applied("How long the first assignment of an empty streams group waits for more members."),
-    int("streams.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a streams group."),
-    boolean("consumer.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
-    boolean("errors.deadletterqueue.copy.record.enable").default("false").since_kafka_4_4().applied("Whether dead letters have the key and value of their records."),
-    string("errors.deadletterqueue.topic.name").default("").since_kafka_4_4().applied("The topic for a share group's rejected and exhausted records."),
-    boolean("share.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
-    long("streams.acceptable.recovery.lag").default("10000").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
-    string("streams.assignor.name").since_kafka_4_4().no_effect(STREAMS),
-    boolean("streams.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
-    int("streams.num.warmup.replicas").default("2").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
-    list("streams.rack.aware.assignment.tags").default("").low().since_kafka_4_4().no_effect(STREAMS),
-    int("streams.task.offset.interval.ms").default("60000").valid(AtLeast(1)).since_kafka_4_4().no_effect(STREAMS),
+    int("consumer.session.timeout.ms", V1).default("45000").valid(AtLeast(1)).applied("A member of a consumer group is removed after this long without a heartbeat."),
+    int("consumer.heartbeat.interval.ms", V1).default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a consumer group."),
+    int("consumer.assignment.interval.ms", V1).default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a consumer group."),
+    int("share.session.timeout.ms", V1).default("45000").valid(AtLeast(1)).applied("A member of a share group is removed after this long without a heartbeat."),
+    int("share.heartbeat.interval.ms", V1).default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a share group."),
+    int("share.record.lock.duration.ms", V1).default("30000").valid(AtLeast(1000)).applied("How long a member of a share group holds the records that it acquires."),
+    int("share.delivery.count.limit", V1).default("5").valid(AtLeast(2)).applied("Delivery attempts per record in a share group."),
+    int("share.partition.max.record.locks", V1).default("2000").valid(AtLeast(100)).applied("How far a share group's deliveries may run ahead of its oldest unfinished record in a partition."),
+    string("share.auto.offset.reset", V1).default("latest").valid(ShareOffsetReset).applied("Where a share group starts in a partition that it has not fetched before."),
+    string("share.isolation.level", V1).default("read_uncommitted").valid(OneOf(&["read_committed", "read_uncommitted"])).applied("With read_committed, a share group skips aborted transactions and waits for open ones."),
+    boolean("share.renew.acknowledge.enable", V1).default("true").applied("Whether members of a share group may renew their acquisition locks."),
+    int("share.assignment.interval.ms", V1).default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a share group."),
+    int("streams.session.timeout.ms", V1).default("45000").valid(AtLeast(1)).applied("A member of a streams group is removed after this long without a heartbeat."),
+    int("streams.heartbeat.interval.ms", V1).default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a streams group."),
+    int("streams.num.standby.replicas", V1).default("0").valid(AtLeast(0)).applied("Standby replicas of each stateful task of a streams group."),
+    int("streams.initial.rebalance.delay.ms", V1).default("3000").valid(AtLeast(0)).applied("How long the first assignment of an empty streams group waits for more members."),
+    int("streams.assignment.interval.ms", V1).default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a streams group."),
+    boolean("consumer.assignor.offload.enable", V2).default("true").since_kafka_4_4().no_effect(OFFLOAD),
+    boolean("errors.deadletterqueue.copy.record.enable", V2).default("false").since_kafka_4_4().applied("Whether dead letters have the key and value of their records."),
+    string("errors.deadletterqueue.topic.name", V2).default("").since_kafka_4_4().applied("The topic for a share group's rejected and exhausted records."),
+    boolean("share.assignor.offload.enable", V2).default("true").since_kafka_4_4().no_effect(OFFLOAD),
+    long("streams.acceptable.recovery.lag", V2).default("10000").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
+    string("streams.assignor.name", V2).since_kafka_4_4().no_effect(STREAMS),
+    boolean("streams.assignor.offload.enable", V2).default("true").since_kafka_4_4().no_effect(OFFLOAD),
+    int("streams.num.warmup.replicas", V2).default("2").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
+    list("streams.rack.aware.assignment.tags", V2).default("").low().since_kafka_4_4().no_effect(STREAMS),
+    int("streams.task.offset.interval.ms", V2).default("60000").valid(AtLeast(1)).since_kafka_4_4().no_effect(STREAMS),
 ];
 
 #[rustfmt::skip]

@@ -1,6 +1,7 @@
 //! The definition of a configuration key, and the builder that the tables are written with:
-//! `long("log.retention.ms").high().dynamic().applied("...")`.
+//! `long("log.retention.ms", V1).high().dynamic().applied("...")`.
 
+use crate::key_format::KeyFormat;
 use crate::validator::Validator;
 
 /// The type of a value; `wire` is the code that `DescribeConfigs` returns.
@@ -62,6 +63,10 @@ pub enum Meaning {
 pub struct Key {
     pub name: &'static str,
     pub key_type: KeyType,
+    /// The format version that storing the key needs. It has no default, so no key can omit it.
+    pub format: KeyFormat,
+    /// Replaces `format` for the value `true`, which older nodes cannot honour.
+    pub format_if_true: Option<KeyFormat>,
     /// Text of the default; `None` is Kafka's null.
     pub default: Option<&'static str>,
     /// The key has no default and must be given.
@@ -72,7 +77,7 @@ pub struct Key {
     pub dynamic: bool,
     /// Shown by `DescribeConfigs` only where it is set.
     pub internal: bool,
-    /// Added by Kafka 4.4. Nodes of the first metadata format do not know the key.
+    /// Added by Kafka 4.4.
     pub since_kafka_4_4: bool,
     pub meaning: Meaning,
     /// One or two sentences; for keys without effect the reason.
@@ -80,10 +85,12 @@ pub struct Key {
 }
 
 impl Key {
-    pub const fn new(name: &'static str, key_type: KeyType) -> Key {
+    pub const fn new(name: &'static str, key_type: KeyType, format: KeyFormat) -> Key {
         Key {
             name,
             key_type,
+            format,
+            format_if_true: None,
             default: None,
             required: false,
             validator: None,
@@ -137,6 +144,11 @@ impl Key {
         self.internal()
     }
 
+    pub const fn true_needs(mut self, format: KeyFormat) -> Key {
+        self.format_if_true = Some(format);
+        self
+    }
+
     pub const fn applied(mut self, doc: &'static str) -> Key {
         self.doc = doc;
         self
@@ -154,6 +166,12 @@ impl Key {
         self
     }
 
+    /// The format version that storing this value needs.
+    pub fn format_of(&self, value: &str) -> KeyFormat {
+        let is_true = value.trim().eq_ignore_ascii_case("true");
+        self.format_if_true.filter(|_| is_true).unwrap_or(self.format)
+    }
+
     /// Values of such keys are never shown.
     pub fn is_sensitive(&self) -> bool {
         self.key_type == KeyType::Password
@@ -162,8 +180,8 @@ impl Key {
 
 macro_rules! constructors {
     ($($name:ident => $kind:ident),* $(,)?) => {
-        $(pub const fn $name(name: &'static str) -> Key {
-            Key::new(name, KeyType::$kind)
+        $(pub const fn $name(name: &'static str, format: KeyFormat) -> Key {
+            Key::new(name, KeyType::$kind, format)
         })*
     };
 }

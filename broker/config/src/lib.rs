@@ -25,6 +25,7 @@ mod error;
 mod group_config;
 mod group_keys;
 mod key;
+mod key_format;
 mod listeners;
 mod loader;
 mod metrics_config;
@@ -50,9 +51,9 @@ mod working_range;
 
 pub use access::{AccessConfig, AuditConfig};
 pub use alter::{AlterOp, Alteration, check_lists, check_shape};
-pub use balancer_config::{BALANCER_KEY_PREFIX, BalancerConfig, BalancerMode};
+pub use balancer_config::{BalancerConfig, BalancerMode};
 pub use broker_keys::{broker_key, broker_keys};
-pub use broker_values::BrokerValues;
+pub use broker_values::{BrokerValues, key_without_prefix};
 pub use connection_overrides::ConnectionOverrides;
 pub use describe::{ConfigEntry, ConfigSource, Synonym};
 pub use drives_config::DrivesConfig;
@@ -61,6 +62,7 @@ pub use error::{ConfigError, InvalidConfig};
 pub use group_config::{GroupConfig, GroupOverrides};
 pub use group_keys::{group_key, group_keys};
 pub use key::{Importance, Key, KeyType, Meaning};
+pub use key_format::KeyFormat;
 pub use listeners::{Endpoint, Listener, SHARD_ID_STEP};
 pub use loader::Loader;
 pub use metrics_config::MetricsConfig;
@@ -68,7 +70,7 @@ pub use node_config::{CpuLatency, Limits, LogFormat, NodeConfig, Realtime, WalBa
 pub use properties::{PropertiesError, Property, decode_properties, parse_properties};
 pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
-pub use schema_validation::{SCHEMA_KEY_PREFIX, SubjectNameStrategy};
+pub use schema_validation::SubjectNameStrategy;
 pub use security_protocol::{PeerListener, SecurityProtocol};
 pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,

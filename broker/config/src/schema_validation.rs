@@ -1,8 +1,5 @@
 //! The topic keys that make the broker require schema ids. The names are Confluent's.
 
-/// The prefix of these keys. Nodes before format version 4 do not know them.
-pub const SCHEMA_KEY_PREFIX: &str = "confluent.";
-
 pub(crate) const STRATEGIES: [&str; 3] = [
     "io.confluent.kafka.serializers.subject.TopicNameStrategy",
     "io.confluent.kafka.serializers.subject.RecordNameStrategy",

@@ -4,6 +4,7 @@
 
 use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
+use crate::key_format::KeyFormat::{V1, V2, V4, V5};
 use crate::schema_validation::STRATEGIES;
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -16,92 +17,92 @@ const FLUSH: &str = "Syncing is controlled by millrace.durability.";
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
-    int("segment.bytes").default("1073741824").valid(AtLeast(1_048_576))
+    int("segment.bytes", V1).default("1073741824").valid(AtLeast(1_048_576))
         .applied("Size at which the active segment is rolled."),
-    long("segment.ms").default("604800000").valid(AtLeast(1))
+    long("segment.ms", V1).default("604800000").valid(AtLeast(1))
         .applied("Age at which the active segment is rolled even if it is not full."),
-    long("segment.jitter.ms").default("0").valid(AtLeast(0))
+    long("segment.jitter.ms", V1).default("0").valid(AtLeast(0))
         .no_effect("One task per shard rolls segments sequentially, so there is no burst to spread out."),
-    int("segment.index.bytes").default("10485760").valid(AtLeast(4))
+    int("segment.index.bytes", V1).default("10485760").valid(AtLeast(4))
         .applied("Maximum size of an index file; a full index rolls the segment."),
-    long("flush.messages").default("9223372036854775807").valid(AtLeast(1))
+    long("flush.messages", V1).default("9223372036854775807").valid(AtLeast(1))
         .no_effect(FLUSH),
-    long("flush.ms").default("9223372036854775807").valid(AtLeast(0))
+    long("flush.ms", V1).default("9223372036854775807").valid(AtLeast(0))
         .no_effect(FLUSH),
-    long("retention.bytes").default("-1")
+    long("retention.bytes", V1).default("-1")
         .applied("Size per partition above which the oldest segments are deleted; -1 for no limit."),
-    long("retention.ms").default("604800000").valid(AtLeast(-1))
+    long("retention.ms", V1).default("604800000").valid(AtLeast(-1))
         .applied("Age at which closed segments are deleted; -1 for never."),
-    int("max.message.bytes").default("1048588").valid(AtLeast(0))
+    int("max.message.bytes", V1).default("1048588").valid(AtLeast(0))
         .applied("Largest record batch that is accepted, as compressed by the client."),
-    int("index.interval.bytes").default("4096").valid(AtLeast(0))
+    int("index.interval.bytes", V1).default("4096").valid(AtLeast(0))
         .applied("Bytes of log between index entries."),
-    long("delete.retention.ms").default("86400000").valid(AtLeast(0))
+    long("delete.retention.ms", V1).default("86400000").valid(AtLeast(0))
         .applied("How long tombstones are retained after their first compaction."),
-    long("min.compaction.lag.ms").default("0").valid(AtLeast(0))
+    long("min.compaction.lag.ms", V1).default("0").valid(AtLeast(0))
         .applied("Records younger than this are not compacted."),
-    long("max.compaction.lag.ms").default("9223372036854775807").valid(AtLeast(1))
+    long("max.compaction.lag.ms", V1).default("9223372036854775807").valid(AtLeast(1))
         .applied("Records older than this are compacted whatever the dirty ratio."),
-    long("file.delete.delay.ms").default("60000").valid(AtLeast(0))
+    long("file.delete.delay.ms", V1).default("60000").valid(AtLeast(0))
         .applied("Time between taking a segment out of the log and deleting its files."),
-    double("min.cleanable.dirty.ratio").default("0.5").valid(BetweenDouble(0.0, 1.0))
+    double("min.cleanable.dirty.ratio", V1).default("0.5").valid(BetweenDouble(0.0, 1.0))
         .applied("Minimum ratio of dirty bytes at which a log is compacted."),
-    list("cleanup.policy").default("delete").valid(EachOneOf(&["compact", "delete"]))
+    list("cleanup.policy", V1).default("delete").valid(EachOneOf(&["compact", "delete"]))
         .applied("What happens to old data: delete, compact, both, or neither if the list is empty."),
-    boolean("unclean.leader.election.enable").default("false")
+    boolean("unclean.leader.election.enable", V1).default("false")
         .no_effect(BY_MAJORITY),
-    int("min.insync.replicas").default("1").valid(AtLeast(1))
+    int("min.insync.replicas", V1).default("1").valid(AtLeast(1))
         .applied("Replicas that must have an acks=all batch before it is acknowledged."),
-    string("compression.type").default("producer").valid(OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
+    string("compression.type", V1).default("producer").valid(OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
         .applied("Codec of stored batches; producer keeps what the client sent."),
-    int("compression.gzip.level").default("-1").valid(GzipLevel)
+    int("compression.gzip.level", V1).default("-1").valid(GzipLevel)
         .applied("Level used when the node itself compresses with gzip."),
-    int("compression.lz4.level").default("9").valid(Between(1, 17))
+    int("compression.lz4.level", V1).default("9").valid(Between(1, 17))
         .no_effect(ONE_LEVEL),
-    int("compression.zstd.level").default("3").valid(Between(-131_072, 22))
+    int("compression.zstd.level", V1).default("3").valid(Between(-131_072, 22))
         .applied("Level used when the node itself compresses with zstd."),
-    boolean("preallocate").default("false")
+    boolean("preallocate", V1).default("false")
         .no_effect("Segments are written in large pieces from the WAL and need no preallocation."),
-    string("message.timestamp.type").default("CreateTime").valid(OneOf(&["CreateTime", "LogAppendTime"]))
+    string("message.timestamp.type", V1).default("CreateTime").valid(OneOf(&["CreateTime", "LogAppendTime"]))
         .applied("Whether stored timestamps are the producer's create time or the log append time."),
-    long("message.timestamp.before.max.ms").default("9223372036854775807").valid(AtLeast(0))
+    long("message.timestamp.before.max.ms", V1).default("9223372036854775807").valid(AtLeast(0))
         .applied("Records whose timestamp is further in the past than this on arrival are rejected."),
-    long("message.timestamp.after.max.ms").default("3600000").valid(AtLeast(0))
+    long("message.timestamp.after.max.ms", V1).default("3600000").valid(AtLeast(0))
         .applied("Records whose timestamp is further in the future than this on arrival are rejected."),
-    list("leader.replication.throttled.replicas").default("").valid(ThrottledReplicas)
+    list("leader.replication.throttled.replicas", V1).default("").valid(ThrottledReplicas)
         .applied("Replicas (partition:node) whose outbound reassignment traffic is throttled."),
-    list("follower.replication.throttled.replicas").default("").valid(ThrottledReplicas)
+    list("follower.replication.throttled.replicas", V1).default("").valid(ThrottledReplicas)
         .applied("Replicas (partition:node) whose inbound reassignment traffic is throttled."),
-    boolean("remote.storage.enable").default("false")
+    boolean("remote.storage.enable", V1).default("false").true_needs(V5)
         .applied("Whether closed segments are uploaded to the object store, so that they can be deleted locally."),
-    long("local.retention.ms").default("-2").valid(AtLeast(-2))
+    long("local.retention.ms", V1).default("-2").valid(AtLeast(-2))
         .applied("Age at which uploaded records are deleted locally; -1 for never, -2 for retention.ms."),
-    long("local.retention.bytes").default("-2").valid(AtLeast(-2))
+    long("local.retention.bytes", V1).default("-2").valid(AtLeast(-2))
         .applied("Local size per partition above which uploaded records are deleted locally; -1 for no limit, -2 for retention.bytes."),
-    boolean("remote.log.copy.disable").default("false")
+    boolean("remote.log.copy.disable", V1).default("false")
         .applied("Stops uploads; the remote segments stay readable until they expire."),
-    boolean("remote.log.delete.on.disable").default("false")
+    boolean("remote.log.delete.on.disable", V1).default("false")
         .applied("Allows turning remote.storage.enable off, which deletes the remote segments."),
-    int("internal.segment.bytes").internal()
+    int("internal.segment.bytes", V1).internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
-    boolean("errors.deadletterqueue.group.enable").default("false").since_kafka_4_4()
+    boolean("errors.deadletterqueue.group.enable", V2).default("false").since_kafka_4_4()
         .applied("Allows share groups to write dead letters to the topic."),
-    int("max.decompressed.message.bytes").default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
+    int("max.decompressed.message.bytes", V2).default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
         .no_effect(DECOMPRESSED),
-    long("remote.copy.lag.bytes").default("-1").valid(AtLeast(-1)).since_kafka_4_4()
+    long("remote.copy.lag.bytes", V2).default("-1").valid(AtLeast(-1)).since_kafka_4_4()
         .no_effect(UPLOAD_LAG),
-    long("remote.copy.lag.ms").default("0").valid(AtLeast(-1)).since_kafka_4_4()
+    long("remote.copy.lag.ms", V2).default("0").valid(AtLeast(-1)).since_kafka_4_4()
         .no_effect(UPLOAD_LAG),
-    string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
+    string("millrace.durability", V1).default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
     // Described only where they are set, so that other topics look as they do in Kafka.
-    boolean("confluent.key.schema.validation").default("false").internal()
+    boolean("confluent.key.schema.validation", V4).default("false").internal()
         .applied("Rejects records whose key does not start with the id of a schema that is registered for the topic."),
-    boolean("confluent.value.schema.validation").default("false").internal()
+    boolean("confluent.value.schema.validation", V4).default("false").internal()
         .applied("Rejects records whose value does not start with the id of a schema that is registered for the topic."),
-    string("confluent.key.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
+    string("confluent.key.subject.name.strategy", V4).default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
         .applied("The subjects under which the schema id of a validated key must be registered."),
-    string("confluent.value.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
+    string("confluent.value.subject.name.strategy", V4).default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
         .applied("The subjects under which the schema id of a validated value must be registered."),
 ];
 

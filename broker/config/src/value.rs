@@ -128,6 +128,7 @@ fn java_double(value: f64) -> String {
 mod tests {
     use super::*;
     use crate::key::{double, int, list, long};
+    use crate::key_format::KeyFormat::V1;
 
     #[test]
     fn doubles_are_printed_as_java_prints_them() {
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn numbers_allow_only_blanks_and_a_plus_sign() {
-        let key = long("k");
+        let key = long("k", V1);
         for (text, value) in
             [(" 5 ", 5), ("+7", 7), ("-1", -1), ("\t9223372036854775807", i64::MAX)]
         {
@@ -156,15 +157,15 @@ mod tests {
         for text in ["", "+", "+-1", "1_000", "0x10", "1.0", "9223372036854775808"] {
             assert!(Value::parse(&key, text).is_err(), "{text:?}");
         }
-        assert!(Value::parse(&int("k"), "2147483648").is_err());
-        assert_eq!(Value::parse(&double("k"), "0.5f"), Ok(Value::Double(0.5)));
-        assert!(Value::parse(&double("k"), "inf").is_err());
-        assert!(Value::parse(&double("k"), "Infinity").is_ok());
+        assert!(Value::parse(&int("k", V1), "2147483648").is_err());
+        assert_eq!(Value::parse(&double("k", V1), "0.5f"), Ok(Value::Double(0.5)));
+        assert!(Value::parse(&double("k", V1), "inf").is_err());
+        assert!(Value::parse(&double("k", V1), "Infinity").is_ok());
     }
 
     #[test]
     fn a_list_drops_blanks_around_commas_and_keeps_empty_parts() {
-        let parts = |text: &str| match Value::parse(&list("k"), text) {
+        let parts = |text: &str| match Value::parse(&list("k", V1), text) {
             Ok(Value::List(parts)) => parts,
             other => panic!("{other:?}"),
         };

@@ -4,5 +4,6 @@ mod advice;
 mod files;
 mod kafka_tables;
 mod kafka_verdicts;
+mod key_formats;
 mod providers;
 mod start_up;

@@ -8,6 +8,7 @@
 
 use std::fmt;
 
+use config::KeyFormat;
 use serde::{Deserialize, Serialize};
 
 /// A format version. Any number is representable, because newer nodes report theirs.
@@ -31,6 +32,17 @@ impl FormatVersion {
     pub const V6: FormatVersion = FormatVersion(6);
     /// The highest version that this build reads and writes.
     pub const LATEST: FormatVersion = FormatVersion::V6;
+}
+
+impl From<KeyFormat> for FormatVersion {
+    fn from(format: KeyFormat) -> FormatVersion {
+        match format {
+            KeyFormat::V1 => FormatVersion::V1,
+            KeyFormat::V2 => FormatVersion::V2,
+            KeyFormat::V4 => FormatVersion::V4,
+            KeyFormat::V5 => FormatVersion::V5,
+        }
+    }
 }
 
 impl fmt::Display for FormatVersion {

@@ -1,22 +1,23 @@
 //! The keys of the schema registry and the console. All are read at startup.
 
 use crate::key::{Key, boolean, list, long, string};
+use crate::key_format::KeyFormat::V1;
 use crate::validator::Validator::AtLeast;
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
-    string("millrace.registry.listen").high()
+    string("millrace.registry.listen", V1).high()
         .applied("Address (host:port) of the schema registry, usually with port 8081; unset for none."),
-    string("millrace.console.listen").high()
+    string("millrace.console.listen", V1).high()
         .applied("Address (host:port) of the web console, usually with port 8080; unset for none."),
-    string("millrace.http.listener.name")
+    string("millrace.http.listener.name", V1)
         .applied("The client listener whose users and TLS settings the schema registry and the console use; unset: the first listener with SASL, else the first with TLS, else the first."),
-    boolean("millrace.http.port.fallback").default("false").low()
+    boolean("millrace.http.port.fallback", V1).default("false").low()
         .applied("Whether the schema registry and the console take a free port if their usual one, 8081 or 8080, is in use."),
-    boolean("millrace.console.read.only")
+    boolean("millrace.console.read.only", V1)
         .applied("Whether the console rejects all changes; unset: only if it requires no login and does not listen on loopback."),
-    list("millrace.console.hosts").default("")
+    list("millrace.console.hosts", V1).default("")
         .applied("Host names under which browsers reach the console, besides IP addresses, localhost and the node's own names; * allows any."),
-    long("millrace.console.search.bytes.per.second").default("67108864").valid(AtLeast(65_536))
+    long("millrace.console.search.bytes.per.second", V1).default("67108864").valid(AtLeast(65_536))
         .applied("Rate at which all record searches of this node's console together read from topics."),
 ];

@@ -92,6 +92,16 @@ mod tests {
         pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
     }
 
+    /// A link stores these keys without checking the finalized version, which may be its own.
+    #[test]
+    fn no_synced_key_needs_a_later_format_than_links_do() {
+        use metadata::FormatVersion;
+        for key in config::topic_keys().filter(|key| is_synced(key.name)) {
+            let needed = FormatVersion::from(key.format_if_true.unwrap_or(key.format));
+            assert!(needed <= FormatVersion::V5, "{} needs format {needed}", key.name);
+        }
+    }
+
     #[test]
     fn overrides_and_inherited_retention_are_copied_but_local_keys_are_not() {
         let source = [

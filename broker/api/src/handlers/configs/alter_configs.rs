@@ -306,16 +306,15 @@ fn altered(
             after.as_map().clone()
         }
         ConfigResource::Broker(node) => {
-            overrides::check_balancer_format(image, alterations)?;
+            overrides::check_broker_format(image, alterations)?;
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
-            let after = alter_broker(image, scope, from, alterations, requested.replaces)?;
-            let own_key = |name: &str| {
-                config::broker_key(name).filter(|_| name.starts_with("millrace.node."))
-            };
-            overrides::check_format(image, &after, own_key)?;
+            alter_broker(image, scope, from, alterations, requested.replaces)?
+        }
+        ConfigResource::ClientMetrics(_) => {
+            let after = client_metrics::altered(from, alterations)?;
+            client_metrics::check_format(image, &after)?;
             after
         }
-        ConfigResource::ClientMetrics(_) => client_metrics::altered(from, alterations)?,
     };
     if after.len() > OVERRIDES_MAX {
         let message = format!("A resource may have {OVERRIDES_MAX} overrides at most.");

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 
 use bounded_regex::syntax::ast::parse::Parser;
-use config::{AlterOp, Alteration};
+use config::{AlterOp, Alteration, InvalidConfig, KeyFormat};
+use metadata::Image;
 use protocol::ErrorCode;
 use telemetry::selector_pattern;
 
 use super::api_error::ApiError;
+use super::overrides::check_key_format;
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
@@ -18,9 +20,12 @@ const METRICS: &str = "metrics";
 const INTERVAL_MS: std::ops::RangeInclusive<i32> = 100..=3_600_000;
 const SELECTOR_BYTES_MAX: usize = 64 << 10;
 
-/// Each key with its default and the wire code of its type.
-pub(super) const KEYS: [(&str, &str, i8); 3] =
-    [(INTERVAL, "300000", 3), (MATCH, "", 7), (METRICS, "", 7)];
+/// Each key with its default, the wire code of its type, and the format version that it needs.
+pub(super) const KEYS: [(&str, &str, i8, KeyFormat); 3] = [
+    (INTERVAL, "300000", 3, KeyFormat::V1),
+    (MATCH, "", 7, KeyFormat::V1),
+    (METRICS, "", 7, KeyFormat::V1),
+];
 
 /// The config source reported for a value that was set.
 pub(super) const SOURCE: i8 = 7;
@@ -45,17 +50,26 @@ pub(super) fn altered(
     Ok(after)
 }
 
+/// Whether the finalized format version allows these values.
+pub(super) fn check_format(
+    image: &Image,
+    values: &BTreeMap<String, String>,
+) -> Result<(), InvalidConfig> {
+    let mut set = KEYS.into_iter().filter(|(name, ..)| values.contains_key(*name));
+    set.try_for_each(|(name, .., format)| check_key_format(image, name, format))
+}
+
 /// Checks a whole map.
 pub(super) fn check(values: &BTreeMap<String, String>) -> Result<(), ApiError> {
     for (name, value) in values {
-        match name.as_str() {
-            INTERVAL => check_interval(value)?,
-            MATCH => value.split(',').filter(|s| !s.is_empty()).try_for_each(check_selector)?,
-            METRICS => {}
-            other => {
-                let message = format!("Unknown client metrics configuration: {other}");
-                return Err(ApiError::invalid_request(message));
-            }
+        if KEYS.iter().all(|(key, ..)| key != name) {
+            let message = format!("Unknown client metrics configuration: {name}");
+            return Err(ApiError::invalid_request(message));
+        }
+        if name == INTERVAL {
+            check_interval(value)?;
+        } else if name == MATCH {
+            value.split(',').filter(|s| !s.is_empty()).try_for_each(check_selector)?;
         }
     }
     Ok(())

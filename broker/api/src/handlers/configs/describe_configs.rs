@@ -216,7 +216,7 @@ impl Show {
 
     fn client_metrics(&self, image: &Image, name: &str) -> Vec<DescribeConfigsResourceResult> {
         let stored = image.configs.get(&ConfigResource::ClientMetrics(name.to_owned()));
-        let row = |(key, default, config_type): (&'static str, &'static str, i8)| {
+        let row = |(key, default, config_type, _): (&'static str, &'static str, i8, _)| {
             let key = StrBytes::from_static_str(key);
             let row = DescribeConfigsResourceResult::default()
                 .with_name(key.clone())

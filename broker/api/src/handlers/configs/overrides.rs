@@ -1,9 +1,9 @@
-//! Checks of topic and group overrides that need the metadata image; CreateTopics and the two
-//! AlterConfigs APIs share them.
+//! Checks of overrides that need the metadata image; CreateTopics and the two AlterConfigs APIs
+//! share them.
 
 use std::collections::BTreeMap;
 
-use config::{InvalidConfig, Key, TopicOverrides, Warning};
+use config::{AlterOp, Alteration, InvalidConfig, Key, KeyFormat, TopicOverrides, Warning};
 use metadata::{FormatVersion, Image};
 
 /// Whether a topic's overrides may change from `before` to `after`. A conflict that is already
@@ -19,47 +19,47 @@ pub(in crate::handlers) fn check_topic(
     if checked == before.check_inherited(image.defaults()) { Ok(()) } else { checked }
 }
 
-/// Nodes of the first format abort on a topic key that they do not know, and cannot describe a
-/// group that has one.
+/// Whether the finalized format version allows all overrides of a topic or a group. A name that
+/// `find` does not know was stored by a release that accepted it.
 pub(super) fn check_format(
     image: &Image,
     overrides: &BTreeMap<String, String>,
     find: fn(&str) -> Option<&'static Key>,
 ) -> Result<(), InvalidConfig> {
-    let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
-    let needed = |name: &str| match find(name) {
-        // Earlier releases store the key as long as it is false.
-        Some(key) if key.name == config::TIERING_KEY && is_true(&overrides[name]) => {
-            FormatVersion::V5
-        }
-        Some(key) if key.name.starts_with(config::SCHEMA_KEY_PREFIX) => FormatVersion::V4,
-        Some(key) if key.name == "millrace.node.partitions.max" => FormatVersion::V5,
-        Some(key) if key.name == "millrace.log.dirs.discard.lost" => FormatVersion::V5,
-        Some(key) if key.since_kafka_4_4 => FormatVersion::V2,
-        _ => FormatVersion::V1,
-    };
-    match overrides.keys().find(|name| needed(name) > image.format_version()) {
-        Some(name) => Err(InvalidConfig::Rule(format!(
-            "{name} needs {} {}; finish the upgrade of all nodes first.",
-            FormatVersion::FEATURE,
-            needed(name)
-        ))),
+    overrides.iter().try_for_each(|(name, value)| match find(name) {
+        Some(key) => check_key_format(image, name, key.format_of(value)),
         None => Ok(()),
-    }
+    })
 }
 
-/// An older controller would store the balancer's keys and ignore them.
-pub(super) fn check_balancer_format(
+/// Whether the finalized format version allows the broker keys that a request sets. Stored keys
+/// are not checked: an older node stores any key that it does not know, as if for a plug-in.
+pub(super) fn check_broker_format(
     image: &Image,
-    alterations: &[config::Alteration],
+    alterations: &[Alteration],
 ) -> Result<(), InvalidConfig> {
-    let set = alterations.iter().filter(|it| it.op != config::AlterOp::Delete);
-    match set.map(|it| &it.name).find(|name| name.starts_with(config::BALANCER_KEY_PREFIX)) {
-        Some(name) if image.format_version() < FormatVersion::V5 => {
-            Err(InvalidConfig::Rule(crate::handlers::topics::needs_version_5(name)))
+    for Alteration { name, op, value } in alterations {
+        if let Some(key) = config::key_without_prefix(name).filter(|_| *op != AlterOp::Delete) {
+            check_key_format(image, name, key.format_of(value.as_deref().unwrap_or_default()))?;
         }
-        _ => Ok(()),
     }
+    Ok(())
+}
+
+/// Whether the cluster has finalized the format version that a key needs.
+pub(super) fn check_key_format(
+    image: &Image,
+    name: &str,
+    format: KeyFormat,
+) -> Result<(), InvalidConfig> {
+    let needed = FormatVersion::from(format);
+    if needed <= image.format_version() {
+        return Ok(());
+    }
+    Err(InvalidConfig::Rule(format!(
+        "{name} needs {} {needed}; finish the upgrade of all nodes first.",
+        FormatVersion::FEATURE
+    )))
 }
 
 /// Logs the overrides of a topic or a group that are stored but not honored.

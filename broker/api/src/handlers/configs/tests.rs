@@ -229,6 +229,34 @@ fn topic_and_group_keys_of_kafka_4_4_wait_for_the_second_format() {
 }
 
 #[test]
+fn broker_keys_of_the_fifth_format_wait_for_it_but_can_always_be_deleted() {
+    for (key, value) in [
+        ("millrace.balancer.mode", "plan"),
+        ("millrace.node.partitions.max", "10"),
+        ("millrace.log.dirs.discard.lost", "true"),
+    ] {
+        let mut image = image();
+        apply(&mut image, vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V4 }]);
+        let request = |operation| vec![resource(BROKER, "1", &[(key, operation, value)])];
+        assert_eq!(alter(&mut image, request(SET)), [40], "{key}");
+        assert_eq!(alter(&mut image, request(DELETE)), [0], "{key}");
+        apply(&mut image, vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V5 }]);
+        assert_eq!(alter(&mut image, request(SET)), [0], "{key}");
+    }
+}
+
+#[test]
+fn a_stored_broker_key_of_a_later_format_blocks_no_other_change() {
+    let mut image = image();
+    let key = "millrace.log.dirs.discard.lost".into();
+    let changes = vec![ConfigChange { key, value: Some("true".into()) }];
+    let cluster = ConfigResource::Broker(None);
+    apply(&mut image, vec![MetadataRecord::AlterConfig { resource: cluster, changes }]);
+    let other = [("log.retention.ms", SET, "5")];
+    assert_eq!(alter(&mut image, vec![resource(BROKER, "", &other)]), [0]);
+}
+
+#[test]
 fn a_dynamic_broker_config_without_effect_is_stored_and_described() {
     let mut image = image();
     let idle = [("num.io.threads", SET, "16"), ("plugin.key", SET, "x")];

@@ -53,7 +53,7 @@ pub(super) async fn respond(
     response
 }
 
-pub(in crate::handlers) fn needs_version_5(subject: &str) -> String {
+pub(super) fn needs_version_5(subject: &str) -> String {
     let (feature, version) = (FormatVersion::FEATURE, FormatVersion::V5);
     format!("{subject} needs {feature} {version}; finish the upgrade of all nodes first.")
 }

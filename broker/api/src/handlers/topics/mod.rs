@@ -24,7 +24,6 @@ mod reassignment_tests;
 mod tests;
 
 pub use auto_create::auto_create;
-pub(super) use balancing::needs_version_5;
 pub use limits::NEW_PARTITIONS_MAX;
 pub use name::{echoed_name, is_valid_name};
 
