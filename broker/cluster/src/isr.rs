@@ -20,8 +20,9 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const JOIN_CHECKS: u64 = 10;
 /// The lower limit for `replica.lag.time.max.ms`, in checks.
 const LAG_CHECKS_MIN: u64 = 5;
-/// Checks without any response after which a follower over the byte bound is dropped.
-const SILENT_CHECKS: u64 = 5;
+/// Checks without any response after which a follower over the byte bound is dropped. Producers
+/// wait that long, which must stay below a second.
+const SILENT_CHECKS: u64 = 8;
 /// Checks without progress after which a follower that does respond is considered stalled.
 const STALLED_CHECKS: u64 = 20;
 /// A follower's score rises by one for each check at which producers wait for it alone, and falls
@@ -84,6 +85,8 @@ struct Follower {
     /// When it last acknowledged new entries, or lacked none.
     progressed_at: u64,
     responded_at: u64,
+    /// The Raft tick of its last response, as of the previous check.
+    response_tick: Option<u64>,
     slow_score: u32,
 }
 
@@ -93,10 +96,10 @@ impl Follower {
         if matched > self.matched || matched >= committed {
             self.progressed_at = now;
         }
-        if matched > self.matched || lag.recent_active {
+        if matched > self.matched || lag.responded_at > self.response_tick {
             self.responded_at = now;
         }
-        self.matched = matched;
+        (self.matched, self.response_tick) = (matched, lag.responded_at);
         if matched >= self.target {
             self.caught_up_at = Some(if matched >= committed { now } else { self.target_at });
             self.reached_at = self.caught_up_at.unwrap_or(now);
@@ -220,6 +223,7 @@ mod tests {
         committed: u64,
         follower: FollowerLag,
         is_reachable: bool,
+        responds: bool,
     }
 
     impl Leader {
@@ -229,11 +233,11 @@ mod tests {
                 matched: RaftIndex(matched),
                 bytes: None,
                 needs_snapshot: false,
-                recent_active: true,
+                responded_at: None,
                 is_bottleneck: false,
             };
             let isr = Isr::new(&report(committed, follower), |_| was_in_sync);
-            Leader { isr, committed, follower, is_reachable: true }
+            Leader { isr, committed, follower, is_reachable: true, responds: true }
         }
 
         fn in_sync() -> Leader {
@@ -243,6 +247,9 @@ mod tests {
         /// One check, after the leader has committed and the follower acknowledged more entries.
         fn step(&mut self, committed: u64, acknowledged: u64) -> Option<IsrChange> {
             self.committed += committed;
+            if self.responds {
+                self.follower.responded_at = Some(self.isr.checks);
+            }
             self.follower.matched.0 = self.committed.min(self.follower.matched.0 + acknowledged);
             let lag = report(self.committed, self.follower);
             self.isr.check(&lag, BOUNDS, |_| self.is_reachable).pop()
@@ -334,7 +341,7 @@ mod tests {
         assert_eq!(leader.run(200, 0), Some((STALLED_CHECKS, stalled)));
         let mut leader = Leader::in_sync();
         leader.step(0, 0);
-        leader.follower.recent_active = false;
+        leader.responds = false;
         assert_eq!(leader.run(200, 0), Some((SILENT_CHECKS, stalled)));
     }
 

@@ -10,18 +10,24 @@
 //! In addition to Kafka's checks, a removal is rejected if too few of the remaining voters respond.
 //! A leader that is to be removed first transfers leadership, and the next leader removes it.
 
+mod roll_call;
+
 use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, TopicId};
-use raft_group::{ConfChange, GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
+use raft_group::{
+    ConfChange, GroupProgress, GroupStatus, MemberChange, MemberProgress, Membership, ProposeError,
+    ReplicaId,
+};
 use replica::{node_of, replica_of};
 use rpc::{CallFailure, PeerId};
 use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 
+use self::roll_call::RollCall;
 use crate::messages::{decode_call, encode};
 use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
@@ -218,7 +224,8 @@ impl Voters<'_> {
         }
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
         let began = Instant::now();
-        while !self.is_caught_up(change)? {
+        let roll_call = self.begin_roll_call()?;
+        while !self.is_caught_up(change, &roll_call)? {
             let waited = began.elapsed();
             if waited >= UNKNOWN_NODE_WAIT_MAX && !self.is_known(change.node) {
                 return Err(VoterChangeError::TimedOut(format!(
@@ -239,8 +246,12 @@ impl Voters<'_> {
         self.change_members(MemberChange::AddVoter(replica), has_come).await
     }
 
-    /// Whether a node has all committed entries.
-    fn is_caught_up(self, change: &VoterChange) -> Result<bool, VoterChangeError> {
+    /// Whether a node responds and has all committed entries.
+    fn is_caught_up(
+        self,
+        change: &VoterChange,
+        roll_call: &RollCall,
+    ) -> Result<bool, VoterChangeError> {
         self.led_metadata()?;
         let image = self.shard.metadata_writer().latest();
         let Some(link) = image.nodes.get(&change.node).and_then(|node| node.link.as_ref()) else {
@@ -253,11 +264,10 @@ impl Voters<'_> {
                 asked: change.directory.to_string(),
             });
         }
-        let progress =
-            self.shard.raft.progress(METADATA_GROUP).ok_or(VoterChangeError::NotLeader)?;
+        let progress = self.progress_during(roll_call)?;
         let replica = replica_of(change.node);
         let member = progress.members.iter().find(|member| member.replica == replica);
-        Ok(member.is_some_and(|it| it.recent_active && it.matched >= progress.committed))
+        Ok(member.is_some_and(|it| roll_call.has_responded(it) && it.matched >= progress.committed))
     }
 
     async fn remove_voter(self, change: &VoterChange) -> Result<(), VoterChangeError> {
@@ -270,9 +280,9 @@ impl Voters<'_> {
             let voter = key(change.node, change.directory);
             return Err(VoterChangeError::NotFound { voter, voters: keys(&image, &members) });
         }
-        self.check_majority_without(replica)?;
+        let responding = self.majority_without(replica).await?;
         if change.node == self.shard.node.node_id() {
-            self.transfer_metadata_leadership(&members).await;
+            self.transfer_metadata_leadership(&responding).await;
             return Err(VoterChangeError::NotLeader);
         }
         let step = match link {
@@ -282,30 +292,45 @@ impl Voters<'_> {
         self.change_members(step, |members| !members.has_voter(replica)).await
     }
 
-    /// Rejects a removal that would leave the metadata group without a responding majority.
-    fn check_majority_without(self, replica: ReplicaId) -> Result<(), VoterChangeError> {
-        let progress =
-            self.shard.raft.progress(METADATA_GROUP).ok_or(VoterChangeError::NotLeader)?;
-        let others = progress.members.iter().filter(|m| m.voter && m.replica != replica);
-        let responses: Vec<(ReplicaId, bool)> =
-            others.map(|member| (member.replica, member.recent_active)).collect();
-        let active = responses.iter().filter(|(_, active)| *active).count();
-        if 2 * active > responses.len() {
-            return Ok(());
+    /// Waits until a majority of the voters other than `replica` has responded, and returns those
+    /// that have. Without one, the removal would stop the metadata group.
+    async fn majority_without(
+        self,
+        replica: ReplicaId,
+    ) -> Result<Vec<MemberProgress>, VoterChangeError> {
+        let roll_call = self.begin_roll_call()?;
+        loop {
+            let progress = self.progress_during(&roll_call)?;
+            let remaining = || progress.members.iter().filter(|m| m.voter && m.replica != replica);
+            let responding: Vec<MemberProgress> =
+                remaining().filter(|member| roll_call.has_responded(member)).copied().collect();
+            if 2 * responding.len() > remaining().count() {
+                return Ok(responding);
+            }
+            if roll_call.is_over(&progress) {
+                let nodes = remaining().filter_map(|member| node_of(member.replica));
+                let nodes: Vec<String> = nodes.map(|node| node.0.to_string()).collect();
+                return Err(VoterChangeError::NoMajority { remaining: nodes.join(", ") });
+            }
+            sleep(POLL_INTERVAL).await;
         }
-        let nodes = responses.iter().filter_map(|(replica, _)| node_of(*replica));
-        let remaining: Vec<String> = nodes.map(|node| node.0.to_string()).collect();
-        Err(VoterChangeError::NoMajority { remaining: remaining.join(", ") })
     }
 
-    /// Transfers leadership of the metadata group to the most up-to-date voter.
-    async fn transfer_metadata_leadership(self, members: &Membership) {
-        let Some(progress) = self.shard.raft.progress(METADATA_GROUP) else { return };
-        let me = replica_of(self.shard.node.node_id());
-        let able = progress.members.iter().filter(|member| {
-            member.replica != me && member.recent_active && members.voters.contains(&member.replica)
-        });
-        let Some(transferee) = able.max_by_key(|member| member.matched) else { return };
+    fn begin_roll_call(self) -> Result<RollCall, VoterChangeError> {
+        let progress =
+            self.shard.raft.progress(METADATA_GROUP).ok_or(VoterChangeError::NotLeader)?;
+        Ok(RollCall::begin(replica_of(self.shard.node.node_id()), &progress))
+    }
+
+    /// The group's progress, unless this node has lost leadership since the roll call began.
+    fn progress_during(self, roll_call: &RollCall) -> Result<GroupProgress, VoterChangeError> {
+        let progress = self.shard.raft.progress(METADATA_GROUP);
+        progress.filter(|it| roll_call.applies_to(it)).ok_or(VoterChangeError::NotLeader)
+    }
+
+    /// Transfers leadership of the metadata group to the most up-to-date of `voters`.
+    async fn transfer_metadata_leadership(self, voters: &[MemberProgress]) {
+        let Some(transferee) = voters.iter().max_by_key(|member| member.matched) else { return };
         let _ = self.shard.raft.transfer_leadership(METADATA_GROUP, transferee.replica);
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         while self.shard.controller().leads_metadata() && Instant::now() < deadline {
@@ -390,3 +415,6 @@ fn keys(image: &Image, members: &Membership) -> String {
     let keys: Vec<String> = nodes.map(|node| key(node, directory(node))).collect();
     format!("[{}]", keys.join(", "))
 }
+
+#[cfg(test)]
+mod tests;

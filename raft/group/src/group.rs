@@ -25,6 +25,7 @@ use crate::group_confirmation::Confirmation;
 use crate::group_log::{GroupLog, LogEntry};
 use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
+use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
 use crate::group_snapshot::SnapshotTransfer;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
@@ -112,6 +113,8 @@ pub(crate) struct Group {
     pub(crate) copies: ReplicaAckRequests,
     /// Pending leadership confirmation rounds.
     pub(crate) confirmation: Confirmation,
+    /// When the other members last responded, while this replica leads.
+    pub(crate) responses: Responses,
     /// Back-pressure from in-sync followers, while this replica leads.
     pub(crate) lag_limit: Option<LagLimit>,
     #[cfg(simulation)]
@@ -182,6 +185,7 @@ impl Group {
             lost: None,
             copies: ReplicaAckRequests::default(),
             confirmation: Confirmation::default(),
+            responses: Responses::default(),
             lag_limit: None,
             #[cfg(simulation)]
             commit_seen: 0,
@@ -342,6 +346,7 @@ impl Group {
         self.raft.tick();
         Suspicion::of(self).forget_silent_leader();
         if self.is_leader() {
+            self.responses.ticks += 1;
             SnapshotTransfer::of(self).renew_offers();
         }
         self.pump(wal, out, None)
@@ -422,6 +427,7 @@ impl Group {
             self.memory.clear();
             self.copies.clear();
             self.confirmation.clear();
+            self.responses.clear();
         }
         self.leadership = now;
         out.events.push(Event::Leadership(now));

@@ -44,6 +44,7 @@ impl Group {
         if self.abstains(&message) {
             return Ok(Ok(()));
         }
+        self.note_response(&message);
         self.note_unneeded(&message);
         LossRecovery::of(self).withdraw_acknowledgements(&message);
         let withdrawal = LossRecovery::of(self).verify_heartbeat(&mut message);

@@ -24,9 +24,9 @@ pub struct MemberProgress {
     pub matched: RaftIndex,
     /// False for learners.
     pub voter: bool,
-    /// Whether the member has responded within the last one or two election timeouts. Always true
-    /// for the leader.
-    pub recent_active: bool,
+    /// The value of [`GroupProgress::ticks`] at the member's last response; `None` if it has not
+    /// responded in this term, and for the leader.
+    pub responded_at: Option<u64>,
     pub replication: Replication,
 }
 
@@ -35,6 +35,8 @@ pub struct MemberProgress {
 pub struct GroupProgress {
     pub raft_group: RaftGroupId,
     pub term: Term,
+    /// The leader's clock: ticks since its election.
+    pub ticks: u64,
     pub committed: RaftIndex,
     pub last_index: RaftIndex,
     /// Sorted by id; includes the leader.
@@ -53,7 +55,7 @@ impl GroupProgress {
                 replica,
                 matched: RaftIndex(at.matched),
                 voter: membership.has_voter(replica),
-                recent_active: at.recent_active || replica == group.replica,
+                responded_at: group.responses.last_of(replica),
                 replication: match at.state {
                     ProgressState::Probe => Replication::Probe,
                     ProgressState::Replicate => Replication::Replicate,
@@ -67,6 +69,7 @@ impl GroupProgress {
         Some(GroupProgress {
             raft_group: group.id,
             term: group.term(),
+            ticks: group.responses.ticks,
             committed: RaftIndex(log.committed),
             last_index: RaftIndex(log.last_index()),
             members,

@@ -41,8 +41,8 @@ pub struct FollowerLag {
     pub bytes: Option<u64>,
     /// The entries that it lacks are no longer in the leader's log.
     pub needs_snapshot: bool,
-    /// It has responded since the leader last checked its quorum.
-    pub recent_active: bool,
+    /// See [`crate::MemberProgress::responded_at`].
+    pub responded_at: Option<u64>,
     /// Batches are waiting for this follower alone: the majority has nothing left to write.
     pub is_bottleneck: bool,
 }
@@ -203,7 +203,7 @@ impl<'a> LagControl<'a> {
                 matched: RaftIndex(at.matched),
                 bytes,
                 needs_snapshot: at.state == ProgressState::Snapshot,
-                recent_active: at.recent_active,
+                responded_at: self.group.responses.last_of(replica),
                 is_bottleneck: majority_is_idle && exceeds && limit.in_sync.contains(&replica),
             }
         };

@@ -305,8 +305,8 @@ fn a_leader_reports_a_partitioned_member_and_steps_down_when_removed() {
     let last = progress.last_index;
     assert_eq!(progress.committed, last);
     for (member, replica) in progress.members.iter().zip(1..) {
-        let expected = (ReplicaId(replica), last, true, true);
-        let found = (member.replica, member.matched, member.voter, member.recent_active);
+        let expected = (ReplicaId(replica), last, true, (replica != 1).then_some(0));
+        let found = (member.replica, member.matched, member.voter, member.responded_at);
         assert_eq!(found, expected);
     }
     assert_eq!(cluster.at(2).shard.progress(GROUP), None);
@@ -317,7 +317,7 @@ fn a_leader_reports_a_partitioned_member_and_steps_down_when_removed() {
         cluster.settle();
     }
     let cut_off = cluster.at(1).shard.progress(GROUP).unwrap().members[2];
-    assert_eq!((cut_off.recent_active, cut_off.replication), (false, Replication::Probe));
+    assert_eq!((cut_off.responded_at, cut_off.replication), (Some(0), Replication::Probe));
     cluster.cut[2] = false;
     let removal = ConfChange { changes: vec![MemberChange::Remove(ReplicaId(1))] };
     cluster.at(1).shard.propose_conf_change(GROUP, &removal).unwrap();
@@ -329,6 +329,28 @@ fn a_leader_reports_a_partitioned_member_and_steps_down_when_removed() {
         cluster.settle();
     }
     assert!(matches!(cluster.ready_leader(), Some(2 | 3)));
+}
+
+#[test]
+fn responses_are_remembered_across_quorum_checks_but_not_across_terms() {
+    let mut cluster = Cluster::new(3, 1);
+    cluster.elect(1);
+    let responses = |cluster: &mut Cluster| {
+        let progress = cluster.at(1).shard.progress(GROUP).unwrap();
+        (progress.ticks, [1, 2].map(|at| progress.members[at].responded_at))
+    };
+    for tick in 1..=25 {
+        cluster.tick();
+        // A heartbeat leaves every second tick; that of this tick has no response yet.
+        assert_eq!(responses(&mut cluster), (tick, [Some((tick - 1) / 2 * 2); 2]));
+        cluster.settle();
+    }
+    cluster.cut[2] = true;
+    for (from, to) in [(1, 2), (2, 1)] {
+        cluster.at(from).shard.transfer_leadership(GROUP, ReplicaId(to)).unwrap();
+        cluster.settle();
+    }
+    assert_eq!(responses(&mut cluster), (0, [Some(0), None]));
 }
 
 /// Loss, reorder, duplicates, partitions, crashes with torn writes.
