@@ -2,7 +2,7 @@
 //! acknowledges nothing after the failure, and has all acknowledged records once the disk works
 //! again.
 
-use std::process::Command;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::node::load::Load;
 use crate::node::process::CapturedLog;
@@ -41,17 +41,13 @@ fn assert_fail_stop(node: Node, log: &CapturedLog, words: &[&str]) {
 
 #[test]
 fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
-    if !Command::new("prlimit").arg("--version").output().is_ok_and(|out| out.status.success()) {
-        return eprintln!("PROVED NOTHING: this host has no prlimit, which comes with util-linux");
-    }
     for backend in BACKENDS {
         let data = tempfile::tempdir().unwrap();
         let (node, log) = with_topic(Node::start_listening(data.path(), 2, &settings(backend)));
         let load = Load::start(&node.address, 0);
         load.progress(500);
-        let pid = node.id().to_string();
-        let limited = Command::new("prlimit").args(["--pid", &pid, "--fsize=0"]).status();
-        assert!(limited.expect("prlimit runs").success());
+        let nothing = Rlimit { current: Some(0), maximum: Some(0) };
+        prlimit(Pid::from_raw(node.id() as i32), Resource::Fsize, nothing).unwrap();
         assert_fail_stop(node, &log, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         assert_all_there(&Node::start(data.path(), 1, &BUSY), &acknowledged);
@@ -60,8 +56,7 @@ fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
 
 #[test]
 fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
-    let name = "a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records";
-    thin_disk::with(name, |disk| {
+    thin_disk::with(|disk| {
         let data = disk.path().join("data");
         let (node, log) = with_topic(Node::start_listening(&data, 1, &BUSY));
         let load = Load::start(&node.address, 0);
@@ -77,8 +72,7 @@ fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
 
 #[test]
 fn a_file_system_that_turns_read_only_stops_the_node() {
-    let name = "a_file_system_that_turns_read_only_stops_the_node";
-    thin_disk::with(name, |disk| {
+    thin_disk::with(|disk| {
         let data = disk.path().join("data");
         let (node, log) = with_topic(Node::start_listening(&data, 1, &BUSY));
         let load = Load::start(&node.address, 0);

@@ -50,75 +50,66 @@ fn find_group(connection: &mut Connection) {
 
 #[test]
 fn below_the_reserve_only_produce_is_rejected_and_the_node_recovers() {
-    small_disk::with(
-        "below_the_reserve_only_produce_is_rejected_and_the_node_recovers",
-        96,
-        |disk| {
-            let data = disk.join("data");
-            let settings = settings("millrace.disk.reserve.bytes=16777216");
-            let mut node = Node::start(&data, 2, &settings);
-            create(&node, "t", 2, &[]);
-            let mut connection = node.connect();
-            find_group(&mut connection);
-            commit_offset(&mut connection, 1);
-            let load = Load::start(&node.address, 0);
-            load.progress(500);
-            let foreign = Foreign::fill(disk, "foreign");
-            load.wait_for_rejection();
-            load.wait_for_rejection();
-            // All other requests are still served.
-            assert!(!read_all(&node, "t").is_empty());
-            for offset in 2..50 {
-                commit_offset(&mut connection, offset);
-            }
-            let made = NewTopic { name: "u".into(), partitions: Some(1), ..NewTopic::default() };
-            node.client().create_topic(&made).expect("a topic is created");
-            node.client().delete_topic("u").expect("and deleted");
-            assert!(node.is_alive());
-            drop(foreign);
-            load.progress(500);
-            let acknowledged = load.end();
-            assert_all_there(&node, &acknowledged);
-            node.kill();
-            assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
-        },
-    );
+    small_disk::with(96, |disk| {
+        let data = disk.join("data");
+        let settings = settings("millrace.disk.reserve.bytes=16777216");
+        let mut node = Node::start(&data, 2, &settings);
+        create(&node, "t", 2, &[]);
+        let mut connection = node.connect();
+        find_group(&mut connection);
+        commit_offset(&mut connection, 1);
+        let load = Load::start(&node.address, 0);
+        load.progress(500);
+        let foreign = Foreign::fill(disk, "foreign");
+        load.wait_for_rejection();
+        load.wait_for_rejection();
+        // All other requests are still served.
+        assert!(!read_all(&node, "t").is_empty());
+        for offset in 2..50 {
+            commit_offset(&mut connection, offset);
+        }
+        let made = NewTopic { name: "u".into(), partitions: Some(1), ..NewTopic::default() };
+        node.client().create_topic(&made).expect("a topic is created");
+        node.client().delete_topic("u").expect("and deleted");
+        assert!(node.is_alive());
+        drop(foreign);
+        load.progress(500);
+        let acknowledged = load.end();
+        assert_all_there(&node, &acknowledged);
+        node.kill();
+        assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
+    });
 }
 
 #[test]
 fn a_disk_without_any_space_under_load_loses_nothing_and_recovers() {
-    small_disk::with(
-        "a_disk_without_any_space_under_load_loses_nothing_and_recovers",
-        96,
-        |disk| {
-            let data = disk.join("data");
-            let settings = settings("millrace.disk.reserve.bytes=0");
-            let mut node = Node::start(&data, 2, &settings);
-            create(&node, "t", 2, &[]);
-            let load = Load::start(&node.address, 0);
-            for round in 0..2 {
-                load.progress(500);
-                let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
-                load.wait_for_rejection();
-                assert!(node.is_alive());
-                assert!(!read_all(&node, "t").is_empty());
-                drop(foreign);
-            }
+    small_disk::with(96, |disk| {
+        let data = disk.join("data");
+        let settings = settings("millrace.disk.reserve.bytes=0");
+        let mut node = Node::start(&data, 2, &settings);
+        create(&node, "t", 2, &[]);
+        let load = Load::start(&node.address, 0);
+        for round in 0..2 {
             load.progress(500);
-            let acknowledged = load.end();
-            assert_all_there(&node, &acknowledged);
-            node.kill();
-            assert_all_there(&Node::start(&data, 2, &settings), &acknowledged);
-        },
-    );
+            let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
+            load.wait_for_rejection();
+            assert!(node.is_alive());
+            assert!(!read_all(&node, "t").is_empty());
+            drop(foreign);
+        }
+        load.progress(500);
+        let acknowledged = load.end();
+        assert_all_there(&node, &acknowledged);
+        node.kill();
+        assert_all_there(&Node::start(&data, 2, &settings), &acknowledged);
+    });
 }
 
 /// Another program takes every free byte, including those the node releases, so only deleting
 /// records makes room.
 #[test]
 fn on_a_disk_that_another_program_filled_delete_records_frees_space() {
-    let name = "on_a_disk_that_another_program_filled_delete_records_frees_space";
-    small_disk::with(name, 96, |disk| {
+    small_disk::with(96, |disk| {
         let data = disk.join("data");
         let settings = settings("millrace.disk.reserve.bytes=0");
         let node = Node::start(&data, 1, &settings);
@@ -157,8 +148,7 @@ fn delete_records(connection: &mut Connection) {
 
 #[test]
 fn a_node_on_a_full_disk_stops_cleanly_and_starts_again() {
-    let name = "a_node_on_a_full_disk_stops_cleanly_and_starts_again";
-    small_disk::with(name, 64, |disk| {
+    small_disk::with(64, |disk| {
         let data = disk.join("data");
         let settings = settings("millrace.disk.reserve.bytes=0");
         let node = Node::start(&data, 1, &settings);

@@ -208,7 +208,7 @@ fn an_unreachable_bootstrap_address_is_a_health_problem() {
 
 #[test]
 fn a_full_disk_is_a_health_problem() {
-    small_disk::with("a_full_disk_is_a_health_problem", 128, |disk| {
+    small_disk::with(128, |disk| {
         let node = Node::start(&disk.join("data"), 1, &[]);
         assert!(cluster_command(&node.address, &["health"]).0);
         let _filler = Foreign::fill(disk, "filler");

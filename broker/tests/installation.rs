@@ -69,6 +69,9 @@ fn a_node_without_a_file_notifies_systemd_once_it_serves() {
 
 #[test]
 fn bash_completes_commands_and_options() {
+    if testkit::skip_without(&["bash"]) {
+        return;
+    }
     let script = r#"source <("$0" completions bash)
         offer() { COMP_WORDS=(millrace "$@") COMP_CWORD=$#; _millrace millrace "${@: -1}" ""; echo "${COMPREPLY[*]}"; }
         offer topic cre; offer start --en"#;

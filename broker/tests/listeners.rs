@@ -49,34 +49,37 @@ fn has_ipv6() -> bool {
 }
 
 #[test]
-fn every_wildcard_accepts_both_families_and_a_literal_only_its_own() {
+fn every_wildcard_accepts_both_families_and_an_ipv4_literal_only_its_own() {
     for wildcard in ["", "0.0.0.0", "[::]"] {
         assert_eq!(families(wildcard), (true, has_ipv6()), "{wildcard}");
     }
     assert_eq!(families("127.0.0.1"), (true, false));
-    if has_ipv6() {
-        assert_eq!(families("[::1]"), (false, true));
+}
+
+#[test]
+fn an_ipv6_literal_accepts_only_ipv6() {
+    if !has_ipv6() {
+        return testkit::skip("this host has no IPv6");
     }
+    assert_eq!(families("[::1]"), (false, true));
 }
 
 #[test]
 fn localhost_binds_ipv4_where_the_hosts_file_has_both_loopback_addresses() {
-    let name = "localhost_binds_ipv4_where_the_hosts_file_has_both_loopback_addresses";
     let script = "printf '::1 localhost\\n127.0.0.1 localhost\\n' > \"$1/hosts\" && \
                   mount --bind \"$1/hosts\" /etc/hosts";
-    namespace::with(name, &[namespace::AS_ROOT, namespace::AS_ANYBODY], script, |_| {
+    namespace::with(&[namespace::AS_ROOT, namespace::AS_ANYBODY], script, |_| {
         assert_eq!(families("localhost"), (true, false));
     });
 }
 
 #[test]
 fn an_empty_advertised_host_is_the_host_name_with_its_domain() {
-    let name = "an_empty_advertised_host_is_the_host_name_with_its_domain";
     let script = "hostname kafka-0 && \
                   printf '127.0.0.1 localhost\\n127.0.0.2 kafka-0.test kafka-0\\n' > \"$1/hosts\" && \
                   mount --bind \"$1/hosts\" /etc/hosts";
     let ways = [namespace::AS_ROOT, namespace::AS_ANYBODY].map(|way| [way, &["--uts"]].concat());
-    namespace::with(name, &[&ways[0], &ways[1]], script, |_| {
+    namespace::with(&[&ways[0], &ways[1]], script, |_| {
         let (_node, [port, ..], _home) = start_on("", "");
         let mut connection = Connection::open(&format!("127.0.0.1:{port}")).unwrap();
         let broker = &connection.call(&MetadataRequest::default()).unwrap().brokers[0];

@@ -5,6 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use testkit::skip;
+
 use crate::node::records::{create, read_all, write};
 use crate::node::{Node, eventually};
 use client::Connection;
@@ -26,16 +29,11 @@ fn status(node: &Node, field: &str) -> u64 {
     line.trim().trim_end_matches(" kB").trim().parse().expect("a number")
 }
 
-/// Raises this process's open file limit to the hard limit and returns it, or 0 on failure.
+/// Raises this process's open file limit to the hard limit and returns it.
 fn descriptors() -> usize {
-    let limits = std::fs::read_to_string("/proc/self/limits").expect("/proc is mounted");
-    let line = limits.lines().find(|line| line.starts_with("Max open files")).expect("a line");
-    let hard = line.split_whitespace().nth(4).expect("the hard limit").to_owned();
-    let me = std::process::id().to_string();
-    let arguments = ["--pid", &me, &format!("--nofile={hard}:{hard}")];
-    let raised = Command::new("prlimit").args(arguments).status();
-    let raised = raised.is_ok_and(|status| status.success());
-    if raised { hard.parse().unwrap_or(usize::MAX) } else { 0 }
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
+    maximum.map_or(usize::MAX, |limit| limit as usize)
 }
 
 /// Sends ApiVersions version 0 and returns whether a response arrives.
@@ -48,7 +46,7 @@ fn responds(stream: &mut TcpStream) -> bool {
 #[test]
 fn ten_thousand_idle_connections_take_little_memory_and_are_served() {
     if descriptors() < CONNECTIONS + 3_000 {
-        return eprintln!("PROVED NOTHING: this process may not open {CONNECTIONS} connections");
+        return skip(&format!("the limit of open files is too low for {CONNECTIONS} connections"));
     }
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &PLENTY);

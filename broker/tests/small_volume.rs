@@ -50,8 +50,7 @@ fn wal_bytes(data: &Path) -> u64 {
 
 #[test]
 fn eight_shards_fill_512_mb_and_resume_after_the_topic_is_deleted() {
-    let name = "eight_shards_fill_512_mb_and_resume_after_the_topic_is_deleted";
-    small_disk::with(name, 488, |disk| {
+    small_disk::with(488, |disk| {
         let node = Node::start(&disk.join("data"), 8, &[]);
         create(&node, "t", 8, &KEEP_ALL);
         let accepted = fill(&node, "t", 8);
@@ -67,7 +66,7 @@ fn eight_shards_fill_512_mb_and_resume_after_the_topic_is_deleted() {
 
 #[test]
 fn delete_records_frees_the_active_segment_of_a_full_volume() {
-    small_disk::with("delete_records_frees_the_active_segment_of_a_full_volume", 96, |disk| {
+    small_disk::with(96, |disk| {
         let node = Node::start(&disk.join("data"), 1, &[]);
         create(&node, "t", 1, &KEEP_ALL);
         let accepted = fill(&node, "t", 1);
@@ -79,7 +78,7 @@ fn delete_records_frees_the_active_segment_of_a_full_volume() {
 
 #[test]
 fn a_volume_filled_by_large_wal_files_opens_and_recovers() {
-    small_disk::with("a_volume_filled_by_large_wal_files_opens_and_recovers", 128, |disk| {
+    small_disk::with(128, |disk| {
         let data = disk.join("data");
         let large = ["millrace.wal.file.bytes=134217728", "millrace.disk.reserve.bytes=0"];
         let node = Node::start(&data, 1, &[&large[..], &["millrace.extent.min.bytes=0"]].concat());

@@ -6,14 +6,13 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use client::{Client, NewTopic};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::address::own_host;
 use crate::node::{Node, eventually};
 
-fn signal(node: &Node, signal: &str) {
-    assert!(
-        Command::new("kill").args([signal, &node.id().to_string()]).status().unwrap().success()
-    );
+fn signal(node: &Node, signal: Signal) {
+    kill_process(Pid::from_raw(node.id() as i32).unwrap(), signal).unwrap();
 }
 
 fn is_ready(address: &str) -> bool {
@@ -29,14 +28,14 @@ fn is_ready(address: &str) -> bool {
 fn probes_that_give_up_on_a_paused_node_do_not_end_it() {
     let (data, http) = (tempfile::tempdir().unwrap(), format!("{}:9644", own_host()));
     let node = Node::start(data.path(), 1, &[&format!("millrace.metrics.listen={http}")]);
-    signal(&node, "-STOP");
+    signal(&node, Signal::STOP);
     for _ in 0..20 {
         // As HAProxy's checks do when they time out: send, then close with RST.
         let mut probe = TcpStream::connect(&http).unwrap();
         probe.write_all(b"GET /ready HTTP/1.0\r\n\r\n").unwrap();
         rustix::net::sockopt::set_socket_linger(&probe, Some(Duration::ZERO)).unwrap();
     }
-    signal(&node, "-CONT");
+    signal(&node, Signal::CONT);
     eventually("the node responds to a probe", || is_ready(&http).then_some(()));
     assert!(node.stop().success());
 }

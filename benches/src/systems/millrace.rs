@@ -1,4 +1,4 @@
-//! Millrace: the release binary, named by `MILLRACE_BIN` or found next to this executable.
+//! Millrace: the binary, named by `MILLRACE_BIN` or found next to this executable.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,7 +24,7 @@ pub fn binary() -> Result<PathBuf> {
     let beside = std::env::current_exe()?.with_file_name("millrace");
     let path = std::env::var_os("MILLRACE_BIN").map_or(beside, PathBuf::from);
     if !path.exists() {
-        bail!("{} is missing; build it with cargo build --release", path.display());
+        bail!("{} is missing; cargo xtask bench builds it", path.display());
     }
     Ok(path)
 }

@@ -23,7 +23,7 @@ fn read(relative: &str) -> String {
 
 fn promtool(arguments: [&str; 2], file: &Path) {
     let output = Command::new("promtool").args(arguments).arg(file).output();
-    let output = output.expect("promtool runs; it is in Debian's package prometheus");
+    let output = output.expect("promtool runs");
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
 }
@@ -59,6 +59,9 @@ fn every_metric_in_dashboards_alerts_and_runbooks_is_served() {
 
 #[test]
 fn every_query_of_the_dashboards_parses() {
+    if testkit::skip_without(&["promtool"]) {
+        return;
+    }
     let mut rules = Vec::new();
     for dashboard in dashboards() {
         let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
@@ -75,7 +78,7 @@ fn every_query_of_the_dashboards_parses() {
 }
 
 #[test]
-fn every_alert_has_a_passing_test_and_a_runbook() {
+fn every_alert_has_a_test_and_a_runbook() {
     let (tests, runbooks) = (read("deploy/prometheus/alerts_test.yml"), read("docs/runbooks.md"));
     let rules = read("deploy/prometheus/alerts.yml");
     let alerts: Vec<&str> =
@@ -85,6 +88,13 @@ fn every_alert_has_a_passing_test_and_a_runbook() {
     for alert in alerts {
         assert!(tests.contains(&format!("alertname=\"{alert}\"")), "{alert} has no test");
         assert!(rules.contains(&format!("runbooks.md#{}\n", alert.to_lowercase())), "{alert}");
+    }
+}
+
+#[test]
+fn the_alert_rules_pass_their_tests() {
+    if testkit::skip_without(&["promtool"]) {
+        return;
     }
     promtool(["test", "rules"], &path("deploy/prometheus/alerts_test.yml"));
 }

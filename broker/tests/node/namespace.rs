@@ -1,9 +1,10 @@
 //! Reruns a test in its own mount namespace, where it may mount what it needs; the namespace and
-//! its mounts vanish with the process. If the host forbids that, the test prints a notice and
-//! proves nothing.
+//! its mounts vanish with the process. If the host forbids that, the test is skipped.
 
 use std::path::Path;
 use std::process::Command;
+
+use testkit::{skip, test_name};
 
 /// Set in the inner run to the directory on which it may mount.
 const POINT: &str = "MILLRACE_TEST_MOUNT_POINT";
@@ -13,9 +14,9 @@ pub const AS_ROOT: &[&str] = &["--mount"];
 /// `unshare` options for other users, if the kernel allows user namespaces.
 pub const AS_ANYBODY: &[&str] = &["--mount", "--user", "--map-root-user"];
 
-/// Runs `body` of test `name` with a new directory that the shell `script` has prepared (as `$1`).
+/// Runs the test's `body` with a new directory that the shell `script` has prepared (as `$1`).
 /// Uses the first set of `unshare` options in `ways` under which the script succeeds.
-pub fn with(name: &str, ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)) {
+pub fn with(ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)) {
     if let Some(point) = std::env::var_os(POINT) {
         return body(Path::new(&point));
     }
@@ -24,25 +25,31 @@ pub fn with(name: &str, ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)
         let script = format!("({script}) && shift && exec \"$@\"");
         let mut unshare = Command::new("unshare");
         unshare.args(way).args(["--", "sh", "-c", &script, "sh"]).arg(point.path()).args(command);
-        unshare.env(POINT, point.path()).status().is_ok_and(|status| status.success())
+        unshare.env(POINT, point.path());
+        unshare
     };
-    let Some(way) = ways.iter().find(|way| run(way, &["true"])) else {
-        return eprintln!("{name}: PROVED NOTHING, this host does not let it mount a file system");
+    let mut error = String::new();
+    let way = ways.iter().find(|way| {
+        let probe = run(way, &["true"]).output();
+        error = match &probe {
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(error) => format!("unshare: {error}"),
+        };
+        probe.is_ok_and(|output| output.status.success())
+    });
+    let Some(way) = way else {
+        return skip(&format!("it may not mount a file system ({error})"));
     };
     let binary = std::env::current_exe().expect("this test has a path");
-    let binary = binary.to_str().expect("in UTF-8");
-    let path = test_path(binary, name);
-    let inner = [binary, "--exact", &path, "--nocapture", "--test-threads=1"];
-    assert!(run(way, &inner), "the inner run failed");
-}
-
-/// The module path of test `name`. A filter that matches nothing would pass without running
-/// anything.
-fn test_path(binary: &str, name: &str) -> String {
-    let list = Command::new(binary).args(["--list", name]).output().expect("the tests are listed");
-    let list = String::from_utf8(list.stdout).expect("in UTF-8");
-    let paths = list.lines().filter_map(|line| line.strip_suffix(": test"));
-    let matches: Vec<&str> = paths.filter(|path| path.ends_with(&format!("::{name}"))).collect();
-    assert_eq!(matches.len(), 1, "tests named {name}: {matches:?}");
-    matches[0].to_owned()
+    let inner = [binary.to_str().expect("in UTF-8"), "--exact", &test_name(), "--nocapture"];
+    let output = run(way, &inner).output().expect("unshare ran before");
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    // A name that matches no test would succeed too.
+    let has_passed = output.status.success() && printed.contains("test result: ok. 1 passed");
+    // The inner result line must not be counted as one more.
+    assert!(
+        has_passed,
+        "the inner run failed:\n{}",
+        printed.replace("test result", "inner result")
+    );
 }

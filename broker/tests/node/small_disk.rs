@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use super::namespace::{self, AS_ANYBODY, AS_ROOT};
 
-/// Runs `body` of test `name` with the path of an empty file system of `mebibytes` MiB.
-pub fn with(name: &str, mebibytes: u32, body: impl FnOnce(&Path)) {
+/// Runs the test's `body` with the path of an empty file system of `mebibytes` MiB.
+pub fn with(mebibytes: u32, body: impl FnOnce(&Path)) {
     let script = format!("mount -t tmpfs -o size={mebibytes}m tmpfs \"$1\"");
-    namespace::with(name, &[AS_ROOT, AS_ANYBODY], &script, body);
+    namespace::with(&[AS_ROOT, AS_ANYBODY], &script, body);
 }
 
 /// A file that takes all free space, as another program might. Removed when dropped.

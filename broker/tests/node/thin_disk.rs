@@ -17,9 +17,9 @@ pub struct ThinDisk {
     point: PathBuf,
 }
 
-/// Runs `body` of test `name` with such a disk.
-pub fn with(name: &str, body: impl FnOnce(&ThinDisk)) {
-    namespace::with(name, &[AS_ROOT], SCRIPT, |point| body(&ThinDisk { point: point.to_owned() }));
+/// Runs the test's `body` with such a disk.
+pub fn with(body: impl FnOnce(&ThinDisk)) {
+    namespace::with(&[AS_ROOT], SCRIPT, |point| body(&ThinDisk { point: point.to_owned() }));
 }
 
 impl ThinDisk {

@@ -61,9 +61,7 @@ fn survives(break_dir: impl Fn(&Path) -> Option<Broken>) {
     assert_eq!(send(&mut node.connect(), 0, 0, 1_000), ErrorCode::None);
     eventually("a segment", || (bytes_in(data.path(), "t-0", ".log") > 0).then_some(()));
     let Some(broken) = break_dir(&data.path().join("t-0")) else {
-        return eprintln!(
-            "PROVED NOTHING: this host does not let the test break a directory this way"
-        );
+        return testkit::skip("it may not make a directory immutable with chattr");
     };
     let acknowledged = produce_until_offline(&node, 1);
     wait_offline(&node);

@@ -14,6 +14,9 @@ const AES_TYPES: [&str; 4] = [
 
 #[test]
 fn kcat_logs_in_with_every_aes_type_but_not_without_a_rule_or_the_services_key() {
+    if testkit::skip_without(&[&Kdc::PROGRAMS[..], &["kcat"]].concat()) {
+        return;
+    }
     let site = Site::new();
     let kdc = Kdc::start(site.path("").as_ref(), (own_host(), free_port()).into()).unwrap();
     let (services, users) = (site.path("services.keytab"), site.path("users.keytab"));

@@ -229,6 +229,9 @@ fn scram_users_log_in_with_kcat_and_the_client_and_acls_apply_to_their_principal
     }
     log.wait_for("wrong password (user \"bob\")");
 
+    if testkit::skip_without(&["kcat"]) {
+        return;
+    }
     // Before 2.6.1, librdkafka repeats its nonce.
     let file = format!("security.protocol=SASL_SSL\nssl.ca.location={authority}\n");
     let file = site.write("kcat.properties", &(file + &login(512, "ada", "a")));

@@ -11,11 +11,7 @@ use runtime::shards::{self, Context, IoBackend, Options};
 const CASE: &str = "RUNTIME_TEST_REFUSED_CASE";
 
 /// The child: applies a restriction and prints the result of the startup.
-#[test]
-fn child() {
-    let Ok(case) = std::env::var(CASE) else {
-        return;
-    };
+fn child(case: String) {
     let mut opts = Options { descriptors_min: 1000, count: 2, ..Options::default() };
     match case.as_str() {
         "nofile" => limit(libc::RLIMIT_NOFILE, 64),
@@ -69,7 +65,7 @@ fn drop_privileges() {
 
 fn outcome(case: &str) -> String {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "host_limits::child", "--nocapture"])
+        .args(["--exact", "host_limits::shards_start_on_an_unrestricted_host", "--nocapture"])
         .env(CASE, case)
         .output()
         .unwrap();
@@ -79,8 +75,12 @@ fn outcome(case: &str) -> String {
     line.unwrap_or_else(|| panic!("no result: {out}{}", String::from_utf8_lossy(&child.stderr)))
 }
 
+/// Also the entry point of every child.
 #[test]
 fn shards_start_on_an_unrestricted_host() {
+    if let Ok(case) = std::env::var(CASE) {
+        return child(case);
+    }
     assert_eq!(outcome("nothing"), "started");
 }
 

@@ -1,5 +1,6 @@
 //! An MIT Kerberos KDC for the realm `TEST`, on a loopback address and with files of its own.
 
+use crate::skip::path_with_daemons;
 use crate::{Process, poll};
 use anyhow::{Context, Result, ensure};
 use std::net::{SocketAddr, TcpStream};
@@ -16,6 +17,9 @@ pub struct Kdc {
 }
 
 impl Kdc {
+    /// The programs of MIT Kerberos that it runs.
+    pub const PROGRAMS: [&str; 4] = ["kdb5_util", "krb5kdc", "kadmin.local", "kinit"];
+
     /// Writes `krb5.conf` and the database into `dir`, and waits until the KDC listens.
     pub fn start(dir: &Path, address: SocketAddr) -> Result<Kdc> {
         let home = dir.display();
@@ -45,7 +49,7 @@ impl Kdc {
     /// A program that uses this KDC.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()));
+        command.env("PATH", path_with_daemons());
         command.envs(self.environment()).stdin(Stdio::null());
         command
     }

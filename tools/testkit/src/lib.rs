@@ -3,6 +3,7 @@
 //! - [`Member`] is a node's id, addresses and directory, and writes its `server.properties`.
 //! - [`Process`] is a child process that is killed when it is dropped.
 //! - [`Node`] is a broker that can be restarted and logs to a file; a [`Cluster`] is several.
+//! - [`skip`] reports a test that this host cannot run.
 //!
 //! The caller builds the command, so a node may be Millrace or Apache Kafka, pinned to CPUs or in a
 //! network namespace. Every wait has a timeout.
@@ -17,6 +18,7 @@ mod kdc;
 mod member;
 mod node;
 mod process;
+mod skip;
 mod wait;
 
 pub use cluster::{Cluster, wait_until_registered};
@@ -25,4 +27,5 @@ pub use member::{Member, internal_topics, voters};
 pub use node::{KAFKA_READY, MILLRACE_READY, Node, exit_reason};
 pub use process::{Process, stop_children_when_interrupted};
 pub use rustix::process::Signal;
+pub use skip::{skip, skip_without, test_name};
 pub use wait::poll;

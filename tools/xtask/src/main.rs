@@ -1,6 +1,6 @@
 //! `cargo xtask`: all development tasks of the repository, in Rust and in one place.
 //!
-//! `test` sets up the tests' prerequisites and runs them; `tidy` checks the repository's
+//! `test` runs the tests and counts the skipped ones; `tidy` checks the repository's
 //! conventions; `generate` writes derived files; `compat`, `chaos`, `sim`, `bench`, `upgrade` and
 //! `fixtures` build their tool in the right profile and run it; `dist` builds the packages; `ci`
 //! runs everything that CI runs. Each suite ends with `N passed, N failed` and a matching exit
@@ -10,6 +10,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod bench;
+mod broker;
 mod chaos;
 mod ci;
 mod compat;
@@ -19,6 +20,7 @@ mod generate;
 mod host;
 mod proto_doc;
 mod sim;
+mod skips;
 mod step;
 mod tally;
 mod test;
@@ -37,7 +39,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Install what the tests need and run all of them
+    /// Run the unit and integration tests, and list those that this host cannot run
     Test(test::Args),
     /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
     Tidy(tidy::Args),
@@ -56,7 +58,7 @@ enum Command {
     /// Load scenarios against Millrace and Apache Kafka
     #[command(disable_help_flag = true)]
     Bench(Passed),
-    /// Upgrade a cluster of the released build node by node under load
+    /// Upgrade a cluster of each release node by node under load
     Upgrade(upgrade::Args),
     /// Write the data directories of one format version, which later builds must open
     Fixtures(upgrade::FixtureArgs),

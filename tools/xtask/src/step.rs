@@ -73,19 +73,33 @@ pub fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Runs a command, echoes its standard output and passes each line to `each`; returns true if it
-/// exits with 0.
-pub fn watched(command: &mut Command, mut each: impl FnMut(&str)) -> Result<bool> {
+/// Runs a command and passes each line of its standard output to `each`; returns true if it exits
+/// with 0.
+pub fn watched(command: &mut Command, mut each: impl FnMut(&str) -> Result<()>) -> Result<bool> {
     show(command);
     let child = command.stdout(Stdio::piped()).spawn();
     let mut child = child.with_context(|| not_started(command))?;
     let output = child.stdout.take().context("no standard output")?;
     for line in BufReader::new(output).lines() {
-        let line = line?;
-        println!("{line}");
-        each(&line);
+        each(&line?)?;
     }
     Ok(child.wait()?.success())
+}
+
+/// Takes `NAME VALUE` or `NAME=VALUE` out of arguments that are otherwise forwarded.
+pub fn take_option(args: &[String], name: &str) -> Result<(Option<String>, Vec<String>)> {
+    let (mut value, mut rest) = (None, Vec::new());
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        match arg.split_once('=') {
+            Some((option, given)) if option == name => value = Some(given.to_owned()),
+            None if arg == name => {
+                value = Some(args.next().with_context(|| format!("{name} needs a value"))?.clone());
+            }
+            _ => rest.push(arg.clone()),
+        }
+    }
+    Ok((value, rest))
 }
 
 fn not_started(command: &Command) -> String {

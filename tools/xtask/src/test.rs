@@ -1,12 +1,14 @@
-//! `cargo xtask test`: runs all tests, even on a fresh machine with only Rust and a C compiler.
+//! `cargo xtask test`: runs the tests, as any user and with only Rust and a C compiler.
 //!
-//! There are two builds: the normal workspace, and the crates with simulated tests (`--cfg
-//! simulation`, in a separate target directory). All test binaries run, so one failure never hides
-//! another.
+//! All test binaries run, so one failure never hides another. A test that needs more from the host
+//! is listed as skipped. The tests in the simulated world need a second, optimized build (`--cfg
+//! simulation`), so they run only with `--simulated` or when their package is named.
 
+use crate::skips::Skips;
 use crate::tally::Tally;
 use crate::{host, sim, step};
 use anyhow::Result;
+use std::process::Command;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -16,36 +18,36 @@ pub struct Args {
     /// Cargo features of the real build, such as `glommio`
     #[arg(long)]
     features: Option<String>,
+    /// Run the tests in the simulated world instead
+    #[arg(long, conflicts_with_all = ["package", "features"])]
+    simulated: bool,
     /// Arguments for the test binaries, after `--`
     #[arg(last = true)]
     rest: Vec<String>,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
-    host::prepare()?;
-    // Without Kerberos or promtool a few tests fail; the others can still run.
-    if wanted(args, "millrace") {
-        let prepared = [host::prepare_kerberos(), host::prepare_promtool()];
-        for error in prepared.into_iter().filter_map(Result::err) {
-            eprintln!("xtask: {error:#}");
-        }
+    host::check()?;
+    let (skips, mut tally) = (Skips::new()?, Tally::default());
+    if !args.simulated {
+        tally.add(skips.run(&mut real(args))?);
     }
-    let mut tally = Tally::default();
-    tally.run(&mut real(args))?;
-    let simulated: Vec<&str> =
-        sim::SIMULATED.into_iter().filter(|name| wanted(args, name)).collect();
+    let is_wanted = |name: &&str| args.simulated || args.package.iter().any(|it| it == name);
+    let simulated: Vec<&str> = sim::SIMULATED.into_iter().filter(is_wanted).collect();
     if !simulated.is_empty() {
         let mut test = sim::cargo();
         test.args(["test", "--no-fail-fast"]).args(sim::PROFILE);
         test.args(simulated.iter().flat_map(|name| ["--package", name]));
-        test.arg("--").args(&args.rest);
-        tally.run(&mut test)?;
+        tally.add(skips.run(test.arg("--").args(&args.rest))?);
+    }
+    for skip in skips.list()? {
+        println!("skipped test {}: {}", skip.test, skip.reason);
     }
     println!("{tally}");
     Ok(tally.green())
 }
 
-fn real(args: &Args) -> std::process::Command {
+fn real(args: &Args) -> Command {
     let mut test = step::cargo();
     test.args(["test", "--no-fail-fast"]);
     if args.package.is_empty() {
@@ -55,8 +57,4 @@ fn real(args: &Args) -> std::process::Command {
     test.args(args.package.iter().flat_map(|name| ["--package", name]));
     test.arg("--").args(&args.rest);
     test
-}
-
-fn wanted(args: &Args, name: &str) -> bool {
-    args.package.is_empty() || args.package.iter().any(|package| package == name)
 }

@@ -1,21 +1,22 @@
 //! `cargo xtask upgrade` and `cargo xtask fixtures`: build the binaries that `tools/upgrade` runs.
 
-use crate::step;
+use crate::tally::Tally;
+use crate::{broker, step};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The first release.
-const RELEASED: &str = "c2a64c2";
+/// The commits of releases 0.1 and 0.2.
+const RELEASES: [&str; 2] = ["c2a64c2", "b4192baa"];
 /// The gate's test opens every fixture below this folder.
 const FIXTURES: &str = "broker/tests/fixtures";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// The commit to upgrade from; MILLRACE_OLD_BIN names a prebuilt binary instead
-    #[arg(long, value_name = "COMMIT", default_value = RELEASED)]
-    from: String,
+    /// A commit to upgrade from (may be repeated); MILLRACE_OLD_BIN names a prebuilt binary instead
+    #[arg(long, value_name = "COMMIT", default_values = RELEASES)]
+    from: Vec<String>,
 }
 
 #[derive(clap::Args)]
@@ -29,22 +30,24 @@ pub struct FixtureArgs {
 }
 
 pub fn run(args: &Args) -> Result<bool> {
-    let old = match std::env::var_os("MILLRACE_OLD_BIN") {
-        Some(binary) => std::path::absolute(binary)?,
-        None => build_commit(&args.from)?,
+    let old_binaries = match std::env::var_os("MILLRACE_OLD_BIN") {
+        Some(binary) => vec![std::path::absolute(binary)?],
+        None => args.from.iter().map(|commit| build_commit(commit)).collect::<Result<_>>()?,
     };
-    let new = match std::env::var_os("MILLRACE_BIN") {
-        Some(binary) => std::path::absolute(binary)?,
-        None => build_working_tree()?,
-    };
-    step::succeeds(tool("rolling").arg(old).arg(new))
+    let new = broker::given_or_built("dev")?;
+    let mut tally = Tally::default();
+    for old in old_binaries {
+        tally.run(tool("rolling").arg(old).arg(&new))?;
+    }
+    println!("{tally}");
+    Ok(tally.green())
 }
 
 pub fn write_fixtures(args: &FixtureArgs) -> Result<bool> {
     let binary = match (&args.binary, &args.commit) {
         (Some(binary), _) => std::path::absolute(binary)?,
         (None, Some(commit)) => build_commit(commit)?,
-        (None, None) => build_working_tree()?,
+        (None, None) => broker::build("dev", &[])?,
     };
     step::succeeds(tool("fixtures").arg(binary).arg(FIXTURES))
 }
@@ -53,11 +56,6 @@ fn tool(command: &str) -> Command {
     let mut tool = step::cargo();
     tool.args(["run", "--quiet", "--package", "upgrade", "--", command]);
     tool
-}
-
-fn build_working_tree() -> Result<PathBuf> {
-    step::must(step::cargo().args(["build", "--bin", "millrace"]))?;
-    Ok(step::target_dir().join("debug/millrace"))
 }
 
 /// Makes a debug build of a commit from git history, once, and keeps only the binary.
@@ -79,7 +77,9 @@ fn build_commit(commit: &str) -> Result<PathBuf> {
     step::must(step::command("tar").current_dir(&tree).arg("-xf").arg(&archive))?;
     let mut build = step::cargo();
     build.current_dir(&tree).env("CARGO_TARGET_DIR", tree.join("target"));
-    step::must(build.args(["build", "--locked", "--bin", "millrace"]))?;
+    step::must(
+        build.env("MILLRACE_COMMIT", hash).args(["build", "--locked", "--bin", "millrace"]),
+    )?;
     fs::rename(tree.join("target/debug/millrace"), &binary)?;
     fs::remove_dir_all(&tree)?;
     Ok(binary)

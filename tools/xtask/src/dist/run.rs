@@ -2,14 +2,14 @@
 
 use super::contents::{Binary, Contents, TARBALL};
 use super::debian;
-use crate::{host, step};
+use crate::{broker, host, step};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Package this prebuilt binary instead of a release build; default: MILLRACE_BIN, if it is set
+    /// Package this prebuilt binary instead of a `dist` build; default: MILLRACE_BIN, if it is set
     #[arg(long)]
     binary: Option<PathBuf>,
     /// The directory for the packages; default: target/dist
@@ -29,10 +29,9 @@ pub fn run(args: &Args) -> Result<bool> {
         args.no_deb || host::on_path("dpkg-deb"),
         "dpkg-deb is missing; install dpkg, or build only the tarball with --no-deb"
     );
-    let prebuilt = args.binary.clone().or(std::env::var_os("MILLRACE_BIN").map(PathBuf::from));
-    let built = match prebuilt {
+    let built = match &args.binary {
         Some(binary) => std::path::absolute(binary)?,
-        None => build_release()?,
+        None => broker::given_or_built("dist")?,
     };
     let out = std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("dist")))?;
     let work = step::target_dir().join("dist-staging");
@@ -52,12 +51,6 @@ pub fn run(args: &Args) -> Result<bool> {
     fs::remove_dir_all(&work)?;
     packages.iter().for_each(|name| println!("{}", out.join(name).display()));
     Ok(true)
-}
-
-fn build_release() -> Result<PathBuf> {
-    host::prepare()?;
-    step::must(step::cargo().args(["build", "--release", "--locked", "--bin", "millrace"]))?;
-    Ok(step::target_dir().join("release/millrace"))
 }
 
 /// Returns the file name.

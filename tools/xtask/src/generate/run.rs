@@ -47,7 +47,8 @@ pub fn run(args: &Args) -> Result<bool> {
             }
         };
         findings.iter().for_each(|finding| println!("{finding}"));
-        tally.add(Tally { passed: findings.is_empty().into(), failed: findings.len() as u64 });
+        tally.passed += u64::from(findings.is_empty());
+        tally.failed += findings.len() as u64;
     }
     println!("{tally}");
     Ok(tally.green())
