@@ -9,7 +9,9 @@ use protocol::{ApiKey, ErrorCode, RequestHeader};
 use runtime::load::named;
 use runtime::shards::ShardId;
 use security::{Identity, Principal};
-use server::{ConnectionInfo, MovingConnection, Pipelining, Reply, Request, Service};
+use server::{
+    ConnectionInfo, MovingConnection, Pipelining, Reply, Request, RunningServer, Server, Service,
+};
 
 use crate::fetch::response_budget::listing_delay;
 use crate::request_context::RequestContext;
@@ -23,9 +25,12 @@ pub struct KafkaService {
 }
 
 impl KafkaService {
-    /// Creates the service for the connections of `shard`.
-    pub fn new(shard: Rc<ApiShard>) -> Rc<KafkaService> {
-        Rc::new(KafkaService { shard, anonymous: Rc::new(Identity::anonymous()) })
+    /// Starts `server` with the service for the connections of `shard`.
+    ///
+    /// The server is generic over the service, so the caller of [`Server::start`] compiles every
+    /// handler. This function keeps that work in this crate.
+    pub fn start(shard: Rc<ApiShard>, server: Server) -> RunningServer {
+        server.start(Rc::new(KafkaService { shard, anonymous: Rc::new(Identity::anonymous()) }))
     }
 
     /// Who the client of a connection is.

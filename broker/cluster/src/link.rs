@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::Sharded;
+use futures_util::future::LocalBoxFuture;
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, NodeLink,
     RaftGroupId, hosting_shard,
@@ -199,7 +200,7 @@ pub struct PeerLink<'a> {
     pub(crate) shard: &'a Rc<ClusterShard>,
 }
 
-impl PeerLink<'_> {
+impl<'a> PeerLink<'a> {
     /// Makes this a shard of a registered cluster node that reaches no other node.
     #[cfg(test)]
     pub(crate) fn enter_cluster(self) {
@@ -293,72 +294,77 @@ impl PeerLink<'_> {
     }
 
     /// Starts peer communication; on every shard, before the metadata group starts.
-    pub async fn start_cluster(self) -> Result<(), String> {
-        let node = &self.shard.node;
-        let identity = node.identity.get().expect("the data directory is open");
-        let (me, directory) = (node.node_id(), identity.directory.0);
-        let mut options =
-            rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
-        for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
-            *bytes = node.memory.peer_queue_bytes_max(*bytes);
-        }
-        let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
-        let peers = Rc::new(Peers::new(options, receiver));
-        if let Some(security) = self.shard.peer_security.get() {
-            peers.set_security(security.clone());
-        }
-        if let Some(id) = cluster_bytes(&identity.cluster_id) {
-            peers.set_cluster_id(id);
-        }
-        let mut known = self.nodes_in_log();
-        for voter in &node.config.quorum.voters {
-            let (host, port) = (voter.address.host.clone(), voter.address.port);
-            let directory = known.get(&NodeId(voter.node_id)).and_then(|node| node.directory);
-            peers.prefer_address(voter.node_id, &host, port);
-            known.insert(NodeId(voter.node_id), NodeAddress { host, port, directory });
-        }
-        for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {
-            peers.set_node(id.0, address);
-        }
-        let listener = self.peer_listener()?;
-        self.shard.set_cluster(Cluster::new(peers.clone(), self.shard.replicas.become_member()));
-        let weak = Rc::downgrade(self.shard);
-        let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
-            if let Some(shard) = weak.upgrade() {
-                shard.send_to(to, move |there| {
-                    if let Some(cluster) = there.cluster() {
-                        cluster.peers.adopt(handed);
-                    }
-                });
+    pub fn start_cluster(self) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let node = &self.shard.node;
+            let identity = node.identity.get().expect("the data directory is open");
+            let (me, directory) = (node.node_id(), identity.directory.0);
+            let mut options =
+                rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
+            for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
+                *bytes = node.memory.peer_queue_bytes_max(*bytes);
             }
-        };
-        let accept = async move { peers.accept(listener, hand_over).await };
-        task::spawn(Class::Control, accept).detach();
-        self.shard.spawn(Class::Control, |shard| async move { shard.link().run_tick_loop().await });
-        self.shard.spawn(Class::Control, |shard| async move {
-            shard.leaders().run_leader_announcement_loop().await
-        });
-        self.shard.spawn(Class::Latency, |shard| async move { shard.isr().run_isr_loop().await });
-        self.shard.spawn(Class::Background, |shard| async move {
-            shard.reassignment_copier().run_reassignment_copy_loop().await
-        });
-        if self.shard.id == METADATA_SHARD {
-            self.shard.spawn(Class::Latency, |shard| async move {
-                shard.formation().run_publish_loop().await
+            let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
+            let peers = Rc::new(Peers::new(options, receiver));
+            if let Some(security) = self.shard.peer_security.get() {
+                peers.set_security(security.clone());
+            }
+            if let Some(id) = cluster_bytes(&identity.cluster_id) {
+                peers.set_cluster_id(id);
+            }
+            let mut known = self.nodes_in_log();
+            for voter in &node.config.quorum.voters {
+                let (host, port) = (voter.address.host.clone(), voter.address.port);
+                let directory = known.get(&NodeId(voter.node_id)).and_then(|node| node.directory);
+                peers.prefer_address(voter.node_id, &host, port);
+                known.insert(NodeId(voter.node_id), NodeAddress { host, port, directory });
+            }
+            for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {
+                peers.set_node(id.0, address);
+            }
+            let listener = self.peer_listener()?;
+            self.shard
+                .set_cluster(Cluster::new(peers.clone(), self.shard.replicas.become_member()));
+            let weak = Rc::downgrade(self.shard);
+            let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
+                if let Some(shard) = weak.upgrade() {
+                    shard.send_to(to, move |there| {
+                        if let Some(cluster) = there.cluster() {
+                            cluster.peers.adopt(handed);
+                        }
+                    });
+                }
+            };
+            let accept = async move { peers.accept(listener, hand_over).await };
+            task::spawn(Class::Control, accept).detach();
+            self.shard
+                .spawn(Class::Control, |shard| async move { shard.link().run_tick_loop().await });
+            self.shard.spawn(Class::Control, |shard| async move {
+                shard.leaders().run_leader_announcement_loop().await
             });
             self.shard
-                .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
-            task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
-            let announce = offline_announcer::run_announcer_loop(self.shard.clone());
-            task::spawn(Class::Latency, announce).detach();
-            self.shard.spawn(Class::Latency, |shard| async move {
-                shard.reassignment_driver().run_reassignment_driver_loop().await
-            });
+                .spawn(Class::Latency, |shard| async move { shard.isr().run_isr_loop().await });
             self.shard.spawn(Class::Background, |shard| async move {
-                run_group_retirement_loop(&shard).await
+                shard.reassignment_copier().run_reassignment_copy_loop().await
             });
-        }
-        Ok(())
+            if self.shard.id == METADATA_SHARD {
+                self.shard.spawn(Class::Latency, |shard| async move {
+                    shard.formation().run_publish_loop().await
+                });
+                self.shard
+                    .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
+                task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
+                let announce = offline_announcer::run_announcer_loop(self.shard.clone());
+                task::spawn(Class::Latency, announce).detach();
+                self.shard.spawn(Class::Latency, |shard| async move {
+                    shard.reassignment_driver().run_reassignment_driver_loop().await
+                });
+                self.shard.spawn(Class::Background, |shard| async move {
+                    run_group_retirement_loop(&shard).await
+                });
+            }
+            Ok(())
+        })
     }
 
     /// The addresses and directory ids of the nodes, according to the local metadata log; on the

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::Sharded;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, RaftGroupId,
     SnapshotEncoder, decode_records, encode_records,
@@ -260,7 +260,7 @@ pub struct Controller<'a> {
     pub(crate) shard: &'a Rc<ClusterShard>,
 }
 
-impl Controller<'_> {
+impl<'a> Controller<'a> {
     /// Runs `validate` against the newest image on the metadata shard and commits its records.
     ///
     /// # Errors
@@ -363,40 +363,42 @@ impl Controller<'_> {
     /// The log must have no entry after `seen`. A leader is ready shortly before its predecessor's
     /// last entries are applied, and one that lost and regained leadership has another leader's
     /// entries in its log.
-    pub(crate) async fn commit_records(
+    pub(crate) fn commit_records(
         self,
-        records: &[MetadataRecord],
+        records: &'a [MetadataRecord],
         seen: u64,
-    ) -> Result<u64, ChangeError> {
-        let writer = self.shard.metadata_writer();
-        if let Err(error) = writer.latest().check(records) {
-            // Once committed, the entry would crash every node, and again at each start.
-            tracing::error!(%error, "rejected a change that is inconsistent with the metadata");
-            return Err(ChangeError::NotController);
-        }
-        let payload = encode_records(records);
-        let ticket = loop {
-            if !self.leads_metadata() || self.last_metadata_index() != seen {
+    ) -> LocalBoxFuture<'a, Result<u64, ChangeError>> {
+        Box::pin(async move {
+            let writer = self.shard.metadata_writer();
+            if let Err(error) = writer.latest().check(records) {
+                // Once committed, the entry would crash every node, and again at each start.
+                tracing::error!(%error, "rejected a change that is inconsistent with the metadata");
                 return Err(ChangeError::NotController);
             }
-            match self.shard.raft.propose(METADATA_GROUP, EntryKind::Control, &payload) {
-                Ok(ticket) => break ticket,
-                // Produce fills the WAL faster than the disk writes it: wait for room like a batch.
-                Err(ProposeError::Backlog { .. }) => self.shard.raft.window_closed().await,
-                Err(_) => return Err(ChangeError::NotController),
+            let payload = encode_records(records);
+            let ticket = loop {
+                if !self.leads_metadata() || self.last_metadata_index() != seen {
+                    return Err(ChangeError::NotController);
+                }
+                match self.shard.raft.propose(METADATA_GROUP, EntryKind::Control, &payload) {
+                    Ok(ticket) => break ticket,
+                    // Produce fills the WAL faster than the disk writes it: wait for room like a batch.
+                    Err(ProposeError::Backlog { .. }) => self.shard.raft.window_closed().await,
+                    Err(_) => return Err(ChangeError::NotController),
+                }
+            };
+            let (tx, rx) = oneshot::channel();
+            assert!(
+                seen < ticket.index.0,
+                "metadata entry {} precedes applied index {seen}",
+                ticket.index.0
+            );
+            writer.expected.borrow_mut().insert(ticket.index.0, (ticket.term.0, tx));
+            match rx.await {
+                Ok(true) => Ok(ticket.index.0),
+                Ok(false) | Err(_) => Err(ChangeError::NotController),
             }
-        };
-        let (tx, rx) = oneshot::channel();
-        assert!(
-            seen < ticket.index.0,
-            "metadata entry {} precedes applied index {seen}",
-            ticket.index.0
-        );
-        writer.expected.borrow_mut().insert(ticket.index.0, (ticket.term.0, tx));
-        match rx.await {
-            Ok(true) => Ok(ticket.index.0),
-            Ok(false) | Err(_) => Err(ChangeError::NotController),
-        }
+        })
     }
 
     /// Records that this node leads a group, and publishes that to every shard.
@@ -431,14 +433,17 @@ impl Controller<'_> {
     }
 
     /// Sends the newest image to every shard and waits until each has installed it.
-    pub async fn publish_metadata(self) {
-        let image = self.shard.metadata_writer().latest();
-        let calls = self.shard.shards().map(|to| {
-            let image = image.clone();
-            self.shard
-                .on(to, move |shard| async move { shard.replicas.installer().install(image).await })
-        });
-        join_all(calls).await;
+    pub fn publish_metadata(self) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let image = self.shard.metadata_writer().latest();
+            let calls = self.shard.shards().map(|to| {
+                let image = image.clone();
+                self.shard.on(to, move |shard| async move {
+                    shard.replicas.installer().install(image).await
+                })
+            });
+            join_all(calls).await;
+        })
     }
 }
 

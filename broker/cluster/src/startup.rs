@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use context::{Sharded, host_name};
+use futures_util::future::LocalBoxFuture;
 use metadata::{
     FormatVersion, Image, LeaderAnnouncement, METADATA_GROUP, MetadataRecord, RaftGroupId,
     RaftGroupView,
@@ -33,26 +34,28 @@ pub struct Startup<'a> {
     pub(crate) shard: &'a Rc<ClusterShard>,
 }
 
-impl Startup<'_> {
+impl<'a> Startup<'a> {
     /// Starts the metadata group from its recovered state; once, on the metadata shard. Returns
     /// whether the group is new on this node.
-    pub async fn bring_up_metadata(self) -> Result<bool, StartError> {
-        let is_new = !self.shard.replicas.group_host().has_recovered(METADATA_GROUP);
-        let first = match is_new {
-            true => self.shard.formation().first_metadata_members().await?,
-            false => Membership::default(),
-        };
-        self.shard.replicas.group_host().bring_up(
-            METADATA_GROUP,
-            first,
-            RaftIndex(self.shard.metadata_writer().applied_index()),
-        )?;
-        let me = replica_of(self.shard.node.node_id());
-        let status = self.shard.raft.status(METADATA_GROUP);
-        if status.is_some_and(|status| status.membership.is_sole_voter(me)) {
-            self.shard.raft.ready(METADATA_GROUP).await?;
-        }
-        Ok(is_new)
+    pub fn bring_up_metadata(self) -> LocalBoxFuture<'a, Result<bool, StartError>> {
+        Box::pin(async move {
+            let is_new = !self.shard.replicas.group_host().has_recovered(METADATA_GROUP);
+            let first = match is_new {
+                true => self.shard.formation().first_metadata_members().await?,
+                false => Membership::default(),
+            };
+            self.shard.replicas.group_host().bring_up(
+                METADATA_GROUP,
+                first,
+                RaftIndex(self.shard.metadata_writer().applied_index()),
+            )?;
+            let me = replica_of(self.shard.node.node_id());
+            let status = self.shard.raft.status(METADATA_GROUP);
+            if status.is_some_and(|status| status.membership.is_sole_voter(me)) {
+                self.shard.raft.ready(METADATA_GROUP).await?;
+            }
+            Ok(is_new)
+        })
     }
 
     /// Waits until every single-voter group hosted here has a leader and has applied its log.
@@ -77,40 +80,45 @@ impl Startup<'_> {
     }
 
     /// Registers this node with its endpoints and creates the data groups it lacks.
-    pub async fn register_node(self, bound: &[Listener]) -> Result<(), StartError> {
-        let endpoints = self.endpoints(bound).await;
-        self.shard.spawn(Class::Background, run_balancer_loop);
-        if self.shard.cluster().is_some() {
-            return self.shard.registration().join_cluster(endpoints).await;
-        }
-        // For moves between shards. In a cluster the driver runs from the start.
-        self.shard.spawn(Class::Latency, |shard| async move {
-            shard.reassignment_driver().run_reassignment_driver_loop().await
-        });
-        let (node, rack, shards) =
-            (self.shard.node.node_id(), self.shard.node.config.rack.clone(), self.shard.count);
-        let auto_finalize = self.shard.node.config.auto_finalize_format;
-        let register = move |image: &Image| {
-            let mut records = Vec::new();
-            if auto_finalize && image.format_version() < FormatVersion::LATEST {
-                records.push(MetadataRecord::FinalizeFormat { version: FormatVersion::LATEST });
+    pub fn register_node(
+        self,
+        bound: &'a [Listener],
+    ) -> LocalBoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            let endpoints = self.endpoints(bound).await;
+            self.shard.spawn(Class::Background, run_balancer_loop);
+            if self.shard.cluster().is_some() {
+                return self.shard.registration().join_cluster(endpoints).await;
             }
-            let known = image.nodes.get(&node);
-            let same = known.is_some_and(|known| {
-                *known.endpoints == *endpoints && known.rack.as_deref() == rack.as_deref()
+            // For moves between shards. In a cluster the driver runs from the start.
+            self.shard.spawn(Class::Latency, |shard| async move {
+                shard.reassignment_driver().run_reassignment_driver_loop().await
             });
-            if !same {
-                records.push(MetadataRecord::RegisterNode { node, rack, endpoints });
-            }
-            for group in (0..=shards as u64).map(RaftGroupId) {
-                if !image.groups.contains_key(&group) {
-                    records.push(MetadataRecord::CreateRaftGroup { group, voters: vec![node] });
+            let (node, rack, shards) =
+                (self.shard.node.node_id(), self.shard.node.config.rack.clone(), self.shard.count);
+            let auto_finalize = self.shard.node.config.auto_finalize_format;
+            let register = move |image: &Image| {
+                let mut records = Vec::new();
+                if auto_finalize && image.format_version() < FormatVersion::LATEST {
+                    records.push(MetadataRecord::FinalizeFormat { version: FormatVersion::LATEST });
                 }
-            }
-            Change { records, response: () }
-        };
-        let changed = self.shard.controller().change_metadata(register).await;
-        changed.map_err(|e| StartError::Metadata(e.to_string()))
+                let known = image.nodes.get(&node);
+                let same = known.is_some_and(|known| {
+                    *known.endpoints == *endpoints && known.rack.as_deref() == rack.as_deref()
+                });
+                if !same {
+                    records.push(MetadataRecord::RegisterNode { node, rack, endpoints });
+                }
+                for group in (0..=shards as u64).map(RaftGroupId) {
+                    if !image.groups.contains_key(&group) {
+                        records.push(MetadataRecord::CreateRaftGroup { group, voters: vec![node] });
+                    }
+                }
+                Change { records, response: () }
+            };
+            let changed = self.shard.controller().change_metadata(register).await;
+            changed.map_err(|e| StartError::Metadata(e.to_string()))
+        })
     }
 
     /// Advertised endpoints: as configured, else the bound address, else this host's name. A

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster::Change;
 use context::excerpt;
+use futures_util::future::LocalBoxFuture;
 use metadata::{
     FormatVersion, Image, Link, LinkRecord, LinkSettings, MetadataRecord, Mirror, MirrorState,
 };
@@ -34,42 +35,44 @@ pub struct Definition {
 ///
 /// # Errors
 /// [`LinkError`].
-pub async fn define(
-    shard: &LinkShard,
-    name: &str,
+pub fn define<'a>(
+    shard: &'a LinkShard,
+    name: &'a str,
     given: LinkSettings,
     is_update: bool,
-) -> Result<Definition, LinkError> {
-    let image = shard.replicas.image();
-    if image.format_version() < FormatVersion::V5 {
-        return Err(LinkError::FormatVersion);
-    }
-    let mut link = match is_update {
-        true => updated(known_link(&image, name)?, given)?,
-        false => created(&image, name, given)?,
-    };
-    let settings = Settings::parse(&link.settings).map_err(LinkError::Invalid)?;
-    let pool =
-        Pool::new(Source::new(settings.clone(), is_update.then_some(&*link.source_cluster_id)));
-    let read = async {
-        let source = pool.topics(wanted_names(&image, &link, &settings).as_deref()).await?;
-        link.source_cluster_id = pool.source.cluster_id().to_owned();
-        let topics = discover(shard, &pool, &link, &source).await?;
-        // The addresses that the source advertises may not be reachable from here.
-        let mut reached = Ok(());
-        for broker in pool.source.broker_ids().into_iter().take(ADVERTISED_TRIED_MAX) {
-            reached = pool.take(broker).await.map(drop);
-            if reached.is_ok() {
-                break;
-            }
+) -> LocalBoxFuture<'a, Result<Definition, LinkError>> {
+    Box::pin(async move {
+        let image = shard.replicas.image();
+        if image.format_version() < FormatVersion::V5 {
+            return Err(LinkError::FormatVersion);
         }
-        reached.map(|()| topics)
-    };
-    let timed_out = |_| LinkError::Source("the source did not respond in time".to_owned());
-    let topics = timeout(SOURCE_TIMEOUT, read).await.map_err(timed_out)?;
-    let topics = topics.map_err(|error| LinkError::Source(error.to_string()))?;
-    let replaced = image.links.get(name).filter(|_| is_update).map(|it| it.settings.clone());
-    Ok(Definition { link, replaced, settings, topics })
+        let mut link = match is_update {
+            true => updated(known_link(&image, name)?, given)?,
+            false => created(&image, name, given)?,
+        };
+        let settings = Settings::parse(&link.settings).map_err(LinkError::Invalid)?;
+        let pool =
+            Pool::new(Source::new(settings.clone(), is_update.then_some(&*link.source_cluster_id)));
+        let read = async {
+            let source = pool.topics(wanted_names(&image, &link, &settings).as_deref()).await?;
+            link.source_cluster_id = pool.source.cluster_id().to_owned();
+            let topics = discover(shard, &pool, &link, &source).await?;
+            // The addresses that the source advertises may not be reachable from here.
+            let mut reached = Ok(());
+            for broker in pool.source.broker_ids().into_iter().take(ADVERTISED_TRIED_MAX) {
+                reached = pool.take(broker).await.map(drop);
+                if reached.is_ok() {
+                    break;
+                }
+            }
+            reached.map(|()| topics)
+        };
+        let timed_out = |_| LinkError::Source("the source did not respond in time".to_owned());
+        let topics = timeout(SOURCE_TIMEOUT, read).await.map_err(timed_out)?;
+        let topics = topics.map_err(|error| LinkError::Source(error.to_string()))?;
+        let replaced = image.links.get(name).filter(|_| is_update).map(|it| it.settings.clone());
+        Ok(Definition { link, replaced, settings, topics })
+    })
 }
 
 fn created(image: &Image, name: &str, settings: LinkSettings) -> Result<Link, LinkError> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
 use context::{Sharded, excerpt};
+use futures_util::future::LocalBoxFuture;
 use metadata::{
     CopyRecord, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, PartitionId, TopicId,
 };
@@ -41,27 +42,29 @@ pub struct Promotion {
 ///
 /// # Errors
 /// [`LinkError::NotDrained`] if a later attempt may succeed.
-pub async fn prepare_promotion(
-    shard: &LinkShard,
-    link: &str,
+pub fn prepare_promotion<'a>(
+    shard: &'a LinkShard,
+    link: &'a str,
     topics: Vec<String>,
     force: bool,
-) -> Result<Promotion, LinkError> {
-    let image = shard.replicas.image();
-    let is_done = unpromoted(&image, link, &topics)?.is_empty()
-        && (!topics.is_empty() || known_link(&image, link)?.is_promoted);
-    let call = DrainCall { link: link.to_owned(), topics: topics.clone(), force };
-    let drained = match (is_done, force) {
-        (true, _) => Some(BTreeMap::new()),
-        (false, true) => {
-            call_syncer(shard, call, FORCE_TIMEOUT).await;
-            None
-        }
-        (false, false) => {
-            Some(call_syncer(shard, call, DRAIN_TIMEOUT).await.ok_or_else(no_syncer)??)
-        }
-    };
-    Ok(Promotion { link: link.to_owned(), topics, drained })
+) -> LocalBoxFuture<'a, Result<Promotion, LinkError>> {
+    Box::pin(async move {
+        let image = shard.replicas.image();
+        let is_done = unpromoted(&image, link, &topics)?.is_empty()
+            && (!topics.is_empty() || known_link(&image, link)?.is_promoted);
+        let call = DrainCall { link: link.to_owned(), topics: topics.clone(), force };
+        let drained = match (is_done, force) {
+            (true, _) => Some(BTreeMap::new()),
+            (false, true) => {
+                call_syncer(shard, call, FORCE_TIMEOUT).await;
+                None
+            }
+            (false, false) => {
+                Some(call_syncer(shard, call, DRAIN_TIMEOUT).await.ok_or_else(no_syncer)??)
+            }
+        };
+        Ok(Promotion { link: link.to_owned(), topics, drained })
+    })
 }
 
 impl Promotion {

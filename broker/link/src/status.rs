@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
-use futures_util::future::join;
+use futures_util::future::{LocalBoxFuture, join};
 use metadata::{MirrorState, PartitionId};
 use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
@@ -64,45 +64,53 @@ impl PeerCall for NoticesCall {
 ///
 /// # Errors
 /// [`LinkError::UnknownLink`].
-pub async fn status(shard: &LinkShard, name: &str) -> Result<LinkStatus, LinkError> {
-    let image = shard.replicas.image();
-    let link = known_link(&image, name)?;
-    let copied = image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);
-    let (mut progress, notices) = join(
-        progress::collect(&shard.cluster, name, copied.map(|(id, _)| id)),
-        call_syncer(shard, NoticesCall(name.to_owned()), CALL_TIMEOUT),
-    )
-    .await;
-    let mut topics = Vec::new();
-    for (id, mirror) in image.links.mirrors_of(name) {
-        let Some(topic) = image.topic_by_id(id) else { continue };
-        let count = if mirror.state == MirrorState::Promoted { 0 } else { topic.partitions.len() };
-        let partitions = (0..count as i32).map(|index| {
-            match progress.remove(&PartitionId { topic: id, index }) {
-                Some(it) => PartitionStatus {
-                    end: Some(it.high_watermark),
-                    source_end: it.source_end,
-                    error: it.error,
-                },
-                None => PartitionStatus {
-                    end: None,
-                    source_end: None,
-                    error: Some("the mirror has no leader".to_owned()),
-                },
-            }
-        });
-        let (name, state) = (topic.name.to_string(), mirror.state.clone());
-        topics.push(TopicStatus { name, state, partitions: partitions.collect() });
-        yield_if_slice_used().await;
-    }
-    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let settings = link.settings.0.iter().filter(|(key, _)| PUBLIC_KEYS.contains(&key.as_str()));
-    let silent = || vec!["the node that syncs the link did not respond".to_owned()];
-    Ok(LinkStatus {
-        source_cluster_id: link.source_cluster_id.clone(),
-        settings: settings.map(|(key, value)| (key.clone(), value.clone())).collect(),
-        is_promoted: link.is_promoted,
-        notices: notices.unwrap_or_else(silent),
-        topics,
+pub fn status<'a>(
+    shard: &'a LinkShard,
+    name: &'a str,
+) -> LocalBoxFuture<'a, Result<LinkStatus, LinkError>> {
+    Box::pin(async move {
+        let image = shard.replicas.image();
+        let link = known_link(&image, name)?;
+        let copied =
+            image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);
+        let (mut progress, notices) = join(
+            progress::collect(&shard.cluster, name, copied.map(|(id, _)| id)),
+            call_syncer(shard, NoticesCall(name.to_owned()), CALL_TIMEOUT),
+        )
+        .await;
+        let mut topics = Vec::new();
+        for (id, mirror) in image.links.mirrors_of(name) {
+            let Some(topic) = image.topic_by_id(id) else { continue };
+            let count =
+                if mirror.state == MirrorState::Promoted { 0 } else { topic.partitions.len() };
+            let partitions = (0..count as i32).map(|index| {
+                match progress.remove(&PartitionId { topic: id, index }) {
+                    Some(it) => PartitionStatus {
+                        end: Some(it.high_watermark),
+                        source_end: it.source_end,
+                        error: it.error,
+                    },
+                    None => PartitionStatus {
+                        end: None,
+                        source_end: None,
+                        error: Some("the mirror has no leader".to_owned()),
+                    },
+                }
+            });
+            let (name, state) = (topic.name.to_string(), mirror.state.clone());
+            topics.push(TopicStatus { name, state, partitions: partitions.collect() });
+            yield_if_slice_used().await;
+        }
+        topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let settings =
+            link.settings.0.iter().filter(|(key, _)| PUBLIC_KEYS.contains(&key.as_str()));
+        let silent = || vec!["the node that syncs the link did not respond".to_owned()];
+        Ok(LinkStatus {
+            source_cluster_id: link.source_cluster_id.clone(),
+            settings: settings.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            is_promoted: link.is_promoted,
+            notices: notices.unwrap_or_else(silent),
+            topics,
+        })
     })
 }

@@ -17,6 +17,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use context::checkpoint_path;
+use futures_util::future::LocalBoxFuture;
 use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, PartitionId, TopicId};
 use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
 use runtime::Mutant;
@@ -147,7 +148,7 @@ pub struct Checkpointer<'a> {
     pub(crate) shard: &'a Rc<ReplicaShard>,
 }
 
-impl Checkpointer<'_> {
+impl<'a> Checkpointer<'a> {
     /// Never due before startup has settled, because a checkpoint omits logs hosted elsewhere.
     pub(crate) fn checkpoint_is_due(self) -> bool {
         if !self.shard.checkpoints.settled.get() {
@@ -227,63 +228,65 @@ impl Checkpointer<'_> {
     }
 
     /// `to_close` lists the logs to close, if this is the last checkpoint and it closes any.
-    async fn checkpoint_and(
+    fn checkpoint_and(
         self,
         to_close: Option<Vec<PartitionId>>,
         pace: Pace,
-    ) -> Result<(), CheckpointFailure> {
-        self.shard.checkpoints.last_checkpoint.set(Instant::now());
-        let settled = self.shard.checkpoints.settled.get();
-        let is_sweep = !self.shard.checkpoints.checkpoint_pruned.get();
-        let mut update = CheckpointUpdate::begin(self.shard, is_sweep).await?;
-        let (snapshot, retired) = (update.snapshot.take(), self.shard.offline.retired_count());
-        let logs = CheckpointedLogs { shard: self.shard };
-        let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
-        to_close.into_iter().flatten().for_each(|id| update.include(id));
-        // The unsynced batches of a replica that goes offline here must reach its spill log first.
-        let (mut applied, synced) = loop {
-            let applied = self.shard.flusher().flush_to_segments(pace).await?;
-            let failures = self.shard.offline.failures();
-            let partitions = update.partitions().await;
-            logs.sync_one_by_one(&partitions, pace).await?;
-            let synced = logs.sync_logs(partitions, leave).await?;
-            if failures == self.shard.offline.failures() {
-                break (applied, synced);
+    ) -> LocalBoxFuture<'a, Result<(), CheckpointFailure>> {
+        Box::pin(async move {
+            self.shard.checkpoints.last_checkpoint.set(Instant::now());
+            let settled = self.shard.checkpoints.settled.get();
+            let is_sweep = !self.shard.checkpoints.checkpoint_pruned.get();
+            let mut update = CheckpointUpdate::begin(self.shard, is_sweep).await?;
+            let (snapshot, retired) = (update.snapshot.take(), self.shard.offline.retired_count());
+            let logs = CheckpointedLogs { shard: self.shard };
+            let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
+            to_close.into_iter().flatten().for_each(|id| update.include(id));
+            // The unsynced batches of a replica that goes offline here must reach its spill log first.
+            let (mut applied, synced) = loop {
+                let applied = self.shard.flusher().flush_to_segments(pace).await?;
+                let failures = self.shard.offline.failures();
+                let partitions = update.partitions().await;
+                logs.sync_one_by_one(&partitions, pace).await?;
+                let synced = logs.sync_logs(partitions, leave).await?;
+                if failures == self.shard.offline.failures() {
+                    break (applied, synced);
+                }
+            };
+            let recorded = logs.record_logs(&mut update, synced).await?;
+            if let Some((index, _)) = &snapshot {
+                // After a snapshot, the image may be ahead of the entries that Raft has delivered.
+                let delivered = self.shard.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
+                applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
             }
-        };
-        let recorded = logs.record_logs(&mut update, synced).await?;
-        if let Some((index, _)) = &snapshot {
-            // After a snapshot, the image may be ahead of the entries that Raft has delivered.
-            let delivered = self.shard.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
-            applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
-        }
-        if Mutant::CheckpointClaimsTooMuch.is_on() {
-            applied.extend(self.shard.segment_flush.applied());
-        }
-        applied.retain(|group, index| {
-            self.shard.raft.status(*group).is_some_and(|status| status.log_start < *index)
-        });
-        let raft = self.shard.raft.checkpoint(&applied)?;
-        let owners = raft.groups.iter().map(|group| owner(group, &snapshot)).collect();
-        let replay_from = self.shard.wal.replay_point(raft.release_before);
-        update.store(Checkpoint { replay_from, owners, ..Checkpoint::default() }).await?;
-        for (partition, state) in recorded {
-            logs.log_checkpointed(&partition, state);
-            yield_if_slice_used().await;
-        }
-        self.shard.raft.checkpointed(&raft);
-        self.shard.wal.release_before(raft.release_before);
-        self.shard.segment_flush.checkpointed();
-        self.shard.extents.checkpointed();
-        self.shard.checkpoints.checkpoint_pruned.set(settled);
-        self.shard.metrics.checkpoints.add(1);
-        let image = update.metadata.take().map(|metadata| metadata.image);
-        update.finish();
-        if cfg!(any(simulation, test)) && settled {
-            audit_checkpoint(self.shard, image.as_deref()).await;
-        }
-        self.shard.offline().delete_retired_spills(retired).await;
-        Ok(())
+            if Mutant::CheckpointClaimsTooMuch.is_on() {
+                applied.extend(self.shard.segment_flush.applied());
+            }
+            applied.retain(|group, index| {
+                self.shard.raft.status(*group).is_some_and(|status| status.log_start < *index)
+            });
+            let raft = self.shard.raft.checkpoint(&applied)?;
+            let owners = raft.groups.iter().map(|group| owner(group, &snapshot)).collect();
+            let replay_from = self.shard.wal.replay_point(raft.release_before);
+            update.store(Checkpoint { replay_from, owners, ..Checkpoint::default() }).await?;
+            for (partition, state) in recorded {
+                logs.log_checkpointed(&partition, state);
+                yield_if_slice_used().await;
+            }
+            self.shard.raft.checkpointed(&raft);
+            self.shard.wal.release_before(raft.release_before);
+            self.shard.segment_flush.checkpointed();
+            self.shard.extents.checkpointed();
+            self.shard.checkpoints.checkpoint_pruned.set(settled);
+            self.shard.metrics.checkpoints.add(1);
+            let image = update.metadata.take().map(|metadata| metadata.image);
+            update.finish();
+            if cfg!(any(simulation, test)) && settled {
+                audit_checkpoint(self.shard, image.as_deref()).await;
+            }
+            self.shard.offline().delete_retired_spills(retired).await;
+            Ok(())
+        })
     }
 
     /// Writes the current log start offsets into the last checkpoint, so that older segments can be

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 
 use crate::offline::access::rejects_as_offline;
@@ -83,47 +84,49 @@ pub struct OffsetLookup<'a> {
     pub(crate) shard: &'a Rc<ReplicaShard>,
 }
 
-impl OffsetLookup<'_> {
+impl<'a> OffsetLookup<'a> {
     /// Looks up one partition for ListOffsets. `timestamp` is valid for the request's version.
     ///
     /// # Errors
     /// [`LookupError`].
-    pub async fn list_offset(
+    pub fn list_offset(
         self,
         id: PartitionId,
         timestamp: i64,
         current_leader_epoch: LeaderEpoch,
         read_committed: bool,
-    ) -> Result<FoundOffset, LookupError> {
-        let partition = self.known(id)?;
-        let limit = |state: &PartitionState| match read_committed {
-            true => state.last_stable_offset(),
-            false => state.high_watermark(),
-        };
-        {
-            let state = partition.state.borrow();
-            check_epoch(&state, current_leader_epoch)?;
-            if let Some(found) = special(&state, timestamp, limit(&state)) {
-                return Ok(found);
+    ) -> LocalBoxFuture<'a, Result<FoundOffset, LookupError>> {
+        Box::pin(async move {
+            let partition = self.known(id)?;
+            let limit = |state: &PartitionState| match read_committed {
+                true => state.last_stable_offset(),
+                false => state.high_watermark(),
+            };
+            {
+                let state = partition.state.borrow();
+                check_epoch(&state, current_leader_epoch)?;
+                if let Some(found) = special(&state, timestamp, limit(&state)) {
+                    return Ok(found);
+                }
             }
-        }
-        let found = match timestamp {
-            timestamp::MAX => partition.offset_of_max_timestamp().await,
-            _ => partition.offset_for_timestamp(timestamp).await,
-        };
-        if partition.is_offline() {
-            return Err(LookupError::Storage);
-        }
-        let mut found = found.map_err(|error| {
-            self.shard.reader().handle_read_error(&partition, &error);
-            LookupError::Storage
-        })?;
-        if partition.state.borrow().remote_end().is_some() {
-            found = self.shard.tiering().find_timestamp(&partition, timestamp, found).await?;
-        }
-        // The search may have found batches that were committed while it ran.
-        let limit = limit(&partition.state.borrow());
-        Ok(found.filter(|f| f.offset.0 < limit).unwrap_or(FoundOffset::NONE))
+            let found = match timestamp {
+                timestamp::MAX => partition.offset_of_max_timestamp().await,
+                _ => partition.offset_for_timestamp(timestamp).await,
+            };
+            if partition.is_offline() {
+                return Err(LookupError::Storage);
+            }
+            let mut found = found.map_err(|error| {
+                self.shard.reader().handle_read_error(&partition, &error);
+                LookupError::Storage
+            })?;
+            if partition.state.borrow().remote_end().is_some() {
+                found = self.shard.tiering().find_timestamp(&partition, timestamp, found).await?;
+            }
+            // The search may have found batches that were committed while it ran.
+            let limit = limit(&partition.state.borrow());
+            Ok(found.filter(|f| f.offset.0 < limit).unwrap_or(FoundOffset::NONE))
+        })
     }
 
     /// Serves OffsetForLeaderEpoch: the epoch found and its end offset, -1 where undefined.

@@ -109,7 +109,7 @@ impl Shard {
                     server.secure(name, authenticator);
                 }
             }
-            let running = server.start(KafkaService::new(self.api.clone()));
+            let running = KafkaService::start(self.api.clone(), server);
             let _ = self.metrics.network.set(running.counters());
             self.api.server.replace(Some(running));
         }

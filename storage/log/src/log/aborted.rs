@@ -5,6 +5,7 @@
 //! range until an entry shows that the range was stable. It fails at a missing segment, whose
 //! markers are unknown. Segments without an index cost no I/O after the first search.
 
+use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
 
 use super::error::LogError;
@@ -142,21 +143,25 @@ impl<'a> TxnIndexReader<'a> {
     }
 
     /// Reads the entries with these numbers.
-    async fn read_txn_index(
+    fn read_txn_index(
         self,
         base: i64,
         entries: Range<usize>,
-    ) -> Result<Vec<AbortedTransaction>, LogError> {
-        let path = self.log.path(base, FileKind::TxnIndex);
-        let key = (self.log.id, base, FileKind::TxnIndex);
-        let file =
-            self.log.store.files.open(key, &path, false).await.map_err(missing_file(&path))?;
-        let (position, len) = ((entries.start * ENTRY_BYTES) as u64, entries.len() * ENTRY_BYTES);
-        let bytes = file.read_at(position, len).await.map_err(LogError::read(&path, position))?;
-        match bytes.len() < len {
-            true => Err(self.invalid_txn_index(base, "the file is truncated".to_owned())),
-            false => self.parse_txn_index(base, &bytes),
-        }
+    ) -> LocalBoxFuture<'a, Result<Vec<AbortedTransaction>, LogError>> {
+        Box::pin(async move {
+            let path = self.log.path(base, FileKind::TxnIndex);
+            let key = (self.log.id, base, FileKind::TxnIndex);
+            let file =
+                self.log.store.files.open(key, &path, false).await.map_err(missing_file(&path))?;
+            let (position, len) =
+                ((entries.start * ENTRY_BYTES) as u64, entries.len() * ENTRY_BYTES);
+            let bytes =
+                file.read_at(position, len).await.map_err(LogError::read(&path, position))?;
+            match bytes.len() < len {
+                true => Err(self.invalid_txn_index(base, "the file is truncated".to_owned())),
+                false => self.parse_txn_index(base, &bytes),
+            }
+        })
     }
 
     fn parse_txn_index(self, base: i64, bytes: &[u8]) -> Result<Vec<AbortedTransaction>, LogError> {

@@ -1,6 +1,7 @@
 //! Appends committed batches in three steps: plan the write, write, then publish the new state.
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView};
 
 use super::active_segment::PendingIndexes;
@@ -47,34 +48,36 @@ impl Log {
     /// `aborted` lists the transactions whose abort markers are among the batches. After an error,
     /// such as a full disk, the log is unchanged (except that the first of several segments may be
     /// written) and the call may be retried.
-    pub async fn append(
-        &self,
-        batches: &[Bytes],
-        aborted: &[AbortedTransaction],
-    ) -> Result<Appended, LogError> {
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        let mut appended = Appended::default();
-        let mut rest = self.inner.borrow().skip_known(batches)?;
-        appended.skipped = batches.len() - rest.len();
-        if self.inner.borrow().has_new_epoch(rest)? {
-            DirRecovery::of(self).load_epochs().await?;
-        }
-        let now_ms = runtime::time::wall_clock_ms();
-        while !rest.is_empty() {
-            let plan = self.inner.borrow().plan(rest, aborted, now_ms)?;
-            if plan.taken == 0 {
-                SegmentWriter::of(self).roll(now_ms).await?;
-                appended.rolled += 1;
-                continue;
+    pub fn append<'a>(
+        &'a self,
+        batches: &'a [Bytes],
+        aborted: &'a [AbortedTransaction],
+    ) -> LocalBoxFuture<'a, Result<Appended, LogError>> {
+        Box::pin(async move {
+            let _permit = self.lock().await?;
+            self.prepare().await?;
+            let mut appended = Appended::default();
+            let mut rest = self.inner.borrow().skip_known(batches)?;
+            appended.skipped = batches.len() - rest.len();
+            if self.inner.borrow().has_new_epoch(rest)? {
+                DirRecovery::of(self).load_epochs().await?;
             }
-            let taken = &rest[..plan.taken];
-            rest = &rest[plan.taken..];
-            appended.batches += plan.taken;
-            appended.bytes += plan.bytes;
-            SegmentWriter::of(self).execute(plan, taken).await?;
-        }
-        Ok(appended)
+            let now_ms = runtime::time::wall_clock_ms();
+            while !rest.is_empty() {
+                let plan = self.inner.borrow().plan(rest, aborted, now_ms)?;
+                if plan.taken == 0 {
+                    SegmentWriter::of(self).roll(now_ms).await?;
+                    appended.rolled += 1;
+                    continue;
+                }
+                let taken = &rest[..plan.taken];
+                rest = &rest[plan.taken..];
+                appended.batches += plan.taken;
+                appended.bytes += plan.bytes;
+                SegmentWriter::of(self).execute(plan, taken).await?;
+            }
+            Ok(appended)
+        })
     }
 }
 
@@ -107,42 +110,44 @@ impl<'a> SegmentWriter<'a> {
     /// Closes the active segment and begins a new one at the end of the log. The segment must not
     /// be empty. With batches written ahead, the roll is deferred until they are appended. The
     /// caller holds the lock.
-    pub(super) async fn roll(self, now_ms: i64) -> Result<(), LogError> {
-        if self.log.inner.borrow().ahead.is_some() {
-            self.log.inner.borrow_mut().needs_roll = true;
-            return Ok(());
-        }
-        let (base, end_offset) = {
+    pub(super) fn roll(self, now_ms: i64) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            if self.log.inner.borrow().ahead.is_some() {
+                self.log.inner.borrow_mut().needs_roll = true;
+                return Ok(());
+            }
+            let (base, end_offset) = {
+                let mut inner = self.log.inner.borrow_mut();
+                let inner = &mut *inner;
+                inner.state.active.add_time_entry(&mut inner.pending);
+                (inner.state.active.base_offset, inner.state.end_offset)
+            };
+            assert!(end_offset > base, "cannot roll empty segment {base}");
+            self.truncate_failed_write(base).await?;
+            self.log.flush_indexes().await?;
+            for kind in [FileKind::Index, FileKind::TimeIndex] {
+                self.log.write(base, kind, 0, Vec::new()).await?;
+            }
+            SnapshotWriter::of(self.log).write_snapshot(end_offset, now_ms).await?;
+            SnapshotWriter::of(self.log).remove_loose_snapshot(end_offset).await?;
             let mut inner = self.log.inner.borrow_mut();
-            let inner = &mut *inner;
-            inner.state.active.add_time_entry(&mut inner.pending);
-            (inner.state.active.base_offset, inner.state.end_offset)
-        };
-        assert!(end_offset > base, "cannot roll empty segment {base}");
-        self.truncate_failed_write(base).await?;
-        self.log.flush_indexes().await?;
-        for kind in [FileKind::Index, FileKind::TimeIndex] {
-            self.log.write(base, kind, 0, Vec::new()).await?;
-        }
-        SnapshotWriter::of(self.log).write_snapshot(end_offset, now_ms).await?;
-        SnapshotWriter::of(self.log).remove_loose_snapshot(end_offset).await?;
-        let mut inner = self.log.inner.borrow_mut();
-        let active = inner.state.active;
-        let closed = ClosedSegment {
-            base_offset: base,
-            bytes: u64::from(active.log_bytes),
-            max_timestamp: Some(active.last_time_entry),
-            written_ms: now_ms,
-            txn_index_bytes: active.txn_index_bytes.into(),
-            is_end_verified: true,
-        };
-        inner.closed.as_mut().expect("the log is prepared").push(closed);
-        inner.state.closed_bytes += closed.bytes;
-        inner.state.active = ActiveState::new(end_offset, now_ms);
-        inner.needs_roll = false;
-        inner.is_full_for_extents = false;
-        inner.is_active_name_synced = false;
-        Ok(())
+            let active = inner.state.active;
+            let closed = ClosedSegment {
+                base_offset: base,
+                bytes: u64::from(active.log_bytes),
+                max_timestamp: Some(active.last_time_entry),
+                written_ms: now_ms,
+                txn_index_bytes: active.txn_index_bytes.into(),
+                is_end_verified: true,
+            };
+            inner.closed.as_mut().expect("the log is prepared").push(closed);
+            inner.state.closed_bytes += closed.bytes;
+            inner.state.active = ActiveState::new(end_offset, now_ms);
+            inner.needs_roll = false;
+            inner.is_full_for_extents = false;
+            inner.is_active_name_synced = false;
+            Ok(())
+        })
     }
 
     /// Truncates any partial write that a full disk left after the end of the active segment.

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use futures_util::future::LocalBoxFuture;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::append::SegmentWriter;
@@ -76,30 +77,32 @@ impl<'a> DirRecovery<'a> {
         Self { log }
     }
 
-    async fn reconcile_dir(self) -> Result<(), LogError> {
-        let dir = self.log.dir();
-        let state = self.log.inner.borrow().state;
-        self.log.inner.borrow_mut().is_active_name_synced = false;
-        if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
-            self.create_dir().await?;
-        } else if state.active.log_bytes == 0
-            && state.closed_bytes == 0
-            && !self.log.inner.borrow().made_dir
-        {
-            self.take_over_dir().await?;
-        } else {
-            self.check_dir_owner().await?;
-        }
-        let mut listing = self.list().await?;
-        self.remove_beyond(&state, &mut listing).await?;
-        // Padding hides the truncation, so record it now in case a later step fails.
-        if self.truncate_active(&state, &listing).await? {
-            let mut inner = self.log.inner.borrow_mut();
-            inner.needs_roll = true;
-            inner.corrupted = Some(state.active.base_offset);
-        }
-        self.adopt_snapshots(&state, &listing).await?;
-        self.adopt_closed(&listing).await
+    fn reconcile_dir(self) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let dir = self.log.dir();
+            let state = self.log.inner.borrow().state;
+            self.log.inner.borrow_mut().is_active_name_synced = false;
+            if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
+                self.create_dir().await?;
+            } else if state.active.log_bytes == 0
+                && state.closed_bytes == 0
+                && !self.log.inner.borrow().made_dir
+            {
+                self.take_over_dir().await?;
+            } else {
+                self.check_dir_owner().await?;
+            }
+            let mut listing = self.list().await?;
+            self.remove_beyond(&state, &mut listing).await?;
+            // Padding hides the truncation, so record it now in case a later step fails.
+            if self.truncate_active(&state, &listing).await? {
+                let mut inner = self.log.inner.borrow_mut();
+                inner.needs_roll = true;
+                inner.corrupted = Some(state.active.base_offset);
+            }
+            self.adopt_snapshots(&state, &listing).await?;
+            self.adopt_closed(&listing).await
+        })
     }
 
     /// Claims the directory for a log with no checkpointed data. If a crash left it over from a

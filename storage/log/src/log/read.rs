@@ -9,6 +9,7 @@
 //! falls outside its segment.
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView, layout};
 use runtime::Mutant;
 
@@ -85,36 +86,38 @@ impl Log {
     /// Fails with [`LogError::OutOfRange`] outside `log_start_offset..=end_offset`, and returns no
     /// batches at the end offset. Stops before a corrupt batch, or fails with [`LogError::Corrupt`]
     /// if that is the first one. Costs one copy from the page cache and one checksum pass.
-    pub async fn read(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
-        let offset = request.offset;
-        SegmentReader::of(self).check_range(offset)?;
-        loop {
-            if offset >= self.end_offset() {
-                return Ok(ReadBatches { bytes: Bytes::new(), next_offset: offset });
-            }
-            let generation = SegmentSwap::of(self).generation().await?;
-            let place = SegmentReader::of(self).find(offset).await?;
-            let read = SegmentReader::of(self).read_at(&place, offset, &request).await;
-            if self.inner.borrow().generation != generation {
-                // A segment was replaced meanwhile, so the read may mix old and new data.
-                continue;
-            }
-            match read {
-                Ok(Some(batches)) => return Ok(batches),
-                // Every segment's last batch ends where the next segment begins, even after
-                // compaction.
-                Ok(None) => return Err(SegmentReader::of(self).ends_before(&place, offset)),
-                Err(error) if error.is_corruption() => {
-                    // The segment was deleted meanwhile, or its files are lost.
-                    SegmentReader::of(self).check_range(offset)?;
-                    self.check()?;
-                    if self.inner.borrow().has_segment(place.base_offset) {
-                        return Err(error);
-                    }
+    pub fn read(&self, request: ReadRequest) -> LocalBoxFuture<'_, Result<ReadBatches, LogError>> {
+        Box::pin(async move {
+            let offset = request.offset;
+            SegmentReader::of(self).check_range(offset)?;
+            loop {
+                if offset >= self.end_offset() {
+                    return Ok(ReadBatches { bytes: Bytes::new(), next_offset: offset });
                 }
-                Err(error) => return Err(error),
+                let generation = SegmentSwap::of(self).generation().await?;
+                let place = SegmentReader::of(self).find(offset).await?;
+                let read = SegmentReader::of(self).read_at(&place, offset, &request).await;
+                if self.inner.borrow().generation != generation {
+                    // A segment was replaced meanwhile, so the read may mix old and new data.
+                    continue;
+                }
+                match read {
+                    Ok(Some(batches)) => return Ok(batches),
+                    // Every segment's last batch ends where the next segment begins, even after
+                    // compaction.
+                    Ok(None) => return Err(SegmentReader::of(self).ends_before(&place, offset)),
+                    Err(error) if error.is_corruption() => {
+                        // The segment was deleted meanwhile, or its files are lost.
+                        SegmentReader::of(self).check_range(offset)?;
+                        self.check()?;
+                        if self.inner.borrow().has_segment(place.base_offset) {
+                            return Err(error);
+                        }
+                    }
+                    Err(error) => return Err(error),
+                }
             }
-        }
+        })
     }
 }
 

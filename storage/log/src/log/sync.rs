@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
@@ -42,29 +43,32 @@ impl Log {
     /// Appends may continue meanwhile; they are not part of the returned state. A log that was not
     /// written since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the
     /// log rejects writes until it is taken offline and reopened.
-    pub async fn sync(&self) -> Result<LogState, LogError> {
-        let unsynced = {
-            let _permit = self.lock().await?;
-            if !self.is_dirty() && !self.inner.borrow().dir_dirty {
-                return Ok(Unsynced::of(self).made_durable());
+    pub fn sync(&self) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
+        Box::pin(async move {
+            let unsynced = {
+                let _permit = self.lock().await?;
+                if !self.is_dirty() && !self.inner.borrow().dir_dirty {
+                    return Ok(Unsynced::of(self).made_durable());
+                }
+                FileCheck::of(self).verify_active_segment().await?;
+                self.flush_indexes().await?;
+                Syncer::of(self).write_epochs().await?;
+                Unsynced::of(self)
+            };
+            for (base, kind) in unsynced.files.keys() {
+                // The writer of an extent syncs the same descriptor, and only one of two concurrent
+                // syncs would see an error.
+                let is_active =
+                    (*base, *kind) == (unsynced.state.active.base_offset, FileKind::Log);
+                let _permit = if is_active { Some(self.lock().await?) } else { None };
+                Syncer::of(self).sync_file(*base, *kind).await?;
             }
-            FileCheck::of(self).verify_active_segment().await?;
-            self.flush_indexes().await?;
-            Syncer::of(self).write_epochs().await?;
-            Unsynced::of(self)
-        };
-        for (base, kind) in unsynced.files.keys() {
-            // The writer of an extent syncs the same descriptor, and only one of two concurrent
-            // syncs would see an error.
-            let is_active = (*base, *kind) == (unsynced.state.active.base_offset, FileKind::Log);
-            let _permit = if is_active { Some(self.lock().await?) } else { None };
-            Syncer::of(self).sync_file(*base, *kind).await?;
-        }
-        if unsynced.names {
-            let dir = self.dir();
-            fs::sync_dir(&**dir).await.map_err(|error| Syncer::of(self).fail(&dir, &error))?;
-        }
-        Ok(unsynced.made_durable())
+            if unsynced.names {
+                let dir = self.dir();
+                fs::sync_dir(&**dir).await.map_err(|error| Syncer::of(self).fail(&dir, &error))?;
+            }
+            Ok(unsynced.made_durable())
+        })
     }
 
     /// The result of [`Log::sync`], if the log has not changed since the last one.

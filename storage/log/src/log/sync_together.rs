@@ -22,7 +22,7 @@
 
 use std::rc::Rc;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use runtime::Mutant;
 use runtime::fs;
 
@@ -61,38 +61,40 @@ impl LogStore {
 
     /// Like [`LogStore::sync_all`], with one result per log: a log that fails does not keep the
     /// others from becoming durable. The outer error is a failed sync of the file system.
-    pub async fn sync_each(
-        &self,
-        logs: &[Rc<Log>],
+    pub fn sync_each<'a>(
+        &'a self,
+        logs: &'a [Rc<Log>],
         leave: Leave,
-    ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
-        let closes = leave == Leave::Closed;
-        let needs_work = |log: &&Rc<Log>| {
-            Syncer::of(log).needs_sync() || (closes && Syncer::of(log).needs_shutdown_files())
-        };
-        let mut results = Vec::with_capacity(logs.len());
-        for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
-            let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
-            let synced = match &volume {
-                Some(volume) if volume.check().is_err() => volume.check().map(|()| Vec::new()),
-                Some(volume) if is_many => Self::sync_together(volume, &logs, closes).await,
-                _ if closes => Ok(run_concurrently(&logs, Log::close).await),
-                _ => Ok(run_concurrently(&logs, Log::sync).await),
+    ) -> LocalBoxFuture<'a, Result<Vec<Result<LogState, LogError>>, LogError>> {
+        Box::pin(async move {
+            let closes = leave == Leave::Closed;
+            let needs_work = |log: &&Rc<Log>| {
+                Syncer::of(log).needs_sync() || (closes && Syncer::of(log).needs_shutdown_files())
             };
-            let synced = match synced {
-                Err(error) if self.has_several_drives.get() => {
-                    let result = |log: &Rc<Log>| match Syncer::of(log).needs_sync() {
-                        true => Err(error.clone()),
-                        false => log.check().map(|()| log.synced_state()),
-                    };
-                    logs.iter().map(result).collect()
-                }
-                synced => synced?,
-            };
-            results.extend(positions.into_iter().zip(synced));
-        }
-        results.sort_by_key(|(position, _)| *position);
-        Ok(results.into_iter().map(|(_, result)| result).collect())
+            let mut results = Vec::with_capacity(logs.len());
+            for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
+                let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
+                let synced = match &volume {
+                    Some(volume) if volume.check().is_err() => volume.check().map(|()| Vec::new()),
+                    Some(volume) if is_many => Self::sync_together(volume, &logs, closes).await,
+                    _ if closes => Ok(run_concurrently(&logs, Log::close).await),
+                    _ => Ok(run_concurrently(&logs, Log::sync).await),
+                };
+                let synced = match synced {
+                    Err(error) if self.has_several_drives.get() => {
+                        let result = |log: &Rc<Log>| match Syncer::of(log).needs_sync() {
+                            true => Err(error.clone()),
+                            false => log.check().map(|()| log.synced_state()),
+                        };
+                        logs.iter().map(result).collect()
+                    }
+                    synced => synced?,
+                };
+                results.extend(positions.into_iter().zip(synced));
+            }
+            results.sort_by_key(|(position, _)| *position);
+            Ok(results.into_iter().map(|(_, result)| result).collect())
+        })
     }
 
     async fn sync_together(
