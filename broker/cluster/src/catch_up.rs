@@ -335,10 +335,9 @@ impl ReplicaCopier<'_> {
         // Store the batches after an error too, so that the next attempt resumes after them.
         self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
         fetched?;
-        let now_ms = self.shard.replicas.clock_ms();
         let mut state = partition.state.borrow_mut();
         if !Mutant::CopyForgetsProducers.is_on() {
-            let producers = replica::ProducerStates::restore(&copy.producers, now_ms);
+            let producers = self.shard.replicas.producers().restore(&copy.producers);
             state.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
         }
         if copy.log_start > state.log_start_offset() {

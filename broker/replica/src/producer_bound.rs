@@ -4,6 +4,10 @@
 //! the log, even above its own bound, because it may lead next; the leaders' bounds limit what it
 //! gets. A producer whose state was evicted or has expired may continue at any sequence, as in
 //! Kafka since 2.5.
+//!
+//! States that come from a checkpoint or from another replica carry times of another clock, which
+//! may have been wrong by any amount. None of a partition's states is therefore removed during the
+//! retry window that follows their restoration.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,7 +19,7 @@ use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::append_error::AppendError;
-use crate::partition::ProducerBudget;
+use crate::partition::{ProducerBudget, ProducerStates};
 use crate::shard::{Partition, ReplicaShard};
 
 /// Shortest time between two log lines of one kind.
@@ -50,10 +54,9 @@ impl ProducerBound {
         wall_ms + at.elapsed().as_millis() as i64
     }
 
-    /// Restored states are aged by the wall clock, which may have been wrong at the start. None is
-    /// therefore removed before the node has run for as long as a producer may retry.
-    fn has_run_for(&self, period: Duration) -> bool {
-        self.started.1.elapsed() >= period
+    /// The time on that clock `period` ago.
+    fn ago_ms(&self, period: Duration) -> i64 {
+        self.clock_ms().saturating_sub(i64::try_from(period.as_millis()).unwrap_or(i64::MAX))
     }
 }
 
@@ -64,6 +67,14 @@ pub struct ProducerLimiter<'a> {
 }
 
 impl ProducerLimiter<'_> {
+    /// Decodes the producer states of a checkpoint or of another replica.
+    ///
+    /// # Errors
+    /// Those of [`ProducerStates::restore`].
+    pub fn restore(self, snapshot: &[u8]) -> Result<ProducerStates, String> {
+        ProducerStates::restore(snapshot, self.shard.producer_bound.clock_ms())
+    }
+
     /// Rejects a batch that needs a new producer state while the shard has no room for one. No
     /// partition may be borrowed.
     pub(crate) fn admit_producer(
@@ -124,9 +135,8 @@ impl ProducerLimiter<'_> {
     pub(crate) fn expire_producers(self, partition: &Partition) {
         let idle = self.shard.settings().producer_id_expiration;
         let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
-        let before_ms = self.shard.producer_bound.clock_ms().saturating_sub(idle_ms);
-        if self.shard.producer_bound.has_run_for(idle.min(self.retry_window())) {
-            partition.state.borrow_mut().producers.expire(before_ms);
+        if !self.is_restored_within(partition, idle.min(self.retry_window())) {
+            partition.state.borrow_mut().producers.expire(self.shard.producer_bound.ago_ms(idle));
         }
         partition.log.forget_producers(self.shard.clock_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
@@ -134,6 +144,11 @@ impl ProducerLimiter<'_> {
 
     fn retry_window(self) -> Duration {
         self.shard.node.config.limits.producer_retry_window
+    }
+
+    fn is_restored_within(self, partition: &Partition, period: Duration) -> bool {
+        let since_ms = self.shard.producer_bound.ago_ms(period);
+        partition.state.borrow().producers.is_restored_after(since_ms)
     }
 
     fn audit_producers_if_due(self) {
@@ -148,14 +163,17 @@ impl ProducerLimiter<'_> {
             .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
         let now_ms = self.shard.producer_bound.clock_ms();
         let (mut evicted, mut spared) = (0, 0);
-        let before_ms = budget.evict_before_ms(states, last_appends_ms.clone(), now_ms);
-        if !self.shard.producer_bound.has_run_for(self.retry_window()) {
-            spared =
-                before_ms.map_or(0, |before| last_appends_ms.filter(|at| *at < before).count());
-        } else if let Some(before_ms) = before_ms {
-            evicted = partitions.iter().map(|p| self.evict_producers(p, before_ms)).sum();
+        if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
+            for partition in &partitions {
+                if self.is_restored_within(partition, self.retry_window()) {
+                    let producers = &partition.state.borrow().producers;
+                    spared += producers.seen_ms().filter(|at| *at < before_ms).count();
+                } else {
+                    evicted += self.evict_producers(partition, before_ms);
+                }
+            }
             self.shard.metrics.producer_state_evictions.add(evicted as u64);
-            if self.shard.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
+            if evicted > 0 && self.shard.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
                 tracing::info!(
                     evicted,
                     evicted_total = self.shard.metrics.producer_state_evictions.get(),

@@ -25,7 +25,7 @@ use storage::log::{
 
 use crate::lookups::FoundOffset;
 use crate::offline::OfflineCheckpoint;
-use crate::partition::{PartitionState, ProducerStates, StoredLog};
+use crate::partition::{PartitionState, StoredLog};
 use crate::partition_extra::PartitionExtra;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -120,7 +120,7 @@ impl LogOpener<'_> {
             epochs.assign(*epoch, *start);
         }
         let known: &[u8] = if Mutant::ProducersForgotten.is_on() { &[] } else { &extra.producers };
-        let producers = ProducerStates::restore(known, now_ms).unwrap_or_else(|error| {
+        let producers = self.shard.producers().restore(known).unwrap_or_else(|error| {
             panic!("checkpoint of {:?}: {error}: written by another version?", placement.id)
         });
         let stored = StoredLog {

@@ -98,6 +98,7 @@ mutants! {
     ReplacementNotRefilled = "replacement-not-refilled",
     ReplaySkipsBatches = "replay-skips-batches",
     ReplicasDiffer = "replicas-differ",
+    RestoredAgesTrusted = "restored-ages-trusted",
     RetentionPerReplica = "retention-per-replica",
     RetryWindowIgnored = "retry-window-ignored",
     RevocationNotAwaited = "revocation-not-awaited",

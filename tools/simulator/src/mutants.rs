@@ -139,6 +139,8 @@ pub const ALL: &[MutantSpec] = &[
         "producer state is evicted while its producer may retry",
     )
     .with(&[Feature::ProducerBound]),
+    in_cluster(Mutant::RestoredAgesTrusted, "a start with a wrong clock evicts active producers")
+        .with(&[Feature::ProducerBound]),
     in_cluster(Mutant::UnflushedEntriesReleased, "a short log frees entries that are not flushed")
         .with(&[Feature::SmallBudget]),
     in_cluster(Mutant::RetentionPerReplica, "each replica advances its own log start offset")

@@ -26,7 +26,7 @@ pub struct ProducerBudget {
     /// Time and result of the last audit. Before the first one, restored states are uncounted.
     audited: Option<(Instant, usize)>,
     added: usize,
-    /// States that only the first retry window after the start protects. They take no room.
+    /// States that seem idle but were restored within the retry window. They take no room.
     spared: usize,
 }
 

@@ -58,6 +58,8 @@ pub struct ProducerStates {
     fences: HashMap<i64, Producer>,
     /// Ascending by offset.
     undo: VecDeque<Undo>,
+    /// When the states were decoded from a snapshot, whose times come from another clock.
+    restored_ms: Option<i64>,
 }
 
 impl ProducerStates {
@@ -200,6 +202,12 @@ impl ProducerStates {
         self.by_id.values().filter(|p| p.open_transaction().is_none()).map(|p| p.seen_ms)
     }
 
+    /// Whether the states were restored after `time_ms`. If not, a producer that seems to be idle
+    /// since then really is, whatever clock wrote its snapshot.
+    pub fn is_restored_after(&self, time_ms: i64) -> bool {
+        self.restored_ms.is_some_and(|at| at > time_ms) && !Mutant::RestoredAgesTrusted.is_on()
+    }
+
     /// The number of producers, without fences.
     pub fn len(&self) -> usize {
         self.by_id.len()
@@ -245,6 +253,7 @@ impl ProducerStates {
         if bytes.is_empty() {
             return Ok(states);
         }
+        states.restored_ms = Some(now_ms);
         let invalid = |error| format!("producer state cannot be decoded: {error}");
         let (all, rest): (Vec<(i64, Producer)>, _) =
             postcard::take_from_bytes(bytes).map_err(invalid)?;

@@ -225,6 +225,16 @@ fn restored_producers_keep_their_age_and_are_never_from_the_future() {
 }
 
 #[test]
+fn only_states_from_a_snapshot_count_as_restored() {
+    let mut s = ProducerStates::default();
+    s.append(&batch(1, 0, 0, 0), 0, 100);
+    assert!(!s.is_restored_after(0));
+    assert!(!ProducerStates::restore(&[], 500).unwrap().is_restored_after(0));
+    let restored = ProducerStates::restore(&s.snapshot(1), 500).unwrap();
+    assert_eq!([499, 500].map(|time_ms| restored.is_restored_after(time_ms)), [true, false]);
+}
+
+#[test]
 fn idle_producers_expire() {
     let mut s = ProducerStates::default();
     s.append(&batch(1, 0, 0, 0), 0, 100);

@@ -2,10 +2,11 @@
 
 use super::form;
 use crate::cluster::client::Client;
+use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Topic;
-use crate::cluster::produce::Producer;
-use crate::cluster::{Cluster, Features, voters};
-use protocol::messages::MetadataRequest;
+use crate::cluster::produce::{Producer, repeat_last};
+use crate::cluster::{Cluster, Features, reassign, voters};
+use protocol::messages::{BrokerId, MetadataRequest};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -104,4 +105,47 @@ fn a_leader_that_is_fenced_for_one_broken_connection_is_replaced() {
 #[test]
 fn a_leader_with_the_slowest_disk_is_replaced() {
     assert_ends(slow_down_a_leader);
+}
+
+/// Writes a batch on node 0, reassigns its partition to node 1, and resends the batch there. Each
+/// node has run for longer than the retry window, and started with its clock off by `offsets_ms`.
+async fn retry_after_a_copy(cluster: Rc<Cluster>, offsets_ms: [i64; 2]) {
+    const RETRY_WINDOW: Duration = Duration::from_secs(600);
+    /// Several times `log.retention.check.interval.ms`, at which producers expire.
+    const EXPIRY_CHECKS: Duration = Duration::from_secs(10);
+    for (node, offset_ms) in cluster.nodes.iter().zip(offsets_ms) {
+        node.set_clock(offset_ms, 0);
+    }
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    sleep(RETRY_WINDOW + EXPIRY_CHECKS).await;
+    cluster.nodes.iter().for_each(|node| node.set_clock(0, 0));
+    let (mut client, at) = (Client::new(&cluster), ("t".to_owned(), 0));
+    client.create_topic(&at.0, Topic { partitions: 1, replication: 1 }).await.unwrap();
+    reassign_to(&mut client, &at, 0).await;
+    let mut producer = Producer::idempotent(&cluster).await;
+    assert!(producer.write(&at).await);
+    producer.ends();
+    reassign_to(&mut client, &at, 1).await;
+    sleep(EXPIRY_CHECKS).await;
+    repeat_last(&cluster).await;
+}
+
+async fn reassign_to(client: &mut Client, at: &(String, i32), node: usize) {
+    while PartitionView::from_leader(client, at).await.replicas != [node] {
+        reassign::send_request(client, at, Some(vec![BrokerId(node as i32 + 1)])).await;
+        sleep(Duration::from_secs(5)).await;
+    }
+}
+
+#[test]
+fn a_retry_is_stored_once_after_a_copy_between_nodes_that_started_with_different_clocks() {
+    const TWO_DAYS_MS: i64 = 2 * 86_400_000;
+    for offsets_ms in [[-TWO_DAYS_MS, 0], [0, TWO_DAYS_MS]] {
+        let (cluster, _) = form(1, Features::default());
+        let scenario = retry_after_a_copy(cluster.clone(), offsets_ms);
+        let ended = cluster.world.run(async { timeout(Duration::from_secs(900), scenario).await });
+        raft_group::observer::observe(None);
+        assert!(ended.is_ok(), "clocks {offsets_ms:?}");
+        assert_eq!(cluster.violations.take(), Vec::<String>::new(), "clocks {offsets_ms:?}");
+    }
 }
