@@ -13,9 +13,11 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 use record::{AbortFilter, Records};
-use runtime::time::sleep;
+use runtime::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+const FETCH_BYTES_MAX: i32 = 1 << 20;
 
 /// Reads everything until the run is quiet.
 pub async fn consume(cluster: Rc<Cluster>) {
@@ -44,6 +46,8 @@ pub struct Reader {
     starts: BTreeMap<(TopicPartition, usize, usize), i64>,
     /// The offsets and values of the last response.
     fetched: Vec<(i64, u64)>,
+    /// From when on fetches ask for [`FETCH_BYTES_MAX`] instead of a small random size.
+    pub full_fetches_from: Option<Instant>,
 }
 
 impl Reader {
@@ -57,11 +61,17 @@ impl Reader {
             preferred: BTreeMap::new(),
             starts: BTreeMap::new(),
             fetched: Vec::new(),
+            full_fetches_from: None,
         }
     }
 
     pub fn process(&self) -> u32 {
         self.process
+    }
+
+    /// The next offset to read in each partition that was polled.
+    pub fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
+        &self.next
     }
 
     pub async fn read_to_the_end(&mut self) {
@@ -118,12 +128,16 @@ impl Reader {
         self.client.ports.select(at, target);
         let offset = *self.next.entry(at.clone()).or_default();
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
+        let bytes_max = match self.full_fetches_from {
+            Some(from) if Instant::now() >= from => FETCH_BYTES_MAX,
+            _ => 1 + cluster.below(100_000) as i32,
+        };
         let requested = FetchPartition::default()
             .with_partition(at.1)
             .with_current_leader_epoch(epoch)
             .with_fetch_offset(offset)
             .with_log_start_offset(-1)
-            .with_partition_max_bytes(1 + cluster.below(100_000) as i32);
+            .with_partition_max_bytes(bytes_max);
         let topic =
             FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![requested]);
         let read_committed = cluster.has(Feature::Transactions);
@@ -132,7 +146,7 @@ impl Reader {
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(100)
             .with_min_bytes(1)
-            .with_max_bytes(1 << 20)
+            .with_max_bytes(FETCH_BYTES_MAX)
             .with_session_epoch(-1)
             .with_rack_id(text(&self.rack))
             .with_topics(vec![topic]);

@@ -15,9 +15,8 @@ use std::time::Duration;
 const READY: Duration = Duration::from_secs(30);
 /// Within this further time, all nodes must report the same leader for every partition.
 const LEADERS: Duration = Duration::from_secs(3);
-/// All acknowledged records must be read within this time. The bulk topic alone can take 400 small
-/// fetches, at 25 ms each on the slowest network.
-const READ: Duration = Duration::from_secs(20);
+/// All acknowledged records must be read within this time.
+const READ: Duration = Duration::from_secs(10);
 /// All reassignments must end within this time; one whose seal was aborted backs off first.
 const REASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(70);
 /// All nodes must have the same metadata within this time.
@@ -102,8 +101,12 @@ fn leaderless(
 /// Reads everything once more.
 pub async fn read_everything(cluster: &Rc<Cluster>) -> Result<(), String> {
     let mut reader = Reader::new(cluster);
+    // Small fetches reach more code, but on the slowest network their round trips alone can take
+    // longer than the deadline, which is meant for the nodes.
+    reader.full_fetches_from = Some(Instant::now() + READ / 2);
     let read = timeout(READ, reader.read_to_the_end()).await;
-    read.map_err(|_| format!("the last read did not end within {READ:?}"))?;
+    let reached = reader.positions();
+    read.map_err(|_| format!("the last read did not end within {READ:?}: it reached {reached:?}"))?;
     cluster.history.borrow_mut().read_to_the_end_by(reader.process());
     Ok(())
 }
