@@ -5,7 +5,7 @@ use super::progress::{self, Trouble};
 use super::run::SHARDS_MAX;
 use super::run::VoterCrash;
 use super::stored::{self, Stored};
-use super::{Cluster, drives, lasting};
+use super::{Cluster, corrupt_batches, drives, lasting};
 use crate::corruption;
 use runtime::sim::{
     BitFlip, Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults, NodeHandle,
@@ -214,7 +214,11 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             return (left < RESERVE_BYTES / 2 || left <= wal).then_some(After::Full(index));
         }
         Fault::WalFlip => return flip_in_wal(cluster, index).await,
-        Fault::SegmentFlip => return flip_in_segments(cluster, node),
+        Fault::SegmentFlip => {
+            let partitions = cluster.partitions.borrow().clone();
+            let inject = || flip_in_segments(cluster, node);
+            return corrupt_batches::record(cluster, index, &partitions, inject);
+        }
         Fault::Clock => {
             const BACK_MS: i64 = 50 * 60_000;
             const FORTH_MS: u64 = 12 * 3_600_000;

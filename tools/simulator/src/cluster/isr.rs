@@ -3,6 +3,10 @@
 //! - A replica that joins the ISR has every record that was acknowledged while it was out.
 //! - A member of the ISR has every record older than `replica.lag.time.max.ms`.
 //! - After healing, every replica returns to the ISR.
+//!
+//! Corruption excuses a missing batch in two cases. A fault destroyed that batch on that node,
+//! which cannot know before it reads it. Or the node has a placeholder for it, and a fault hit its
+//! segment on some node: a copy skips what no available replica can supply.
 
 use super::client::Client;
 use super::partition_view::{LATEST, PartitionView};
@@ -110,18 +114,30 @@ impl Monitor {
         let ledger = cluster.ledger.borrow();
         let batch = ledger.get(at)?.newest_at(Instant::from_nanos(0) + since_start)?;
         let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
-        // A node cannot know of corruption before it reads the batch. A copy from a corrupt replica
-        // skips the batch while no valid one is available, and a repair supplies it later.
-        let has_corrupt_replica = cluster.lasting.is_corrupt(at, cluster.plan.weak_node());
-        let may_be_corrupt = cluster.may_be_corrupt() || has_corrupt_replica;
-        if batch.next_offset() <= replica.verified_offset.max(deleted) || may_be_corrupt {
+        if batch.next_offset() <= replica.verified_offset.max(deleted) {
             return None;
         }
         if !stored::contains(&cluster.nodes[node], at, batch.fingerprint()) {
-            return Some(batch.base_offset);
+            return (!self.is_lost_to_corruption(node, batch.base_offset))
+                .then_some(batch.base_offset);
         }
         replica.verified_offset = batch.next_offset();
         None
+    }
+
+    /// Whether injected corruption explains why the node lacks the batch at `offset`.
+    fn is_lost_to_corruption(&self, node: usize, offset: i64) -> bool {
+        let (cluster, at) = (&self.cluster, &self.at);
+        if cluster.corrupt_batches.contains(at, node, offset) {
+            cluster.mark("a member of the ISR had a batch until a fault destroyed it");
+            return true;
+        }
+        let awaits_repair = cluster.corrupt_batches.is_in_corrupt_segment(at, offset)
+            && stored::has_placeholder(&cluster.nodes[node], at, offset);
+        if awaits_repair {
+            cluster.mark("a member of the ISR had a placeholder for a corrupt batch");
+        }
+        awaits_repair
     }
 }
 

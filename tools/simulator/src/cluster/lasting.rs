@@ -6,7 +6,7 @@
 use super::client::Client;
 use super::partition_view::PartitionView;
 use super::topic_kind::TopicKind;
-use super::{Cluster, Feature, TopicPartition, bulk, stored};
+use super::{Cluster, Feature, TopicPartition, bulk, corrupt_batches, stored};
 use crate::corruption;
 use runtime::sim::{DiskOperation, FaultRule};
 use runtime::time::timeout;
@@ -61,6 +61,11 @@ pub fn corrupt_any(cluster: &Cluster) {
 /// Flips a bit in the weak node's replica, or removes a segment between its first and its last.
 pub fn corrupt(cluster: &Cluster, at: &TopicPartition) {
     let index = cluster.plan.weak_node();
+    let inject = || corrupt_replica(cluster, at, index);
+    corrupt_batches::record(cluster, index, std::slice::from_ref(at), inject);
+}
+
+fn corrupt_replica(cluster: &Cluster, at: &TopicPartition, index: usize) {
     let node = &cluster.nodes[index];
     let files = stored::segments(node, at);
     let middle = files.get(1..files.len().saturating_sub(1)).unwrap_or_default();

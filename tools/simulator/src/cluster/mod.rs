@@ -16,6 +16,7 @@ mod complete;
 mod consume;
 mod coordinated;
 mod copies;
+mod corrupt_batches;
 mod drives;
 mod elect;
 mod faults;

@@ -1,5 +1,6 @@
 //! The run of one seed: its nodes, the state that its tasks share, and its result.
 
+use super::corrupt_batches::CorruptBatches;
 use super::features::{Feature, Features};
 use super::lasting::Lasting;
 use super::ledger::{Commits, Ledger};
@@ -71,6 +72,7 @@ pub struct Cluster {
     pub(super) ledger: RefCell<Ledger>,
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
+    pub(super) corrupt_batches: CorruptBatches,
     pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
     pub(super) acknowledgement: Notify,
@@ -167,6 +169,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         ledger: RefCell::default(),
         commits: RefCell::default(),
         lasting: Lasting::default(),
+        corrupt_batches: CorruptBatches::default(),
         store: Default::default(),
         acknowledgement: Notify::new(),
         acknowledged_by: Cell::default(),

@@ -2,9 +2,11 @@
 
 use super::TopicPartition;
 use super::liveness::partition_of;
+use record::layout::BATCH_OVERHEAD;
 use record::{BatchView, Records};
 use runtime::sim::NodeHandle;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 
 /// The content of a replica's segments.
@@ -12,6 +14,8 @@ use std::path::PathBuf;
 pub struct Stored {
     /// The value at each offset, from all valid batches.
     pub values: BTreeMap<i64, u64>,
+    /// The base offsets of all valid batches.
+    pub batches: BTreeSet<i64>,
     /// A segment with bytes that belong to no valid batch.
     pub corrupt: Option<PathBuf>,
 }
@@ -41,6 +45,7 @@ impl Stored {
                 (is_valid, rest) = (false, &rest[1..]);
                 continue;
             };
+            self.batches.insert(batch.header.base_offset);
             let records = Records::new(&batch.header, batch.records_bytes());
             for record in records.clone().flatten() {
                 let value = record.value.and_then(|value| value.first_chunk().copied());
@@ -58,6 +63,28 @@ pub fn segments(node: &NodeHandle, at: &TopicPartition) -> Vec<PathBuf> {
     let mut files = node.with_disk(|disk| disk.files("*.log"));
     files.retain(|path| partition_of(path) == Some((&at.0, at.1)));
     files
+}
+
+/// The segment file that is responsible for `offset` among `segments`, and its offsets. The last
+/// one has no end.
+pub fn segment_of(segments: &[PathBuf], offset: i64) -> Option<(&PathBuf, Range<i64>)> {
+    let mut end = i64::MAX;
+    for path in segments.iter().rev() {
+        let base: i64 = path.file_stem()?.to_str()?.parse().ok()?;
+        if base <= offset {
+            return Some((path, base..end));
+        }
+        end = base;
+    }
+    None
+}
+
+/// Whether the replica has recorded `offset` as missing, so that reads of it fail until a repair.
+pub fn has_placeholder(node: &NodeHandle, at: &TopicPartition, offset: i64) -> bool {
+    let is_placeholder = |content: &[u8]| (1..BATCH_OVERHEAD).contains(&content.len());
+    segment_of(&segments(node, at), offset)
+        .and_then(|(path, _)| node.with_disk(|disk| disk.inspect(path, is_placeholder)))
+        .unwrap_or(false)
 }
 
 /// Whether each of these records is still valid in the segments of some node.
