@@ -7,8 +7,10 @@ use std::process::Command;
 use crate::node;
 use crate::node::Node;
 use crate::node::records::{assert_once_each, create, read_all, write};
+use crate::node::requests::{batch, produce};
 use client::{ClientError, NewRecord, Start};
 use protocol::ErrorCode;
+use raft_group::EntryKind;
 use record::Codec;
 
 /// Small files and short intervals: checkpoints, rolls and recycled WAL files happen within seconds
@@ -147,27 +149,41 @@ fn a_missing_wal_fails_startup_instead_of_being_recreated() {
     }
 }
 
+/// The positions of the entries of one kind in a WAL file (`storage/FORMAT.md`).
+fn wal_entries(file: &[u8], kind: EntryKind) -> Vec<usize> {
+    const KIND_AT: usize = 68;
+    let is_entry =
+        |at: &usize| file[*at..].starts_with(b"MRWF") && file[at + KIND_AT] == kind as u8;
+    (0..file.len()).step_by(4096).filter(is_entry).collect()
+}
+
 #[test]
 fn a_corrupt_wal_fails_startup_with_file_and_position() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &["millrace.extent.min.bytes=0"]);
-    create(&node, "damaged", 1, &[]);
-    write(&node, "damaged", 0, 2_000, 1_000);
-    node.kill();
-    // If the node was briefly idle after the first batch, a staged copy of it would repair the log.
-    for staged in ["staged-0", "staged-1"] {
-        std::fs::remove_file(data.path().join(".millrace/wal-0").join(staged)).unwrap();
+    const PAYLOAD_AT: usize = 128;
+    for (kind, value_bytes) in [(EntryKind::Inline, 1_000), (EntryKind::ExtentRef, 300_000)] {
+        let data = tempfile::tempdir().unwrap();
+        let node = Node::start(data.path(), 1, &[]);
+        create(&node, "damaged", 1, &[]);
+        let (mut connection, records) = (node.connect(), batch(value_bytes, None));
+        for _ in 0..8 {
+            assert_eq!(produce(&mut connection, "damaged", [0], &records), [0]);
+        }
+        node.kill();
+        // If the node was briefly idle after a batch, a staged copy of it would repair the log.
+        for staged in ["staged-0", "staged-1"] {
+            std::fs::remove_file(data.path().join(".millrace/wal-0").join(staged)).unwrap();
+        }
+        let file = data.path().join(".millrace/wal-0/00000000000000000001.wal");
+        let mut bytes = std::fs::read(&file).expect("the first WAL file");
+        // Corruption of the last write would look like a torn write.
+        let [.., frame, _] = wal_entries(&bytes, kind)[..] else { panic!("no {kind:?} entries") };
+        bytes[frame + PAYLOAD_AT] ^= 0x40;
+        std::fs::write(&file, bytes).expect("it is writable");
+        let stderr = rejected(data.path(), &["millrace.shards=1"]);
+        let place = format!("00000000000000000001.wal is corrupt at {frame}:");
+        assert!(stderr.contains(&place), "{kind:?}: {stderr}");
+        assert!(stderr.contains("millrace cluster remove"), "{kind:?}: {stderr}");
     }
-    let file = data.path().join(".millrace/wal-0/00000000000000000001.wal");
-    let mut bytes = std::fs::read(&file).expect("the first WAL file");
-    bytes[64 << 10] ^= 0x40;
-    std::fs::write(&file, bytes).expect("it is writable");
-    let stderr = rejected(data.path(), &["millrace.shards=1"]);
-    assert!(
-        stderr.contains("00000000000000000001.wal") && stderr.contains("corrupt at"),
-        "{stderr}"
-    );
-    assert!(stderr.contains("millrace cluster remove"), "{stderr}");
 }
 
 /// Reads the first partition from `offset` to its end, or to an error.

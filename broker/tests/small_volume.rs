@@ -10,11 +10,19 @@ use crate::node::small_disk::{self, Foreign};
 use crate::node::{Node, eventually};
 
 const BATCH_BYTES: usize = 1_000_000;
+/// Below `millrace.extent.min.bytes`, so batches that are sent one at a time go through the WAL.
+const INLINE_BATCH_BYTES: usize = 200_000;
+/// More than the WAL takes with the files that a node plans for a volume of 128 MiB.
+const LARGE_WAL_BYTES: u64 = 24 << 20;
 const KEEP_ALL: [(&str, &str); 1] = [("retention.ms", "-1")];
 
 /// Produces to all partitions until the node rejects a batch. Returns the batches it accepted.
 fn fill(node: &Node, topic: &str, partitions: i32) -> i64 {
-    let (mut connection, records) = (node.connect(), batch(BATCH_BYTES, None));
+    fill_with(node, topic, partitions, BATCH_BYTES)
+}
+
+fn fill_with(node: &Node, topic: &str, partitions: i32, batch_bytes: usize) -> i64 {
+    let (mut connection, records) = (node.connect(), batch(batch_bytes, None));
     let mut accepted = 0;
     loop {
         let errors = produce(&mut connection, topic, 0..partitions, &records);
@@ -76,26 +84,43 @@ fn delete_records_frees_the_active_segment_of_a_full_volume() {
     });
 }
 
+/// Fills the volume through a node with large WAL files and no reserve, kills it, and takes the
+/// remaining space. A node with default settings must recover everything and resume. Returns the
+/// size of the WAL that it found.
+fn fill_kill_and_recover(disk: &Path, batch_bytes: usize) -> u64 {
+    let data = disk.join("data");
+    let large = ["millrace.wal.file.bytes=134217728", "millrace.disk.reserve.bytes=0"];
+    let node = Node::start(&data, 1, &large);
+    create(&node, "t", 1, &KEEP_ALL);
+    let accepted = fill_with(&node, "t", 1, batch_bytes);
+    node.kill();
+    let found_bytes = wal_bytes(&data);
+    let _rest = Foreign::fill(disk, "rest");
+
+    let node = Node::start(&data, 1, &[]);
+    assert_eq!(stored(&node, "t"), accepted);
+    node.kill();
+    let node = Node::start(&data, 1, &[]);
+    assert_eq!(stored(&node, "t"), accepted);
+    node.client().delete_topic("t").expect("the topic is deleted");
+    create(&node, "u", 1, &KEEP_ALL);
+    produce_resumes(&node, "u", 20);
+    eventually("the WAL is small", || (wal_bytes(&data) < LARGE_WAL_BYTES).then_some(()));
+    found_bytes
+}
+
 #[test]
 fn a_volume_filled_by_large_wal_files_opens_and_recovers() {
     small_disk::with(128, |disk| {
-        let data = disk.join("data");
-        let large = ["millrace.wal.file.bytes=134217728", "millrace.disk.reserve.bytes=0"];
-        let node = Node::start(&data, 1, &[&large[..], &["millrace.extent.min.bytes=0"]].concat());
-        create(&node, "t", 1, &KEEP_ALL);
-        let accepted = fill(&node, "t", 1);
-        node.kill();
-        assert!(wal_bytes(&data) > 24 << 20, "{} bytes of WAL", wal_bytes(&data));
-        let _rest = Foreign::fill(disk, "rest");
+        let found_bytes = fill_kill_and_recover(disk, INLINE_BATCH_BYTES);
+        assert!(found_bytes > LARGE_WAL_BYTES, "{found_bytes} bytes of WAL");
+    });
+}
 
-        let node = Node::start(&data, 1, &[]);
-        assert_eq!(stored(&node, "t"), accepted);
-        node.kill();
-        let node = Node::start(&data, 1, &[]);
-        assert_eq!(stored(&node, "t"), accepted);
-        node.client().delete_topic("t").expect("the topic is deleted");
-        create(&node, "u", 1, &KEEP_ALL);
-        produce_resumes(&node, "u", 20);
-        eventually("the large files are gone", || (wal_bytes(&data) < 24 << 20).then_some(()));
+#[test]
+fn a_volume_filled_by_extents_opens_and_recovers() {
+    small_disk::with(128, |disk| {
+        let found_bytes = fill_kill_and_recover(disk, BATCH_BYTES);
+        assert!(found_bytes < LARGE_WAL_BYTES, "{found_bytes} bytes of WAL");
     });
 }
