@@ -1,7 +1,8 @@
 //! Compares Millrace with Apache Kafka: load generator, scenarios, interleaved runs, report.
 //!
 //! A single process pins itself to the load CPU and starts brokers on the broker CPUs. See
-//! `docs/benchmarks.md` for the method and scenarios, and `cargo xtask bench --help` for options.
+//! `docs/reference/benchmarks.md` for the method and scenarios, and `cargo xtask bench --help` for
+//! options.
 
 #![allow(
     clippy::disallowed_methods,

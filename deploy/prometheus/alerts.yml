@@ -1,5 +1,5 @@
 # Alert rules for Millrace. They take the label `job` to identify a cluster.
-# docs/runbooks.md has a section for each; `promtool test rules alerts_test.yml` tests them.
+# docs/operate/runbooks.md has a section for each; `promtool test rules alerts_test.yml` tests them.
 groups:
   - name: millrace-cluster
     rules:
@@ -9,56 +9,56 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} does not respond to scrapes."
-          runbook: docs/runbooks.md#millracenodedown
+          runbook: docs/operate/runbooks.md#millracenodedown
       - alert: MillraceNodeNotReady
         expr: millrace_ready == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} has not been ready for 15 minutes."
-          runbook: docs/runbooks.md#millracenodenotready
+          runbook: docs/operate/runbooks.md#millracenodenotready
       - alert: MillraceNoMetadataLeader
         expr: millrace_metadata_unreachable == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} knows no metadata leader."
-          runbook: docs/runbooks.md#millracenometadataleader
+          runbook: docs/operate/runbooks.md#millracenometadataleader
       - alert: MillraceNodesFenced
         expr: max by (job) (millrace_nodes_fenced) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} node(s) are fenced."
-          runbook: docs/runbooks.md#millracenodesfenced
+          runbook: docs/operate/runbooks.md#millracenodesfenced
       - alert: MillracePartitionsWithoutLeader
         expr: max by (job) (millrace_partitions_without_leader) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partition(s) have no leader."
-          runbook: docs/runbooks.md#millracepartitionswithoutleader
+          runbook: docs/operate/runbooks.md#millracepartitionswithoutleader
       - alert: MillracePartitionsUnderMinIsr
         expr: sum by (job) (millrace_partitions_under_min_insync) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partition(s) reject acks=all."
-          runbook: docs/runbooks.md#millracepartitionsunderminisr
+          runbook: docs/operate/runbooks.md#millracepartitionsunderminisr
       - alert: MillracePartitionsUnderReplicated
         expr: sum by (job) (millrace_partitions_under_replicated) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partition(s) have a replica out of the ISR."
-          runbook: docs/runbooks.md#millracepartitionsunderreplicated
+          runbook: docs/operate/runbooks.md#millracepartitionsunderreplicated
       - alert: MillraceFrequentElections
         expr: sum by (job) (increase(millrace_elections_total[10m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Leaders have kept changing for 30 minutes."
-          runbook: docs/runbooks.md#millracefrequentelections
+          runbook: docs/operate/runbooks.md#millracefrequentelections
   - name: millrace-storage
     rules:
       - alert: MillraceDiskFull
@@ -67,42 +67,42 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} rejects produce because its disk is full."
-          runbook: docs/runbooks.md#millracediskfull
+          runbook: docs/operate/runbooks.md#millracediskfull
       - alert: MillraceDiskFillingUp
         expr: predict_linear(millrace_disk_available_bytes[1h], 4 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours."
-          runbook: docs/runbooks.md#millracediskfillingup
+          runbook: docs/operate/runbooks.md#millracediskfillingup
       - alert: MillraceLogDirOffline
         expr: millrace_log_dirs_offline > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} drive(s) of {{ $labels.instance }} have failed."
-          runbook: docs/runbooks.md#millracelogdiroffline
+          runbook: docs/operate/runbooks.md#millracelogdiroffline
       - alert: MillraceReplicasOffline
         expr: millrace_replicas_offline > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replica(s) on {{ $labels.instance }} are offline after a storage error."
-          runbook: docs/runbooks.md#millracereplicasoffline
+          runbook: docs/operate/runbooks.md#millracereplicasoffline
       - alert: MillraceCorruptSegments
         expr: millrace_segments_to_repair + millrace_scrub_corrupt_segments > 0
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} has found corrupt segments."
-          runbook: docs/runbooks.md#millracecorruptsegments
+          runbook: docs/operate/runbooks.md#millracecorruptsegments
       - alert: MillraceSlowWalSync
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(millrace_shard_wal_sync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "WAL syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }} at p99."
-          runbook: docs/runbooks.md#millraceslowwalsync
+          runbook: docs/operate/runbooks.md#millraceslowwalsync
   - name: millrace-load
     rules:
       - alert: MillraceShardSaturated
@@ -111,35 +111,35 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} busy."
-          runbook: docs/runbooks.md#millraceshardsaturated
+          runbook: docs/operate/runbooks.md#millraceshardsaturated
       - alert: MillraceShardStalls
         expr: rate(millrace_shard_stall_seconds_total[5m]) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} is stalled {{ $value | humanizePercentage }} of the time."
-          runbook: docs/runbooks.md#millraceshardstalls
+          runbook: docs/operate/runbooks.md#millraceshardstalls
       - alert: MillraceFileDescriptors
         expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) millrace_build_info
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
-          runbook: docs/runbooks.md#millracefiledescriptors
+          runbook: docs/operate/runbooks.md#millracefiledescriptors
       - alert: MillraceCertificateExpiring
         expr: millrace_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
-          runbook: docs/runbooks.md#millracecertificateexpiring
+          runbook: docs/operate/runbooks.md#millracecertificateexpiring
       - alert: MillraceSeriesOmitted
         expr: millrace_series_omitted > 0
         for: 30m
         labels: {severity: info}
         annotations:
           summary: "Node {{ $labels.instance }} omits {{ $value }} {{ $labels.kind }} series."
-          runbook: docs/runbooks.md#millraceseriesomitted
+          runbook: docs/operate/runbooks.md#millraceseriesomitted
   - name: millrace-clients
     rules:
       - alert: MillraceRequestErrors
@@ -150,7 +150,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.api }} requests fail with {{ $labels.error }}."
-          runbook: docs/runbooks.md#millracerequesterrors
+          runbook: docs/operate/runbooks.md#millracerequesterrors
       - alert: MillraceConsumerLag
         expr: |
           max by (job, group) (millrace_group_lag_seconds) > 300
@@ -159,7 +159,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} lags by {{ $value | humanizeDuration }}."
-          runbook: docs/runbooks.md#millraceconsumerlag
+          runbook: docs/operate/runbooks.md#millraceconsumerlag
       - alert: MillraceConsumerGroupStopped
         expr: |
           max by (job, group) (millrace_group_lag_seconds) > 300
@@ -169,21 +169,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} has lost all its members, and records are waiting."
-          runbook: docs/runbooks.md#millraceconsumergroupstopped
+          runbook: docs/operate/runbooks.md#millraceconsumergroupstopped
       - alert: MillraceFrequentRebalances
         expr: sum by (job, group) (increase(millrace_group_rebalances_total[10m])) > 3
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} has kept rebalancing for 30 minutes."
-          runbook: docs/runbooks.md#millracefrequentrebalances
+          runbook: docs/operate/runbooks.md#millracefrequentrebalances
       - alert: MillraceHangingTransaction
         expr: millrace_open_transaction_age_ms_max > 20 * 60 * 1000
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for more than 20 minutes."
-          runbook: docs/runbooks.md#millracehangingtransaction
+          runbook: docs/operate/runbooks.md#millracehangingtransaction
   - name: millrace-links
     rules:
       - alert: MillraceLinkLag
@@ -194,11 +194,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Link {{ $labels.link }} lags by {{ $value | humanizeDuration }}."
-          runbook: docs/runbooks.md#millracelinklag
+          runbook: docs/operate/runbooks.md#millracelinklag
       - alert: MillraceLinkFailed
         expr: max by (job, link) (millrace_link_topics_failed) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} topic(s) of link {{ $labels.link }} stopped because the source diverged."
-          runbook: docs/runbooks.md#millracelinkfailed
+          runbook: docs/operate/runbooks.md#millracelinkfailed

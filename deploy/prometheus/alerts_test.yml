@@ -235,7 +235,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: m, group: slow}
-            exp_annotations: {summary: Group slow lags by 10m 0s., runbook: "docs/runbooks.md#millraceconsumerlag"}
+            exp_annotations: {summary: Group slow lags by 10m 0s., runbook: "docs/operate/runbooks.md#millraceconsumerlag"}
   - name: MillraceConsumerGroupStopped
     interval: 1m
     input_series:

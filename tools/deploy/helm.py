@@ -98,7 +98,7 @@ class Release:
 
 
 def write_secrets() -> None:
-    """The Secrets of docs/kubernetes.md, as directories."""
+    """The Secrets of docs/operate/kubernetes.md, as directories."""
     names = ",".join(f"DNS:*.{name}-millrace-nodes.streams.svc.cluster.local" for name in ("kafka", "tls"))
     sh(
         "mkdir certificates passwords; key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'; "

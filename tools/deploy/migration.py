@@ -1,4 +1,4 @@
-"""Runs the commands of docs/migration.md, as written, from Apache Kafka to Millrace and back.
+"""Runs the commands of docs/operate/migration.md, as written, from Apache Kafka to Millrace and back.
 
 Only the first block, which holds the reader's own addresses and names, is replaced.
 """
@@ -51,7 +51,7 @@ class Reader:
     END = "end of the block:"
 
     def __init__(self) -> None:
-        sections = re.split(r"^##+ ", (REPOSITORY / "docs/migration.md").read_text(), flags=re.MULTILINE)
+        sections = re.split(r"^##+ ", (REPOSITORY / "docs/operate/migration.md").read_text(), flags=re.MULTILINE)
         blocks = {text.split("\n")[0]: re.findall(r"```sh\n(.*?)```", text, re.DOTALL) for text in sections}
         self.blocks = {heading: "".join(found) for heading, found in blocks.items() if found}
         self.unused = set(self.blocks) - {"Before you begin"}

@@ -1,4 +1,4 @@
-//! The tables of a headline run, ready for `docs/benchmarks.md`.
+//! The tables of a headline run, ready for `docs/reference/benchmarks.md`.
 
 use std::fmt::Write as _;
 

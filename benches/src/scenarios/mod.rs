@@ -1,4 +1,4 @@
-//! The scenarios, numbered as in `docs/benchmarks.md`.
+//! The scenarios, numbered as in `docs/reference/benchmarks.md`.
 
 mod acls;
 pub mod backlog;

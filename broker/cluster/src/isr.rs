@@ -6,7 +6,7 @@
 //!
 //! A follower joins when it is reachable, has everything that was committed when it left and
 //! everything that was committed a second ago, and lags by no more than the byte bound. It leaves
-//! for one of the reasons in [`Departure`]. `docs/health.md` states the rule for operators.
+//! for one of the reasons in [`Departure`]. `docs/operate/health.md` states the rule for operators.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

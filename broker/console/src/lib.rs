@@ -1,4 +1,4 @@
-//! The web console: an embedded page and the JSON API behind it (`docs/console.md`).
+//! The web console: an embedded page and the JSON API behind it (`docs/operate/console.md`).
 //!
 //! Runs on an HTTP side thread and its workers, never on a shard. Changes and records go through
 //! the Kafka APIs as the logged-in user, so ACLs, quotas and the audit log apply as for any client.

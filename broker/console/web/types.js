@@ -1,4 +1,4 @@
-// The shapes of the JSON API (docs/console.md). Only the type checker loads this file.
+// The shapes of the JSON API (docs/operate/console.md). Only the type checker loads this file.
 
 /**
  * @typedef {object} Session

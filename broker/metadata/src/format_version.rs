@@ -2,7 +2,7 @@
 //!
 //! Every node reads all versions up to [`FormatVersion::LATEST`], and writes a new format only once
 //! the metadata log has finalized its version. Kafka's tools see it as the feature
-//! `millrace.format.version` (KIP-584). `docs/upgrades.md` lists what each version adds.
+//! `millrace.format.version` (KIP-584). `docs/operate/upgrades.md` lists what each version adds.
 //!
 //! Invariant: the finalized version never decreases.
 
@@ -22,13 +22,14 @@ impl FormatVersion {
     pub const V1: FormatVersion = FormatVersion(1);
     /// Adds the finalized version itself and nodes that are only controllers.
     pub const V2: FormatVersion = FormatVersion(2);
-    /// Adds the records and entry items that `docs/upgrades.md` lists under version 3.
+    /// Adds the records and entry items that `docs/operate/upgrades.md` lists under version 3.
     pub const V3: FormatVersion = FormatVersion(3);
-    /// Adds the topic configs and peer calls that `docs/upgrades.md` lists under version 4.
+    /// Adds the topic configs and peer calls that `docs/operate/upgrades.md` lists under version 4.
     pub const V4: FormatVersion = FormatVersion(4);
-    /// Adds the records, entry items and peer calls that `docs/upgrades.md` lists under version 5.
+    /// Adds the records, entry items and peer calls that `docs/operate/upgrades.md` lists under
+    /// version 5.
     pub const V5: FormatVersion = FormatVersion(5);
-    /// Adds the entries that `docs/upgrades.md` lists under version 6.
+    /// Adds the entries that `docs/operate/upgrades.md` lists under version 6.
     pub const V6: FormatVersion = FormatVersion(6);
     /// The highest version that this build reads and writes.
     pub const LATEST: FormatVersion = FormatVersion::V6;

@@ -1,6 +1,6 @@
 //! Behaviours that clients rely on and other brokers got wrong, tested against a whole node over
-//! the wire, one file per subject. `net/BEHAVIOURS.md` lists them all, including those tested
-//! elsewhere.
+//! the wire, one file per subject. `docs/internals/behaviours.md` lists them all, including those
+//! tested elsewhere.
 
 mod admin;
 mod fetch;

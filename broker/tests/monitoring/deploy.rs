@@ -48,8 +48,9 @@ fn every_metric_in_dashboards_alerts_and_runbooks_is_served() {
         };
         served.extend(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
     }
-    let texts =
-        dashboards().concat() + &read("deploy/prometheus/alerts.yml") + &read("docs/runbooks.md");
+    let texts = dashboards().concat()
+        + &read("deploy/prometheus/alerts.yml")
+        + &read("docs/operate/runbooks.md");
     let words = texts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let used: BTreeSet<&str> =
         words.filter(|it| it.starts_with("millrace_") || it.starts_with("process_")).collect();
@@ -79,7 +80,8 @@ fn every_query_of_the_dashboards_parses() {
 
 #[test]
 fn every_alert_has_a_test_and_a_runbook() {
-    let (tests, runbooks) = (read("deploy/prometheus/alerts_test.yml"), read("docs/runbooks.md"));
+    let (tests, runbooks) =
+        (read("deploy/prometheus/alerts_test.yml"), read("docs/operate/runbooks.md"));
     let rules = read("deploy/prometheus/alerts.yml");
     let alerts: Vec<&str> =
         rules.lines().filter_map(|it| it.trim().strip_prefix("- alert: ")).collect();

@@ -1,4 +1,4 @@
-//! `docs/cli.md`: the help of every command of the binary.
+//! `docs/reference/cli.md`: the help of every command of the binary.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! `docs/configuration-keys.md`: the key tables of the `config` crate.
+//! `docs/reference/configuration-keys.md`: the key tables of the `config` crate.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use config::{Key, Meaning, Validator};
 
 use super::cell;
 
-const INTRO: &str = "[Configuration](configuration.md) describes the file, validation and dynamic \
+const INTRO: &str = "[Configuration](../operate/configuration.md) describes the file, validation and dynamic \
 changes. A *dynamic* broker key can be\nchanged at run time. A topic or group key that is not set \
 takes the value of the corresponding broker key, if there is one.\n";
 

@@ -1,4 +1,4 @@
-//! `docs/metrics.md`: the metric families that a running node serves.
+//! `docs/reference/metrics.md`: the metric families that a running node serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::node::requests::{batch, produce};
 
 const INTRO: &str = "With `millrace.metrics.listen=HOST:PORT` a node serves `/metrics` in the \
 OpenMetrics text format, which Prometheus\nscrapes. Values without the label `shard` are summed over \
-the node's shards. [Monitoring](monitoring.md) explains lag, limits\nand sums over nodes. [Health](health.md) describes `/health` and `/ready`.\n\n\
+the node's shards. [Monitoring](../operate/monitoring.md) explains lag, limits\nand sums over nodes. [Health](../operate/health.md) describes `/health` and `/ready`.\n\n\
 | metric | type | labels | description |\n|---|---|---|---|\n";
 
 #[derive(Default)]

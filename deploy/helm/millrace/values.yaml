@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/operate/kubernetes.md explains these values.
 
 image:
   # Required: the repository to which you have pushed an image of deploy/Containerfile.

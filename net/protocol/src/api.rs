@@ -1,8 +1,8 @@
 //! The APIs and versions that this node supports, and what framing needs to know about each.
 //!
-//! [`SUPPORTED`] is the single source of truth: ApiVersions advertises it, `PROTOCOL.md` is
-//! generated from it, and connections reject anything not in it. A test compares it with Kafka
-//! 4.3's own table in `tests/data/apis.tsv`.
+//! [`SUPPORTED`] is the single source of truth: ApiVersions advertises it,
+//! `docs/reference/protocol.md` is generated from it, and connections reject anything not in it. A
+//! test compares it with Kafka 4.3's own table in `tests/data/apis.tsv`.
 
 pub use crate::generated::ApiKey;
 

@@ -1,6 +1,7 @@
 //! Millrace's extensions for copying a topic from elsewhere with its offsets.
 //!
-//! They use Kafka's requests with values that Kafka rejects; `net/PROTOCOL.md` describes them.
+//! They use Kafka's requests with values that Kafka rejects; `docs/reference/protocol.md` describes
+//! them.
 
 use bytes::{Buf, BufMut, Bytes};
 

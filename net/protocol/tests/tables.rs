@@ -52,11 +52,11 @@ fn the_header_versions_are_those_of_kafka_also_for_api_versions() {
 
 #[test]
 fn the_matrix_in_protocol_md_is_current() {
-    let document = include_str!("../../PROTOCOL.md");
+    let document = include_str!("../../../docs/reference/protocol.md");
     let current = matrix::replace_in(document).expect("the matrix markers are missing");
     assert!(
         document == current,
-        "net/PROTOCOL.md should contain this between its markers:\n{}",
+        "docs/reference/protocol.md should contain this between its markers:\n{}",
         matrix::markdown()
     );
 }

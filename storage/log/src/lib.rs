@@ -3,7 +3,8 @@
 //!
 //! Every shard has its own instances; nothing here is shared between shards or is `Send`. The crate
 //! knows neither topics nor Raft: owners, entry kinds, terms and indexes are opaque tags, and a log
-//! is a directory. All I/O goes through `runtime`. `storage/FORMAT.md` documents every byte.
+//! is a directory. All I/O goes through `runtime`. `docs/internals/formats.md` documents every
+//! byte.
 //!
 //! | module | contents |
 //! |---|---|

@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn the_commands_in_the_guide_parse() {
-        let guide = include_str!("../../../docs/command-line.md");
+        let guide = include_str!("../../../docs/reference/command-line.md");
         let blocks = guide.lines().filter(|line| line.starts_with("    "));
         for line in blocks.map(|line| line.split(" # ").next().unwrap()) {
             for (at, _) in line.match_indices(" millrace ") {

@@ -5,8 +5,8 @@ use crate::error::ClientError;
 use crate::placement::Assigned;
 use protocol::balancing::{self, Query};
 
-/// The requests about shards and load. Each query returns JSON, whose fields `docs/balancing.md`
-/// lists, or `None` if the broker does not know it.
+/// The requests about shards and load. Each query returns JSON, whose fields
+/// `docs/operate/balancing.md` lists, or `None` if the broker does not know it.
 pub struct Balancing<'a>(&'a mut Client);
 
 impl<'a> Balancing<'a> {

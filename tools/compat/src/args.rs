@@ -24,7 +24,8 @@ pub struct Args {
     /// Keep the data and logs of every node
     #[arg(long)]
     pub keep: bool,
-    /// Write the matrix into docs/compatibility.md and the results into tools/compat/results
+    /// Write the matrix into docs/reference/compatibility.md and the results into
+    /// tools/compat/results
     #[arg(long)]
     pub update: bool,
     /// Compare responses with Apache Kafka's, request by request, instead of running clients

@@ -1,4 +1,4 @@
-//! The results as a file and as the matrix in `docs/compatibility.md`.
+//! The results as a file and as the matrix in `docs/reference/compatibility.md`.
 //!
 //! `tools/compat/results/{millrace,kafka}.json` hold the last recorded single-node runs
 //! (`--update`), and `...-cluster.json` the multi-node runs. Each matrix shows Millrace's results,
@@ -12,7 +12,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = "docs/compatibility.md";
+const PAGE: &str = "docs/reference/compatibility.md";
 
 /// The name of the markers that delimit the matrix in the docs.
 fn place(nodes: usize) -> &'static str {

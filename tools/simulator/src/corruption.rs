@@ -30,7 +30,7 @@ const CHECKED_FROM: usize = 16;
 /// A batch is at least as long as its header.
 const BATCH_BYTES_MIN: usize = 61;
 
-/// A frame of a WAL stream, as `storage/FORMAT.md` describes it.
+/// A frame of a WAL stream, as `docs/internals/formats.md` describes it.
 struct Frame {
     path: PathBuf,
     at: usize,

@@ -57,7 +57,7 @@ impl Deployment {
         self.requests().wait_until_registered()
     }
 
-    /// The steps of `docs/upgrades.md` for one node, with the same configuration file.
+    /// The steps of `docs/operate/upgrades.md` for one node, with the same configuration file.
     pub fn upgrade(&mut self, index: usize, binary: &Path) -> Result<()> {
         let node = &mut self.cluster.nodes[index];
         node.stop(TIMEOUT)?;

@@ -1,4 +1,5 @@
-//! The API matrix of `net/PROTOCOL.md`, which `protocol` generates from the advertised API table.
+//! The API matrix of `docs/reference/protocol.md`, which `protocol` generates from the advertised
+//! API table.
 
 use crate::step;
 use anyhow::Result;
@@ -15,8 +16,7 @@ fn generator(arg: &str) -> Command {
 /// Returns one finding if the committed matrix differs from what the node advertises.
 pub fn check() -> Result<Vec<String>> {
     let current = step::succeeds(&mut generator("--check"))?;
-    let finding =
-        "net/PROTOCOL.md does not show what the node advertises; run cargo xtask tidy --write";
+    let finding = "docs/reference/protocol.md is out of date; run cargo xtask generate matrix";
     Ok(if current { Vec::new() } else { vec![finding.to_owned()] })
 }
 

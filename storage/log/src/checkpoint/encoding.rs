@@ -1,5 +1,5 @@
 //! The bytes of a checkpoint: a header with a checksum, then owners, then the logs or the name of
-//! their journal, little-endian. `storage/FORMAT.md` has the table.
+//! their journal, little-endian. `docs/internals/formats.md` has the table.
 
 use std::collections::BTreeMap;
 

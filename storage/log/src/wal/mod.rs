@@ -12,7 +12,8 @@
 //! - frames covered by [`Wal::stage`] are recovered too, unless the operating system crashed;
 //! - after one failed write nothing is ever written again ([`WalError::Failed`]).
 //!
-//! `storage/FORMAT.md` specifies the format and how a torn tail is distinguished from corruption.
+//! `docs/internals/formats.md` specifies the format and how a torn tail is distinguished from
+//! corruption.
 
 mod error;
 mod file_pool;

@@ -1,7 +1,7 @@
 //! The remote part of partition logs (KIP-405): its replicated state, the objects in the bucket,
 //! and the interface to the object store. No I/O.
 //!
-//! `storage/FORMAT.md` specifies the objects.
+//! `docs/internals/formats.md` specifies the objects.
 #![forbid(unsafe_code)]
 
 mod catalog;

@@ -26,7 +26,7 @@ pub struct Args {
 enum Part {
     /// Rust sources from Kafka's message schemas, such as the request guard's table
     Sources,
-    /// The API matrix of net/PROTOCOL.md
+    /// The API matrix of docs/reference/protocol.md
     Matrix,
     /// The reference pages in docs/: configuration keys, metrics, command line
     Reference,

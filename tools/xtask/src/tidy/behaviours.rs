@@ -1,11 +1,12 @@
-//! Checks the table in `net/BEHAVIOURS.md`: rows are numbered consecutively, each has a state, and
-//! implemented behaviours cite tests that exist. Whether a test proves its row is left to review.
+//! Checks the table in `docs/internals/behaviours.md`: rows are numbered consecutively, each has a
+//! state, and implemented behaviours cite tests that exist. Whether a test proves its row is left
+//! to review.
 
 use super::run::Findings;
 use super::tree::Tree;
 use anyhow::Result;
 
-const DOCUMENT: &str = "net/BEHAVIOURS.md";
+const DOCUMENT: &str = "docs/internals/behaviours.md";
 const NOT_BUILT: &str = "not built: ";
 
 pub fn behaviours_are_tested(tree: &Tree) -> Result<Findings> {

@@ -10,7 +10,7 @@ pub struct Args {
     /// Only checks whose name contains this
     #[arg(long)]
     only: Option<String>,
-    /// Regenerate the API matrix of net/PROTOCOL.md instead of comparing it
+    /// Regenerate the API matrix of docs/reference/protocol.md instead of comparing it
     #[arg(long)]
     write: bool,
 }

@@ -20,7 +20,7 @@ import org.apache.kafka.common.record.internal.SimpleRecord;
 final class Cases {
     private Cases() { }
 
-    /** Everything that a node serves (the API table of net/PROTOCOL.md). */
+    /** Everything that a node serves (the API table of docs/reference/protocol.md). */
     static final List<ApiMessageType> APIS = List.of(
         ApiMessageType.API_VERSIONS, ApiMessageType.METADATA, ApiMessageType.DESCRIBE_CLUSTER,
         ApiMessageType.DESCRIBE_TOPIC_PARTITIONS, ApiMessageType.PRODUCE, ApiMessageType.DESCRIBE_PRODUCERS,
@@ -52,7 +52,7 @@ final class Cases {
 
     /**
      * Removes from a random request: deletion of the topic that other requests use, acks=0, inputs
-     * on which Kafka never responds or fails internally (net/PROTOCOL.md), transactional fields,
+     * on which Kafka never responds or fails internally (docs/reference/protocol.md), transactional fields,
      * and duplicates.
      */
     static Map<String, Object> tamed(ApiMessageType api, Map<String, Object> request) {

@@ -46,7 +46,7 @@ final class Cluster {
 
     /**
      * Kafka cannot change voters listed in `controller.quorum.voters`; Millrace can
-     * (net/PROTOCOL.md).
+     * (docs/reference/protocol.md).
      */
     private static boolean changesVoters(ApiMessageType api) {
         return api == ApiMessageType.ADD_RAFT_VOTER || api == ApiMessageType.REMOVE_RAFT_VOTER;
