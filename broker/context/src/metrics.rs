@@ -287,7 +287,7 @@ shard_metrics! {
         replicas_offline,
         /// Bytes in the spill logs of offline replicas.
         spill_bytes,
-        /// Moves in the balancer's current plan; 0 except on the controller.
+        /// Moves in the balancer's current plan; 0 except on the metadata leader.
         balancer_planned_moves,
         /// Percent by which the node or shard with the most leaders exceeds its fair share.
         balancer_leader_imbalance_percent,

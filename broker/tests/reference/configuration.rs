@@ -6,21 +6,16 @@ use config::{Key, Meaning, Validator};
 
 use super::cell;
 
-const INTRO: &str = "[Configuration](../operate/configuration.md) describes the file, validation and dynamic \
-changes. A *dynamic* broker key can be\nchanged at run time. A topic or group key that is not set \
-takes the value of the corresponding broker key, if there is one.\n";
-
 #[test]
 fn the_configuration_page_is_current() {
     let is_own = |key: &&Key| key.name.starts_with("millrace.");
     let page = [
-        INTRO.to_owned(),
         section("Millrace's broker keys", config::broker_keys().filter(is_own)),
         section("Kafka's broker keys", config::broker_keys().filter(|key| !is_own(key))),
         section("Topic keys", config::topic_keys()),
         section("Group keys", config::group_keys()),
     ];
-    super::assert_current("configuration-keys.md", "Configuration keys", &page.concat());
+    super::assert_current("configuration-keys.md", &page.concat());
 }
 
 fn section(title: &str, keys: impl Iterator<Item = &'static Key>) -> String {

@@ -6,10 +6,7 @@ use crate::monitoring::observed::{Observed, commit};
 use crate::node::records::{create, write};
 use crate::node::requests::{batch, produce};
 
-const INTRO: &str = "With `millrace.metrics.listen=HOST:PORT` a node serves `/metrics` in the \
-OpenMetrics text format, which Prometheus\nscrapes. Values without the label `shard` are summed over \
-the node's shards. [Monitoring](../operate/monitoring.md) explains lag, limits\nand sums over nodes. [Health](../operate/health.md) describes `/health` and `/ready`.\n\n\
-| metric | type | labels | description |\n|---|---|---|---|\n";
+const HEADER: &str = "\n| metric | type | labels | description |\n|---|---|---|---|\n";
 
 #[derive(Default)]
 struct Family<'a> {
@@ -37,7 +34,7 @@ fn the_metrics_page_is_current() {
         let labels: Vec<String> = labels.iter().map(|label| format!("`{label}`")).collect();
         format!("| `{name}{suffix}` | {kind} | {} | {} |\n", labels.join(", "), super::cell(help))
     });
-    super::assert_current("metrics.md", "Metrics", &(INTRO.to_owned() + &rows.collect::<String>()));
+    super::assert_current("metrics.md", &(HEADER.to_owned() + &rows.collect::<String>()));
 }
 
 fn families(text: &str) -> BTreeMap<&str, Family<'_>> {

@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn the_commands_in_the_guide_parse() {
-        let guide = include_str!("../../../docs/reference/command-line.md");
+        let page = include_str!("../../../docs/reference/cli.md");
+        let (guide, _generated) = page.split_once("<!--").unwrap();
         let blocks = guide.lines().filter(|line| line.starts_with("    "));
         for line in blocks.map(|line| line.split(" # ").next().unwrap()) {
             for (at, _) in line.match_indices(" millrace ") {

@@ -24,8 +24,7 @@ pub struct Args {
     /// Keep the data and logs of every node
     #[arg(long)]
     pub keep: bool,
-    /// Write the matrix into docs/reference/compatibility.md and the results into
-    /// tools/compat/results
+    /// Record the results in tools/compat/results and docs/reference/compatibility.md
     #[arg(long)]
     pub update: bool,
     /// Compare responses with Apache Kafka's, request by request, instead of running clients

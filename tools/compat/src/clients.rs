@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 pub struct Client {
     pub name: &'static str,
-    /// The display name in the matrix.
+    /// The display name in the summary.
     pub title: &'static str,
     /// Where to find the client's version.
     version: Version,
@@ -115,7 +115,7 @@ impl Client {
         (self.install)(self, cache)
     }
 
-    /// Title and version, as the matrix shows them.
+    /// Title and version, as the summary shows them.
     pub fn full_title(&self) -> Result<String> {
         let version = match &self.version {
             Version::Kafka => KAFKA_VERSION.to_owned(),

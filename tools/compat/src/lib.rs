@@ -4,7 +4,7 @@
 //! gets its own node on an empty directory. The scenarios are written once (`scenarios`,
 //! `membership`); the programs in `clients/` adapt them to each library. The same run against
 //! Apache Kafka (`--broker kafka`) shows which failures are the client's fault. The results become
-//! the matrix in `docs/reference/compatibility.md` (`--update`).
+//! the summary in `docs/reference/compatibility.md` (`--update`).
 //!
 //! `chaos` uses this crate as a library to install and monitor its own client programs.
 

@@ -1,8 +1,8 @@
-//! The results as a file and as the matrix in `docs/reference/compatibility.md`.
+//! The results as a file and as a summary in `docs/reference/compatibility.md`.
 //!
 //! `tools/compat/results/{millrace,kafka}.json` hold the last recorded single-node runs
-//! (`--update`), and `...-cluster.json` the multi-node runs. Each matrix shows Millrace's results,
-//! with a note for each failure that says whether Apache Kafka passes.
+//! (`--update`), and `...-cluster.json` the multi-node runs. The summary has one sentence for each
+//! client or suite and names only the exceptions. A failure says whether Apache Kafka passes.
 
 use crate::args::Broker;
 use crate::outcome::{Kind, Outcome, Report, Scenario};
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const PAGE: &str = "docs/reference/compatibility.md";
 
-/// The name of the markers that delimit the matrix in the docs.
+/// The name of the markers that delimit the summary in the docs.
 fn place(nodes: usize) -> &'static str {
     if nodes > 1 { "compat-cluster" } else { "compat" }
 }
@@ -87,76 +87,79 @@ fn write_page(nodes: usize, reports: &[Report], reference: &[Report]) -> Result<
     let (first, last) =
         (format!("<!-- {}:begin -->", place(nodes)), format!("<!-- {}:end -->", place(nodes)));
     let (Some(begin), Some(end)) = (page.find(&first), page.find(&last)) else {
-        eprintln!("{PAGE} has no markers for the matrix: {first} and {last}");
+        eprintln!("{PAGE} has no markers for the summary: {first} and {last}");
         return Ok(());
     };
-    let matrix = render(&scenarios::names(nodes), reports, reference);
-    let text = format!("{}{first}\n{matrix}{}", &page[..begin], &page[end..]);
+    let summary = render(&scenarios::names(nodes), reports, reference);
+    let text = format!("{}{first}\n{summary}{}", &page[..begin], &page[end..]);
     fs::write(file, text).with_context(|| format!("cannot write {PAGE}"))
 }
 
-/// The matrix of clients, the lists, and the notes.
+/// The scenarios, then a sentence for each client and for each list of checks.
 fn render(names: &[&str], reports: &[Report], reference: &[Report]) -> String {
-    let mut text = String::new();
-    let mut notes = Notes { reference, list: Vec::new() };
-    let _ = writeln!(text, "| client | {} |", names.join(" | "));
-    let _ = writeln!(text, "|---|{}", ":-:|".repeat(names.len()));
-    for report in reports.iter().filter(|report| report.kind == Kind::Client) {
-        let cells: Vec<String> = names.iter().map(|name| notes.cell(report, name)).collect();
-        let _ = writeln!(text, "| {} | {} |", report.title, cells.join(" | "));
+    let of_kind = |kind| reports.iter().filter(move |report| report.kind == kind);
+    let was_run = |name: &&str| of_kind(Kind::Client).any(|it| it.outcome(name).is_some());
+    let (run, not_run): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(was_run);
+    let mut text = format!("The {} scenarios are {}.", run.len(), quoted(&run));
+    if !not_run.is_empty() {
+        let _ = write!(text, " No result is recorded for {}.", quoted(&not_run));
     }
-    for report in reports.iter().filter(|report| report.kind == Kind::List) {
-        let items: Vec<String> = report
-            .scenarios
-            .iter()
-            .map(|scenario| format!("`{}` {}", scenario.name, notes.cell(report, &scenario.name)))
-            .collect();
-        let _ = writeln!(text, "\n{}: {}.", report.title, items.join(", "));
+    text += "\n\n";
+    for report in of_kind(Kind::Client) {
+        let _ = writeln!(text, "- {} {}", report.title, verdict(report, &run, reference));
     }
-    for (number, note) in notes.list.iter().enumerate() {
-        let _ = writeln!(text, "{}{}. {note}", if number == 0 { "\n" } else { "" }, number + 1);
+    text += "\n| further checks | Millrace |\n|---|---|\n";
+    for report in of_kind(Kind::List) {
+        let names: Vec<&str> = report.scenarios.iter().map(|it| it.name.as_str()).collect();
+        let verdict = verdict(report, &names, reference).replace('|', "\\|");
+        let _ = writeln!(text, "| {} | {verdict} |", report.title);
     }
     text
 }
 
-struct Notes<'a> {
-    reference: &'a [Report],
-    list: Vec<String>,
+/// How many of `names` passed, and what happened to each of the others.
+fn verdict(report: &Report, names: &[&str], reference: &[Report]) -> String {
+    let with = |outcome: Option<&Outcome>| -> Vec<&str> {
+        names.iter().copied().filter(|name| report.outcome(name) == outcome).collect()
+    };
+    let mut text = match with(Some(&Outcome::Passed)).len() {
+        passed if passed == names.len() => format!("passes all {passed}."),
+        passed => format!("passes {passed}."),
+    };
+    let exceptions = [
+        ("The client lacks", with(Some(&Outcome::Absent))),
+        ("No result is recorded for", with(None)),
+    ];
+    for (words, names) in exceptions.iter().filter(|(_, names)| !names.is_empty()) {
+        let _ = write!(text, " {words} {}.", quoted(names));
+    }
+    for scenario in &report.scenarios {
+        let Outcome::Failed(why) = &scenario.outcome else { continue };
+        let kafka = match fails_on_kafka(reference, report, scenario) {
+            true => "Apache Kafka gets the same.",
+            false => "Apache Kafka passes it.",
+        };
+        let why = why.trim_end_matches('.').replace('\n', " ");
+        let _ = write!(text, " **`{}` fails:** {why}. {kafka}", scenario.name);
+    }
+    text
 }
 
-impl Notes<'_> {
-    fn cell(&mut self, report: &Report, name: &str) -> String {
-        match report.outcome(name) {
-            Some(Outcome::Passed) => "✓".to_owned(),
-            Some(Outcome::Absent) => "–".to_owned(),
-            None => "not run".to_owned(),
-            Some(Outcome::Failed(why)) => {
-                let scenario =
-                    Scenario { name: name.to_owned(), outcome: Outcome::Failed(why.clone()) };
-                let there = match fails_on_kafka(self.reference, report, &scenario) {
-                    true => "Apache Kafka gets the same.",
-                    false => "Apache Kafka passes it.",
-                };
-                self.list.push(format!(
-                    "{}, {name}: {}. {there}",
-                    report.title,
-                    why.trim_end_matches('.')
-                ));
-                format!("✗ ({})", self.list.len())
-            }
-        }
+fn quoted(names: &[&str]) -> String {
+    match names {
+        [] => String::new(),
+        [only] => format!("`{only}`"),
+        [first @ .., last] => format!("`{}` and `{last}`", first.join("`, `")),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::render;
-    use crate::outcome::{Kind, Report};
-    use crate::scenarios;
+    use super::*;
     use anyhow::anyhow;
 
     #[test]
-    fn failures_have_a_note_that_says_whether_kafka_passes() {
+    fn a_client_gets_its_count_and_exceptions_and_a_failure_says_whether_kafka_passes() {
         let mut ours = Report::new("kafkajs", "kafkajs 2", Kind::Client);
         ours.note("produce", Ok(()));
         ours.note("headers", Err(anyhow!("lost.")));
@@ -165,9 +168,24 @@ mod tests {
         let mut kafka = Report::new("kafkajs", "kafkajs 2", Kind::Client);
         kafka.note("headers", Ok(()));
         kafka.note("crash", Err(anyhow!("slow")));
-        let text = render(&scenarios::names(1), &[ours], &[kafka]);
-        assert!(text.contains("| kafkajs 2 | not run | ✓ | not run | ✗ (1) |"), "{text}");
-        assert!(text.contains("1. kafkajs 2, headers: lost. Apache Kafka passes it."), "{text}");
-        assert!(text.contains("2. kafkajs 2, crash: slow. Apache Kafka gets the same."), "{text}");
+        let text = render(&["produce", "headers", "crash", "zstd", "fence"], &[ours], &[kafka]);
+        for expected in [
+            "`crash` and `zstd`. No result is recorded for `fence`.\n",
+            "- kafkajs 2 passes 1. The client lacks `zstd`. **",
+            "**`headers` fails:** lost. Apache Kafka passes it.",
+            "**`crash` fails:** slow. Apache Kafka gets the same.",
+        ] {
+            assert!(text.contains(expected), "{expected} is not in {text}");
+        }
+    }
+
+    #[test]
+    fn the_page_shows_the_recorded_results() {
+        let page = fs::read_to_string(root().join(PAGE)).unwrap();
+        for nodes in [1, 3] {
+            let recorded = load(&results(Broker::Millrace, nodes)).unwrap();
+            let summary = render(&scenarios::names(nodes), &recorded, &reference(nodes).unwrap());
+            assert!(page.contains(&summary), "{PAGE} should contain:\n{summary}");
+        }
     }
 }

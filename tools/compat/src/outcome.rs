@@ -23,7 +23,7 @@ pub struct Scenario {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub suite: String,
-    /// The installed client and version, for the matrix: `kafkajs 2.2.4`.
+    /// The installed client and version, for the summary: `kafkajs 2.2.4`.
     pub title: String,
     pub kind: Kind,
     pub scenarios: Vec<Scenario>,
@@ -32,7 +32,7 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// A client library or command-line client: a row of the matrix.
+    /// A client library or command-line client: one sentence of the summary.
     Client,
     /// A list of independent checks.
     List,

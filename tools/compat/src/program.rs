@@ -150,7 +150,7 @@ impl Program {
     }
 
     /// Queries the library's features. No broker is involved, so a failure points at this host and
-    /// is retried once. The caller must report a second failure, or the matrix would silently omit
+    /// is retried once. The caller must report a second failure, or the summary would silently omit
     /// scenarios.
     pub fn abilities(&self) -> Result<Abilities> {
         match self.abilities_within(TIMEOUT) {

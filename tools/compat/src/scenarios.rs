@@ -13,7 +13,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The scenarios for any number of nodes, in matrix order.
+/// The scenarios for any number of nodes, in the order of the summary.
 const ALONE: [&str; 20] = [
     "create topic",
     "produce",
@@ -37,7 +37,7 @@ const ALONE: [&str; 20] = [
     compacted::NAME,
 ];
 
-/// All scenarios in the order of the matrix.
+/// All scenarios in the order of the summary.
 pub fn names(nodes: usize) -> Vec<&'static str> {
     let dying: &[&str] = if nodes > 1 { &failover::NAMES } else { &[] };
     [&ALONE[..], &transactions::NAMES, dying].concat()

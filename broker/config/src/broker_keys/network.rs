@@ -29,7 +29,7 @@ pub(super) const KEYS: &[Key] = &[
     list("advertised.listeners", V1).high()
         .applied("Addresses advertised to clients, by listener name; defaults to listeners."),
     string("listener.security.protocol.map", V1).default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT").low()
-        .applied("The security protocol of each listener name. This release supports only PLAINTEXT. Read only at startup."),
+        .applied("The security protocol of each listener name: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Read only at startup."),
     int("socket.send.buffer.bytes", V1).default("102400").high()
         .applied("SO_SNDBUF of client sockets. If unset or -1, the operating system tunes it automatically."),
     int("socket.receive.buffer.bytes", V1).default("102400").high()
