@@ -4,10 +4,7 @@ Only the first block, which holds the reader's own addresses and names, is repla
 """
 
 import json
-import os
-import re
 import shlex
-import subprocess
 from collections.abc import Iterator
 
 from host import (
@@ -16,7 +13,6 @@ from host import (
     SMALL_JVM,
     TARGET,
     WORK,
-    Failure,
     eventually,
     expect,
     expect_records,
@@ -24,6 +20,7 @@ from host import (
     run,
     spawn,
 )
+from reader import PROGRAMS, Reader
 
 KAFKA, MILLRACE = "127.0.0.1:19092", "127.0.0.1:9092"
 RETENTION_MS = "123456789"
@@ -45,45 +42,14 @@ def java(main: str) -> list[str]:
     return ["java", *SMALL_JVM, logging, "-cp", (TARGET / "deploy/kafka.classpath").read_text().strip(), main]
 
 
-class Reader:
-    """One shell, into which the guide's blocks are typed."""
-
-    END = "end of the block:"
-
-    def __init__(self) -> None:
-        sections = re.split(r"^##+ ", (REPOSITORY / "docs/operate/migration.md").read_text(), flags=re.MULTILINE)
-        blocks = {text.split("\n")[0]: re.findall(r"```sh\n(.*?)```", text, re.DOTALL) for text in sections}
-        self.blocks = {heading: "".join(found) for heading, found in blocks.items() if found}
-        self.unused = set(self.blocks) - {"Before you begin"}
-        programs = WORK / "bin"
-        programs.mkdir()
-        (programs / "millrace").symlink_to(BINARY)
-        script = programs / "connect-mirror-maker.sh"
-        script.write_text(f'#!/bin/sh\nexec {shlex.join(java("org.apache.kafka.connect.mirror.MirrorMaker"))} "$@"\n')
-        script.chmod(0o755)
-        environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
-        pipe = subprocess.PIPE
-        self.shell = subprocess.Popen(
-            "bash", stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, env=environment, text=True
-        )
-        self.type(f"KAFKA={KAFKA} MILLRACE={MILLRACE} TOPICS='orders payments' GROUP=billing REPLICAS=1")
-
-    def type(self, commands: str) -> str:
-        assert self.shell.stdin and self.shell.stdout
-        self.shell.stdin.write(f"failed=0; trap failed=1 ERR\n{{ {commands}\n}} </dev/null\necho {self.END}$failed\n")
-        self.shell.stdin.flush()
-        output = ""
-        for line in self.shell.stdout:
-            if line == f"{self.END}0\n":
-                return output
-            if line.startswith(self.END):
-                break
-            output += line
-        raise Failure(f"{commands}failed: {output}")
-
-    def follow(self, heading: str) -> str:
-        self.unused.discard(heading)
-        return self.type(self.blocks[heading])
+def open_guide() -> Reader:
+    reader = Reader("docs/operate/migration.md")
+    script = PROGRAMS / "connect-mirror-maker.sh"
+    script.write_text(f'#!/bin/sh\nexec {shlex.join(java("org.apache.kafka.connect.mirror.MirrorMaker"))} "$@"\n')
+    script.chmod(0o755)
+    reader.unused.remove("Before you begin with MirrorMaker")
+    reader.type(f"KAFKA={KAFKA} MILLRACE={MILLRACE} TOPICS='orders payments' GROUP=billing REPLICAS=1")
+    return reader
 
 
 def consume_in_group(at: str) -> str:
@@ -134,7 +100,7 @@ def checks() -> Iterator[str]:
     run(BINARY, "produce", "payments", "-b", KAFKA, stdin=lines("payment", 10))
     expect_records(consume_in_group(KAFKA), *produced)
 
-    reader = Reader()
+    reader = open_guide()
     reader.follow("From Kafka to Millrace")
     migrate(reader, KAFKA, MILLRACE, produced)
     yield "records, topic configs and group offsets move from Kafka to Millrace"
