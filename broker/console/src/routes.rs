@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn every_route_is_documented() {
-        let page = include_str!("../../../docs/operate/console.md");
+        let page = include_str!("../../../docs/reference/console-api.md");
         let documented = |line: &str| {
             let (method, path) =
                 line.strip_prefix("| `")?.split('`').next()?.split_once(" /api/")?;

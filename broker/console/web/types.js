@@ -1,4 +1,4 @@
-// The shapes of the JSON API (docs/operate/console.md). Only the type checker loads this file.
+// The shapes of the JSON API (docs/reference/console-api.md), for the type checker only.
 
 /**
  * @typedef {object} Session
