@@ -1,4 +1,4 @@
-//! The scenarios, numbered as in `docs/reference/benchmarks.md`.
+//! The scenarios, numbered as in `docs/internals/benchmarking.md`.
 
 mod acls;
 pub mod backlog;
