@@ -5,8 +5,8 @@ use super::tree::Tree;
 use crate::{proto_doc, step};
 use anyhow::Result;
 
-/// Relative links must point to existing files. Paths in backticks are checked only in tables under
-/// a "where to look" heading; elsewhere backticks may contain anything.
+/// Paths in backticks are checked only in tables under a "where to look" heading; elsewhere
+/// backticks may contain anything.
 pub fn paths_exist(tree: &Tree) -> Result<Findings> {
     let mut findings = Findings::new();
     for document in tree.files.iter().filter(|path| path.ends_with(".md")) {
@@ -22,9 +22,6 @@ pub fn paths_exist(tree: &Tree) -> Result<Findings> {
                 false => Vec::new(),
             };
             let beside = step::root().join(folder);
-            for path in links(line).into_iter().filter(|path| !beside.join(path).exists()) {
-                findings.push(format!("{document}:{}: {path} does not exist", number + 1));
-            }
             // A path in a table may be relative to the repository root or to the document.
             let named = named.into_iter().filter(|path| !beside.join(path).exists());
             for path in named.filter(|path| !step::root().join(path).exists()) {
@@ -47,31 +44,19 @@ fn quoted_paths(line: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Targets of `[text](target)` that are files of the repository.
-fn links(line: &str) -> Vec<&str> {
-    let targets = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    let local = targets
-        .filter(|target| !target.contains("://") && !target.starts_with('#') && !target.is_empty());
-    local
-        .filter_map(|target| target.split('#').next())
-        .filter(|target| !target.contains(' '))
-        .collect()
-}
-
 pub fn api_matrix_is_current(_tree: &Tree) -> Result<Findings> {
     proto_doc::check()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{links, quoted_paths};
+    use super::quoted_paths;
 
     #[test]
-    fn paths_are_read_from_tables_and_links() {
+    fn paths_are_read_from_tables() {
         assert_eq!(
             quoted_paths("| a task | `net/x.rs`, `cargo run`, `README.md` |"),
             ["net/x.rs", "README.md"]
         );
-        assert_eq!(links("see [a](b/c.md#part), [web](https://x.y) and [here](#top)"), ["b/c.md"]);
     }
 }

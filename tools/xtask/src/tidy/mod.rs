@@ -6,9 +6,13 @@
 mod arrows;
 mod behaviours;
 mod built;
+mod command_lines;
+mod config_keys;
 mod documents;
 mod files;
 mod format;
+mod links;
+mod markdown;
 mod names;
 mod run;
 mod sizes;

@@ -1,7 +1,10 @@
 //! The list of checks, and the report of their findings.
 
 use super::tree::Tree;
-use super::{arrows, behaviours, built, documents, files, format, names, sizes, types, unused};
+use super::{
+    arrows, behaviours, built, command_lines, config_keys, documents, files, format, links, names,
+    sizes, types, unused,
+};
 use crate::tally::Tally;
 use anyhow::Result;
 
@@ -37,6 +40,10 @@ const CHECKS: &[Check] = &[
     ("unsafe stays in its place", names::unsafe_stays_in_its_place),
     ("one map to Kafka's codes", names::one_map_to_kafka_codes),
     ("documents name files that exist", documents::paths_exist),
+    ("documents link to pages and headings that exist", links::links_resolve),
+    ("documents are in the index", links::pages_are_indexed),
+    ("documents show commands that exist", command_lines::commands_exist),
+    ("documents name config keys that exist", config_keys::keys_exist),
     ("the API matrix is current", documents::api_matrix_is_current),
     ("generated sources are current", |_| crate::generate::outdated_sources()),
     ("behaviours are tested", behaviours::behaviours_are_tested),

@@ -32,6 +32,12 @@ impl Tree {
             .with_context(|| format!("cannot read {path}"))
     }
 
+    /// Every Markdown file.
+    pub fn documents(&self) -> impl Iterator<Item = Result<Source<'_>>> {
+        let paths = self.files.iter().filter(|path| path.ends_with(".md"));
+        paths.map(|path| Ok(Source { path, text: self.text(path)? }))
+    }
+
     /// Every Rust file of the repository, including test programs for third-party clients.
     pub fn sources(&self) -> impl Iterator<Item = Result<Source<'_>>> {
         let paths = self.files.iter().filter(|path| path.ends_with(".rs"));
