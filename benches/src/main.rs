@@ -1,7 +1,7 @@
 //! Compares Millrace with Apache Kafka: load generator, scenarios, interleaved runs, report.
 //!
 //! A single process pins itself to the load CPU and starts brokers on the broker CPUs. See
-//! `docs/internals/benchmarking.md` for the method and scenarios, and `cargo xtask bench --help` for
+//! `docs/internals/benchmarking.md` for the method, and `cargo xtask bench --help` for
 //! options.
 
 #![allow(

@@ -83,8 +83,9 @@ impl<'a> Known<'a> {
             let mut keys = rest.match_indices('.').take(2).map(|(at, _)| &rest[at + 1..]);
             return keys.any(|key| self.contains(key));
         }
-        if name.ends_with(['.', '*']) {
-            return self.0.iter().any(|known| known.starts_with(name.trim_end_matches('*')));
+        let stem = name.trim_end_matches('*');
+        if name.ends_with(['.', '*']) && self.0.iter().any(|known| known.starts_with(stem)) {
+            return true;
         }
         let mut prefixes = self.0.iter().filter_map(|known| known.strip_suffix('*'));
         self.0.contains(name) || prefixes.any(|prefix| name.starts_with(prefix))
@@ -111,7 +112,8 @@ mod tests {
 
     #[test]
     fn keys_prefixes_listed_names_and_files_pass() {
-        let document = "`log.dirs` `log.*` `ssl.` `linger.ms=5` `confluent.a` `a.md` `a/b.c` `0.5`\n\n    \
+        let document = "`log.dirs` `log.*` `ssl.` `linger.ms=5` `confluent.a` `confluent.b.` \
+                        `a.md` `a/b.c` `0.5`\n\n    \
                         listener.name.sasl_ssl.plain.sasl.jaas.config=a.b\n    \
                         listener.name.http.ssl.key=c\n    consumer.close()\n";
         assert_eq!(unknown(document), Findings::new());
