@@ -20,5 +20,7 @@ pub const SUBSCHEMAS_MAX: usize = 10_000;
 pub const COMPARISONS_MAX: usize = 5_000_000;
 /// The JSON text of one decoded record, and the bytes of one encoded record.
 pub const RECORD_BYTES_MAX: usize = 16 << 20;
+/// The digits of an Avro decimal, and its scale. Conversion takes quadratic time.
+pub const DECIMAL_DIGITS_MAX: usize = 1_000;
 /// The stack that encoding a record may need. Everything else fits into 8 MiB.
 pub const ENCODE_STACK_BYTES: usize = 64 << 20;

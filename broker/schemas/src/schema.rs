@@ -2,6 +2,8 @@
 
 use crate::error::{RecordError, SchemaError};
 use crate::incompatibility::{Budget, FINDINGS_MAX, Incompatibility, Rule};
+use crate::json_reader::{Syntax, read_record, read_schema};
+use crate::json_value::Style;
 use crate::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, SCHEMA_BYTES_MAX};
 use crate::{avro, json, json_text, protobuf, wire};
 
@@ -30,6 +32,19 @@ impl SchemaType {
     pub fn from_name(name: &str) -> Option<SchemaType> {
         let all = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
         all.into_iter().find(|schema_type| schema_type.name() == name)
+    }
+
+    /// The schema with its numbers as a release that rounded them has stored it, if it did. Those
+    /// releases stored the numbers that `serde_json` read from Avro and normalized JSON Schemas.
+    pub fn with_rounded_numbers(self, text: &str, normalize: bool) -> Option<String> {
+        let was_printed = self == SchemaType::Avro || self == SchemaType::Json && normalize;
+        let json = read_schema(was_printed.then_some(text)?, Syntax::Schema).ok()?;
+        let number = |text: &str| {
+            let read = serde_json::from_str::<serde_json::Number>(text);
+            read.map_or_else(|_| text.to_owned(), |number| number.to_string())
+        };
+        let rounded = json.to_text(Style { number, ..Style::STORED });
+        (rounded != json.to_text(Style::STORED)).then_some(rounded)
     }
 }
 
@@ -70,7 +85,7 @@ impl Schema {
         let bytes = dependencies.iter().map(|dependency| dependency.text.len()).sum();
         SchemaError::check("the size of the references in bytes", bytes, DEPENDENCY_BYTES_MAX)?;
         Ok(Schema(match schema_type {
-            SchemaType::Avro => Parsed::Avro(Box::new(avro::Avro::parse(text, dependencies)?)),
+            SchemaType::Avro => Parsed::Avro(Box::new(avro::parse(text, dependencies)?)),
             SchemaType::Protobuf => {
                 Parsed::Protobuf(Box::new(protobuf::compile(text, dependencies)?))
             }
@@ -111,12 +126,24 @@ impl Schema {
         }
     }
 
-    /// A text that is equal for schemas that count as the same. Unlike [`Schema::text`], it is the
-    /// same for a `.proto` file and its descriptor.
+    /// A text that is equal for schemas that count as the same. Unlike [`Schema::text`], it does not
+    /// depend on which library printed the schema. It is never stored, so a release may change it.
     pub fn identity(&self, normalize: bool) -> String {
         match &self.0 {
             Parsed::Protobuf(schema) => protobuf::print(schema, true, normalize),
-            _ => self.text(normalize),
+            Parsed::Avro(schema) => avro::identity(schema, normalize),
+            Parsed::Json(schema) => schema.identity(normalize),
+        }
+    }
+
+    /// For Avro, the schema with the types of its references defined in place.
+    ///
+    /// # Errors
+    /// If that is nested too deeply.
+    pub fn resolved(&self) -> Result<Option<String>, SchemaError> {
+        match &self.0 {
+            Parsed::Avro(schema) => avro::resolved(schema).map(Some),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(None),
         }
     }
 
@@ -160,7 +187,7 @@ impl Schema {
             Parsed::Protobuf(schema) => protobuf::decode(schema, payload),
             Parsed::Json(_) => {
                 let text = std::str::from_utf8(payload).map_err(RecordError::mismatch)?;
-                json_text::parse_record(text).map(|_| json_text::minify(text))
+                read_record(text).map(|_| json_text::minify(text))
             }
         }
     }
@@ -176,13 +203,15 @@ impl Schema {
         message: Option<&str>,
         json: &str,
     ) -> Result<Vec<u8>, RecordError> {
-        let value = json_text::parse_record(json)?;
+        let exact = read_record(json)?;
+        let too_large = || RecordError::mismatch("a number exceeds the range of a double");
+        let value = || exact.to_value().ok_or_else(too_large);
         let mut out = wire::header(id);
         match &self.0 {
-            Parsed::Avro(schema) => avro::encode(schema, &value, &mut out)?,
-            Parsed::Protobuf(schema) => protobuf::encode(schema, message, value, &mut out)?,
+            Parsed::Avro(schema) => avro::encode(schema, &exact, &mut out)?,
+            Parsed::Protobuf(schema) => protobuf::encode(schema, message, value()?, &mut out)?,
             Parsed::Json(schema) => {
-                json::validate_record(schema, &value)?;
+                json::validate_record(schema, &value()?)?;
                 out.extend(json_text::minify(json).bytes());
             }
         }

@@ -121,6 +121,44 @@ fn a_json_reader_may_only_relax_constraints() {
 }
 
 #[test]
+fn json_conditions_and_nested_choices_are_compared_by_what_they_allow() {
+    let when = |condition: &str, branches: &str| format!("'if':{{{condition}}},{branches}");
+    let (a, b) = ("'required':['a']", "'required':['b']");
+    let short = &when(a, "'then':{'maxProperties':5}");
+    let nested = "'oneOf':[{'type':['string','null']},{'type':'object'}]";
+    let cases: [(&str, &str, &str); 15] = [
+        (short, &when(a, "'then':{'maxProperties':5,'description':'d'}"), ""),
+        (short, &when(&format!("{a},'title':'t'"), "'then':{'maxProperties':9}"), ""),
+        (short, &when(a, "'then':{'maxProperties':4}"), "MAX_PROPERTIES_DECREASED"),
+        (short, &when("'required':['a','b']", "'then':{'maxProperties':5}"), ""),
+        (short, &when(b, "'then':{'maxProperties':5}"), "KEYWORD_CHANGED"),
+        (short, &format!("{short},'else':{{'type':'null'}}"), "TYPE_CHANGED"),
+        (
+            &when(a, "'else':false"),
+            &when("'required':['a','b']", "'else':false"),
+            "KEYWORD_CHANGED",
+        ),
+        ("", short, "KEYWORD_CHANGED"),
+        ("'maxProperties':3", short, ""),
+        ("'contains':{'maximum':1}", "'contains':{'maximum':2,'title':'t'}", ""),
+        (
+            "'contains':{'maximum':1},'maxContains':1",
+            "'contains':{'maximum':2},'maxContains':1",
+            "KEYWORD_CHANGED",
+        ),
+        (
+            "'propertyNames':{'maxLength':2}",
+            "'propertyNames':{'maxLength':1}",
+            "MAX_LENGTH_DECREASED",
+        ),
+        (nested, &format!("{nested},'title':'t'"), ""),
+        ("'enum':[1.0]", "'enum':[1]", ""),
+        ("'type':'string','connect.type':'bytes'", "'type':'number','connect.type':'bytes'", ""),
+    ];
+    check(SchemaType::Json, |keywords| format!("{{{keywords}}}"), &cases);
+}
+
+#[test]
 fn json_properties_follow_the_content_model() {
     let (open, closed) = ("'title':'t'", "'additionalProperties':false");
     let a = "'properties':{'a':{'type':'string'}}";

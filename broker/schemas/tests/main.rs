@@ -1,8 +1,12 @@
 //! Tests of the `schemas` crate, mostly as tables of cases.
 
 mod compatibility;
+mod identity;
+mod numbers;
 mod parsing;
+mod properties;
 mod records;
+mod tolerance;
 
 use schemas::{Dependency, Schema, SchemaError, SchemaType};
 

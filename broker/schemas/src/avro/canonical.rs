@@ -3,32 +3,73 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
-
-use super::types::{Avro, Field, Kind, Type, TypeId, split_name};
+use super::identity::has_conflicting_definitions;
+use super::types::{Avro, Field, Kind, Type, TypeId, primitive, split_name};
+use crate::error::SchemaError;
+use crate::json_reader::{Syntax, read_schema};
 use crate::json_text::quote;
+use crate::json_value::{Object, Style, sorted};
+use crate::limits::JSON_DEPTH_MAX;
 
+/// The text to store. It has only the names of the types that references define.
 pub(crate) fn canonical(avro: &Avro, sort_aliases: bool) -> String {
-    let mut printer = Printer { avro, sort_aliases, defined: BTreeSet::new(), out: String::new() };
-    printer.print(avro.root, "");
-    printer.out
+    Printer::run(avro, sort_aliases, false).out
+}
+
+/// The schema with the definitions of its references in place.
+pub(crate) fn resolved(avro: &Avro) -> Result<String, SchemaError> {
+    if has_conflicting_definitions(avro) {
+        return Err(SchemaError::invalid("the references define one name in different ways"));
+    }
+    Printer::run(avro, false, true).checked()
+}
+
+/// A type is defined at its first use. If the source uses a name before it defines it, the stored
+/// text can therefore be nested more deeply.
+pub(super) fn check_depth(avro: &Avro) -> Result<(), SchemaError> {
+    read_schema(&Printer::run(avro, false, false).checked()?, Syntax::Schema).map(drop)
 }
 
 struct Printer<'a> {
     avro: &'a Avro,
     sort_aliases: bool,
-    defined: BTreeSet<TypeId>,
+    inlines_references: bool,
+    defined: BTreeSet<&'a str>,
+    depth: usize,
+    deepest: usize,
     out: String,
 }
 
-impl Printer<'_> {
-    /// Recurses only as deep as the source text, because a type is defined at its first use.
+impl<'a> Printer<'a> {
+    fn run(avro: &'a Avro, sort_aliases: bool, inlines_references: bool) -> Printer<'a> {
+        let (defined, depth, deepest, out) = Default::default();
+        let mut printer =
+            Printer { avro, sort_aliases, inlines_references, defined, depth, deepest, out };
+        printer.print(avro.root, "");
+        printer
+    }
+
+    fn checked(self) -> Result<String, SchemaError> {
+        SchemaError::check("the nesting depth", self.deepest - 1, JSON_DEPTH_MAX).map(|()| self.out)
+    }
+
     fn print(&mut self, id: TypeId, namespace: &str) {
+        self.depth += 1;
+        self.deepest = self.deepest.max(self.depth);
+        // A name is one level below the innermost array or object.
+        if self.depth <= JSON_DEPTH_MAX + 1 {
+            self.print_type(id, namespace);
+        }
+        self.depth -= 1;
+    }
+
+    fn print_type(&mut self, id: TypeId, namespace: &str) {
         let it = &self.avro.types[id];
         if it.is_named() {
-            match id >= self.avro.first_own && self.defined.insert(id) {
+            let is_shown = self.inlines_references || id >= self.avro.first_own;
+            match is_shown && self.defined.insert(&it.name) {
                 true => self.define(it, namespace),
-                false => self.out += &quote(relative(&it.name, namespace)),
+                false => self.out += &quote(&self.reference(&it.name, namespace)),
             }
             return;
         }
@@ -47,6 +88,22 @@ impl Printer<'_> {
             self.print(inner, namespace);
         }
         self.finish(&it.attributes, &[], Vec::new());
+    }
+
+    /// The shortest name that finds this type from within `namespace`.
+    fn reference(&self, full_name: &str, namespace: &str) -> String {
+        let is_hidden = || {
+            let namesake = self.avro.by_name.get_key_value(&format!("{namespace}.{full_name}"));
+            namesake.is_some_and(|(name, id)| {
+                *id < self.avro.first_own || self.defined.contains(&**name)
+            })
+        };
+        match split_name(full_name) {
+            (_, name) if primitive(name).is_some() => full_name.to_owned(),
+            // Java finds a type without a namespace only by its plain name.
+            ("", name) if !is_hidden() => name.to_owned(),
+            _ => relative(full_name, namespace),
+        }
     }
 
     fn define(&mut self, it: &Type, enclosing: &str) {
@@ -81,12 +138,13 @@ impl Printer<'_> {
         for key in FIRST {
             self.attribute(&field.attributes, key);
         }
-        self.finish(&field.attributes, &FIRST, field.aliases.iter().map(String::as_str).collect());
+        self.finish(&field.attributes, &FIRST, field.aliases.clone());
     }
 
     /// Prints the remaining attributes and the aliases, and closes the object.
-    fn finish(&mut self, all: &Map<String, Value>, printed: &[&str], mut aliases: Vec<&str>) {
-        for key in all.keys().filter(|key| !printed.contains(&key.as_str())) {
+    fn finish(&mut self, all: &Object, printed: &[&str], mut aliases: Vec<String>) {
+        for (key, _) in sorted(all).into_iter().filter(|(key, _)| !printed.contains(&key.as_str()))
+        {
             self.attribute(all, key);
         }
         if self.sort_aliases {
@@ -99,10 +157,10 @@ impl Printer<'_> {
         self.out.push('}');
     }
 
-    fn attribute(&mut self, attributes: &Map<String, Value>, key: &str) {
+    fn attribute(&mut self, attributes: &Object, key: &str) {
         if let Some(value) = attributes.get(key) {
             self.key(key);
-            self.out += &value.to_string();
+            value.print(Style::STORED, &mut self.out);
         }
     }
 
@@ -122,9 +180,9 @@ impl Printer<'_> {
     }
 }
 
-fn relative<'a>(full_name: &'a str, namespace: &str) -> &'a str {
+fn relative(full_name: &str, namespace: &str) -> String {
     match split_name(full_name) {
-        (own, name) if own == namespace => name,
-        _ => full_name,
+        (own, name) if own == namespace => name.to_owned(),
+        (own, name) => format!("{own}.{name}"),
     }
 }

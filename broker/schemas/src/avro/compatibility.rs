@@ -95,9 +95,7 @@ impl<'a> Check<'a> {
             (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
                 self.report(FIXED_SIZE, place);
             }
-            (Kind::Enum(read), Kind::Enum(written))
-                if !reader.attributes.contains_key("default") =>
-            {
+            (Kind::Enum(read), Kind::Enum(written)) if reader.default_symbol().is_none() => {
                 let known: BTreeSet<&String> = read.iter().collect();
                 if let Some(symbol) = written.iter().find(|symbol| !known.contains(symbol)) {
                     self.report(ENUM_SYMBOLS, (&reader.name, Some(symbol)));

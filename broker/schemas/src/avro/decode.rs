@@ -3,7 +3,7 @@
 //! A union is shown as its value, without the wrapper of Avro's JSON encoding. Every value adds to
 //! the output, so the limit on the output also bounds an array of empty items.
 
-use super::decimal;
+use super::decimal::Decimal;
 use super::types::{Avro, Kind, Type, TypeId};
 use crate::error::RecordError;
 use crate::json_text::{quote, too_deep};
@@ -99,9 +99,10 @@ impl<'a> Decoder<'a> {
     /// As in Avro's JSON encoding, each byte becomes the character with its value.
     fn bytes(&mut self, it: &Type, size: usize) -> Result<(), RecordError> {
         let bytes = self.take(size)?;
-        let number = decimal::digits_of(it).and_then(|(_, scale)| decimal::to_text(bytes, scale));
-        let characters = || bytes.iter().copied().map(char::from).collect();
-        self.out += &quote(&number.unwrap_or_else(characters));
+        self.out += &quote(&match Decimal::of(it) {
+            Some(decimal) => decimal.decode(bytes)?,
+            None => bytes.iter().copied().map(char::from).collect(),
+        });
         Ok(())
     }
 

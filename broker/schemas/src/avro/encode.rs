@@ -1,139 +1,160 @@
 //! Converts JSON to Avro's binary encoding.
 //!
 //! A union takes its value as it is, for the first branch that fits, or wrapped as in Avro's JSON
-//! encoding (`{"string": "a"}`). Missing fields get their defaults.
+//! encoding (`{"string": "a"}`). Missing fields get their defaults. A number fits only a type that
+//! keeps all its digits.
 
-use serde_json::{Map, Value};
+use std::fmt::LowerExp;
+use std::str::FromStr;
 
-use super::decimal;
+use super::decimal::Decimal;
 use super::types::{Avro, Field, Kind, Type, TypeId};
-use crate::error::{RecordError, SchemaError};
+use crate::error::RecordError;
 use crate::json_text::too_deep;
+use crate::json_value::{Json, Object, sorted};
 use crate::limits::{JSON_DEPTH_MAX, RECORD_BYTES_MAX};
+use crate::number::exact_float;
 use crate::wire::write_varint;
 
 /// Bounds nested defaults and the attempts at union branches, which can both multiply.
-const STEPS_MAX: usize = 2_000_000;
+pub(super) const STEPS_MAX: usize = 2_000_000;
+const TOO_LARGE: RecordError =
+    RecordError::Limit { what: "the encoded size", max: RECORD_BYTES_MAX };
 
-pub(crate) fn encode(avro: &Avro, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
+pub(crate) fn encode(avro: &Avro, value: &Json, out: &mut Vec<u8>) -> Result<(), RecordError> {
     let root = &avro.types[avro.root];
     let mut encoder = Encoder { avro, out, steps: 0, is_default: false, field: "" };
     match root.kind {
         // Confluent's serializers write a top-level `bytes` without its length.
-        Kind::Bytes => {
-            let bytes = encoder.bytes(root, value, None).ok_or_else(|| encoder.expected(root))?;
-            encoder.out.extend(bytes);
-            Ok(())
-        }
+        Kind::Bytes => encoder.bytes(root, value, None).map(|bytes| encoder.out.extend(bytes)),
         _ => encoder.value(avro.root, value, 0),
     }
 }
 
-/// Checks that the default of each of the schema's own fields is a value of its type.
-pub(super) fn check_defaults(avro: &Avro) -> Result<(), SchemaError> {
-    let mut encoder = Encoder { avro, out: &mut Vec::new(), steps: 0, is_default: true, field: "" };
-    for it in &avro.types[avro.first_own..] {
-        let Kind::Record(fields) = &it.kind else { continue };
-        for (field, default) in fields.iter().filter_map(|field| Some((field, field.default()?))) {
-            encoder.field = &field.name;
-            encoder.value(field.type_id, default, 0).map_err(|error| {
-                let cause = match error {
-                    RecordError::Mismatch { reason } => reason,
-                    other => other.to_string(),
-                };
-                SchemaError::invalid(format!("invalid default in {}: {cause}", it.name))
-            })?;
-        }
-    }
-    Ok(())
+/// The index of the branch that a value such as `{"string": "a"}` names, and the value inside.
+pub(super) fn unwrap_branch<'v>(
+    avro: &Avro,
+    branches: &[TypeId],
+    value: &'v Json,
+) -> Option<(usize, &'v Json)> {
+    let Json::Object(object) = value else { return None };
+    let (name, inner) = object.first().filter(|_| object.len() == 1)?;
+    Some((branches.iter().position(|id| avro.types[*id].name == *name)?, inner))
 }
 
 struct Encoder<'a> {
     avro: &'a Avro,
     out: &'a mut Vec<u8>,
     steps: usize,
-    /// The value is a default from the schema, in which decimals are bytes.
+    /// The value is a default from the schema. Decimals are bytes there, and floats are rounded.
     is_default: bool,
     /// The innermost field, for error messages.
     field: &'a str,
 }
 
 impl<'a> Encoder<'a> {
-    fn value(&mut self, id: TypeId, value: &Value, depth: usize) -> Result<(), RecordError> {
-        self.spend(1)?;
+    fn value(&mut self, id: TypeId, value: &Json, depth: usize) -> Result<(), RecordError> {
+        let text_bytes =
+            if let Json::String(text) | Json::Number(text) = value { text.len() } else { 0 };
+        self.spend(1 + text_bytes / 64)?;
         if depth > 2 * JSON_DEPTH_MAX {
             return Err(too_deep());
         }
         let it = &self.avro.types[id];
         match (&it.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, value, depth),
-            (Kind::Record(fields), Value::Object(object)) => self.record(fields, object, depth),
-            (Kind::Array(item), Value::Array(items)) => {
+            (Kind::Record(fields), Json::Object(object)) => self.record(fields, object, depth),
+            (Kind::Array(item), Json::Array(items)) => {
                 self.block(*item, items.iter().map(|value| (None, value)), depth)
             }
-            (Kind::Map(item), Value::Object(entries)) => {
-                self.block(*item, entries.iter().map(|(key, value)| (Some(key), value)), depth)
+            (Kind::Map(item), Json::Object(entries)) => {
+                self.spend(entries.len() / 4)?;
+                // Sorted, so that equal keys of records have equal bytes and so one partition.
+                let entries = sorted(entries).into_iter();
+                self.block(*item, entries.map(|(key, value)| (Some(key), value)), depth)
+            }
+            (Kind::Bytes, _) => self.bytes(it, value, None).map(|bytes| self.with_length(&bytes)),
+            (Kind::Fixed(size), _) => {
+                self.bytes(it, value, Some(*size)).map(|bytes| self.out.extend(bytes))
             }
             _ => {
-                let symbols = if let Kind::Enum(symbols) = &it.kind { symbols.len() } else { 0 };
-                self.spend((symbols + value.as_str().map_or(0, str::len)) / 64)?;
-                self.scalar(it, value).ok_or_else(|| self.expected(it))
+                self.spend(if let Kind::Enum(symbols) = &it.kind {
+                    symbols.len() / 64
+                } else {
+                    0
+                })?;
+                self.scalar(it, value).ok_or_else(|| self.expected(it, value))
             }
         }
     }
 
-    fn scalar(&mut self, it: &Type, value: &Value) -> Option<()> {
-        let float = || value.as_f64().or_else(|| not_finite(value.as_str()?));
-        match &it.kind {
-            Kind::Null => value.as_null()?,
-            Kind::Boolean => self.out.push(value.as_bool()?.into()),
-            Kind::Int => write_varint(self.out, i32::try_from(value.as_i64()?).ok()?.into()),
-            Kind::Long => write_varint(self.out, value.as_i64()?),
-            Kind::Float => {
-                let in_range =
-                    float().filter(|wide| (*wide as f32).is_finite() == wide.is_finite())?;
-                self.out.extend((in_range as f32).to_le_bytes());
+    fn scalar(&mut self, it: &Type, value: &Json) -> Option<()> {
+        match (&it.kind, value) {
+            (Kind::Null, Json::Null) => {}
+            (Kind::Boolean, Json::Bool(value)) => self.out.push((*value).into()),
+            (Kind::Int, _) => write_varint(self.out, value.as_integer::<i32>()?.into()),
+            (Kind::Long, _) => write_varint(self.out, value.as_integer()?),
+            (Kind::Float, _) => self.out.extend(self.float(value, |it| it as f32)?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(self.float(value, |it| it)?.to_le_bytes()),
+            (Kind::String, Json::String(text)) => self.with_length(text.as_bytes()),
+            (Kind::Enum(symbols), Json::String(text)) => {
+                write_varint(self.out, symbols.iter().position(|it| it == text)? as i64);
             }
-            Kind::Double => self.out.extend(float()?.to_le_bytes()),
-            Kind::String => self.with_length(value.as_str()?.as_bytes()),
-            Kind::Bytes => self.with_length(&self.bytes(it, value, None)?),
-            Kind::Fixed(size) => {
-                let bytes = self.bytes(it, value, Some(*size)).filter(|it| it.len() == *size)?;
-                self.out.extend(bytes);
-            }
-            Kind::Enum(symbols) => {
-                write_varint(self.out, symbols.iter().position(|it| value == it)? as i64);
-            }
-            Kind::Record(_) | Kind::Array(_) | Kind::Map(_) | Kind::Union(_) => return None,
+            _ => return None,
         }
         Some(())
     }
 
-    fn bytes(&self, it: &Type, value: &Value, size: Option<usize>) -> Option<Vec<u8>> {
-        match (decimal::digits_of(it).filter(|_| !self.is_default), value) {
-            (Some(digits), Value::Number(it)) => decimal::from_text(&it.to_string(), digits, size),
-            (Some(digits), _) => decimal::from_text(value.as_str()?, digits, size),
-            (None, _) => value.as_str()?.chars().map(|c| u8::try_from(c).ok()).collect(),
+    fn float<F>(&self, value: &Json, narrow: fn(f64) -> F) -> Option<F>
+    where
+        F: Copy + FromStr + Into<f64> + LowerExp,
+    {
+        match value {
+            Json::Number(text) if self.is_default => text.parse().ok().map(narrow),
+            Json::Number(text) => exact_float(text),
+            _ => not_finite(value.as_str()?).map(narrow),
         }
+    }
+
+    fn bytes(
+        &mut self,
+        it: &Type,
+        value: &Json,
+        size: Option<usize>,
+    ) -> Result<Vec<u8>, RecordError> {
+        let bytes = match (self.decimal(it), value) {
+            (Some(_), _) if size > Some(RECORD_BYTES_MAX) => return Err(TOO_LARGE),
+            (Some(decimal), Json::Number(text) | Json::String(text)) => {
+                decimal.encode(text, size.unwrap_or(0))?
+            }
+            (None, Json::String(text)) => text.chars().map(|c| u8::try_from(c).ok()).collect(),
+            _ => None,
+        };
+        self.spend(bytes.as_ref().map_or(0, Vec::len) / 64)?;
+        let bytes = bytes.filter(|bytes| size.is_none_or(|size| bytes.len() == size));
+        bytes.ok_or_else(|| self.expected(it, value))
+    }
+
+    fn decimal(&self, it: &Type) -> Option<Decimal> {
+        Decimal::of(it).filter(|_| !self.is_default)
     }
 
     fn union(
         &mut self,
         branches: &[TypeId],
-        value: &Value,
+        value: &Json,
         depth: usize,
     ) -> Result<(), RecordError> {
         self.spend(branches.len())?;
-        let avro = self.avro;
-        let wrapped = value.as_object().filter(|it| it.len() == 1).and_then(|it| {
-            let (name, inner) = it.iter().next()?;
-            Some((branches.iter().position(|id| avro.types[*id].name == *name)?, inner))
-        });
+        let wrapped = unwrap_branch(self.avro, branches, value);
         let (start, field) = (self.out.len(), self.field);
         let mut cause = None;
         for (index, value) in wrapped.into_iter().chain((0..branches.len()).map(|it| (it, value))) {
             write_varint(self.out, index as i64);
+            let is_null = matches!(self.avro.types[branches[index]].kind, Kind::Null);
             match self.value(branches[index], value, depth + 1) {
+                // That the value is not null explains nothing.
+                Err(RecordError::Mismatch { .. }) if is_null && cause.is_some() => {}
                 Err(error @ RecordError::Mismatch { .. }) => cause = Some(error),
                 done => return done,
             }
@@ -146,7 +167,7 @@ impl<'a> Encoder<'a> {
     fn record(
         &mut self,
         fields: &'a [Field],
-        object: &Map<String, Value>,
+        object: &Object,
         depth: usize,
     ) -> Result<(), RecordError> {
         let (mut used, was_default) = (0, self.is_default);
@@ -160,7 +181,7 @@ impl<'a> Encoder<'a> {
             self.is_default = was_default;
             encoded?;
         }
-        if used < object.len() {
+        if used < object.len() && !was_default {
             self.spend(fields.len() * (used + 1) / 64)?;
             let unknown = object.keys().find(|key| fields.iter().all(|it| it.name != **key));
             let unknown = unknown.map_or("", String::as_str);
@@ -172,7 +193,7 @@ impl<'a> Encoder<'a> {
     fn block<'v>(
         &mut self,
         item: TypeId,
-        entries: impl ExactSizeIterator<Item = (Option<&'v String>, &'v Value)>,
+        entries: impl ExactSizeIterator<Item = (Option<&'v String>, &'v Json)>,
         depth: usize,
     ) -> Result<(), RecordError> {
         if entries.len() > 0 {
@@ -200,15 +221,25 @@ impl<'a> Encoder<'a> {
             return Err(RecordError::Limit { what: "the number of values", max: STEPS_MAX });
         }
         if self.out.len() > RECORD_BYTES_MAX {
-            return Err(RecordError::Limit { what: "the encoded size", max: RECORD_BYTES_MAX });
+            return Err(TOO_LARGE);
         }
         Ok(())
     }
 
-    fn expected(&self, it: &Type) -> RecordError {
-        let wanted = match decimal::digits_of(it).filter(|_| !self.is_default) {
-            Some((precision, scale)) if matches!(it.kind, Kind::Bytes | Kind::Fixed(_)) => {
-                format!("a decimal with precision {precision} and scale {scale}")
+    fn expected(&self, it: &Type, value: &Json) -> RecordError {
+        let rounded = |nearest: String| {
+            format!("a value of type {}, which would round this number to {nearest}", it.name)
+        };
+        let wanted = match (self.decimal(it), &it.kind, value) {
+            (Some(decimal), ..) => decimal.to_string(),
+            (_, Kind::Float, Json::Number(text)) => {
+                rounded(format!("{:?}", text.parse::<f32>().unwrap_or_default()))
+            }
+            (_, Kind::Double, Json::Number(text)) => {
+                rounded(format!("{:?}", text.parse::<f64>().unwrap_or_default()))
+            }
+            _ if self.is_default => {
+                format!("a value of type {}, and its default is not one", it.name)
             }
             _ => format!("a value of type {}", it.name),
         };
@@ -219,6 +250,8 @@ impl<'a> Encoder<'a> {
     }
 }
 
-fn not_finite(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|value: &f64| !value.is_finite())
+/// `NaN` and the infinities, which JSON has only as strings. A number in quotes is none of them.
+pub(super) fn not_finite(text: &str) -> Option<f64> {
+    let is_word = text.len() <= "-Infinity".len() && !text.contains(|c: char| c.is_ascii_digit());
+    if is_word { text.parse().ok() } else { None }
 }

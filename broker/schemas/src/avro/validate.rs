@@ -1,67 +1,72 @@
-//! Validates a new Avro schema: names, symbols, fields and unions with `apache-avro`, defaults here.
+//! Validates a new Avro schema: its names, symbols, fields, unions and defaults.
+//!
+//! A namespace may be any text, as registries hold many such as `my-db.public`.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-
-use super::encode::check_defaults;
-use super::types::{Avro, Kind, TypeId};
+use super::defaults::check_defaults;
+use super::types::{Avro, Field, Kind, Type, split_name};
 use crate::error::SchemaError;
 
+const ORDERS: [&str; 3] = ["ascending", "descending", "ignore"];
+
 pub(crate) fn validate(avro: &Avro) -> Result<(), SchemaError> {
-    let outline = outline(avro, avro.root, &mut BTreeSet::new());
-    apache_avro::Schema::parse(outline).map_err(SchemaError::invalid)?;
+    for it in &avro.types[avro.first_own..] {
+        check_type(avro, it).map_err(|why| SchemaError::invalid(format!("{}: {why}", it.name)))?;
+    }
     check_defaults(avro)
 }
 
-/// The structure of a type. The library would expand field defaults and copy a type for each alias,
-/// both without a bound, so those are left out. Types of dependencies become empty records.
-fn outline(avro: &Avro, id: TypeId, defined: &mut BTreeSet<TypeId>) -> Value {
-    let it = &avro.types[id];
-    let name = outline_name(&it.name, id);
-    if it.is_named() && !defined.insert(id) {
-        return name.into();
+fn check_type(avro: &Avro, it: &Type) -> Result<(), String> {
+    if it.is_named() {
+        check_name(split_name(&it.name).1)?;
     }
-    let mut inner = |id: &TypeId| outline(avro, *id, defined);
     match &it.kind {
-        _ if id < avro.first_own => json!({"type": "record", "name": name, "fields": []}),
         Kind::Record(fields) => {
-            let fields = fields
-                .iter()
-                .map(|it| object([("name", it.name.clone().into()), ("type", inner(&it.type_id))]));
-            object([("type", "record".into()), ("name", name.into()), ("fields", fields.collect())])
+            fields.iter().try_for_each(check_field)?;
+            check_distinct("field", fields.iter().map(|field| (&*field.name, true)))
         }
         Kind::Enum(symbols) => {
-            let mut outline = json!({"type": "enum", "name": name, "symbols": symbols});
-            if let Some(default) = it.attributes.get("default") {
-                outline["default"] = default.clone();
+            symbols.iter().try_for_each(|symbol| check_name(symbol))?;
+            match it.default_symbol().filter(|default| symbols.iter().all(|it| it != default)) {
+                Some(default) => Err(format!("the default {default} is not one of the symbols")),
+                None => check_distinct("symbol", symbols.iter().map(|symbol| (&**symbol, true))),
             }
-            outline
         }
-        Kind::Fixed(size) => json!({"type": "fixed", "name": name, "size": size}),
-        Kind::Array(items) => object([("type", "array".into()), ("items", inner(items))]),
-        Kind::Map(values) => object([("type", "map".into()), ("values", inner(values))]),
-        Kind::Union(branches) => branches.iter().map(inner).collect(),
-        _ => it.name.clone().into(),
+        Kind::Union(branches) => {
+            let branches = branches.iter().map(|id| &avro.types[*id]);
+            if branches.clone().any(|branch| matches!(branch.kind, Kind::Union(_))) {
+                return Err("a branch may not be another union".to_owned());
+            }
+            check_distinct("branch", branches.map(|branch| (&*branch.name, branch.is_named())))
+        }
+        _ => Ok(()),
     }
 }
 
-/// Confluent's registry accepts namespaces that the specification and the library do not, such as
-/// `my-db.public`. Those are replaced with one that is unique to the type.
-fn outline_name(full_name: &str, id: TypeId) -> String {
-    let is_identifier = |part: &str| {
-        part.starts_with(|c: char| !c.is_ascii_digit())
-            && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-    };
-    match full_name.rsplit_once('.') {
-        // The leading dot keeps a name without a namespace from inheriting one.
-        None => format!(".{full_name}"),
-        Some((namespace, _)) if namespace.split('.').all(is_identifier) => full_name.to_owned(),
-        Some((_, name)) => format!("_namespace{id}.{name}"),
+fn check_field(field: &Field) -> Result<(), String> {
+    let is_order = |text: &str| ORDERS.iter().any(|order| order.eq_ignore_ascii_case(text));
+    if field.attributes.get("order").is_some_and(|order| !order.as_str().is_some_and(is_order)) {
+        return Err(format!("the order of {} must be one of {}", field.name, ORDERS.join(", ")));
     }
+    check_name(&field.name)
 }
 
-/// Unlike `json!`, this moves the values instead of copying them at every level.
-fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
-    members.into_iter().collect()
+fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let rule = "use ASCII letters, `_` and, except at the start, digits";
+    if is_valid { Ok(()) } else { Err(format!("'{name}' is not a valid name; {rule}")) }
+}
+
+/// Each name comes with whether the schema chose it, because a record may be named `map`.
+fn check_distinct<'a>(
+    what: &str,
+    mut names: impl Iterator<Item = (&'a str, bool)>,
+) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    match names.find(|name| !seen.insert(*name)) {
+        Some((name, _)) => Err(format!("the {what} {name} occurs twice")),
+        None => Ok(()),
+    }
 }

@@ -73,6 +73,14 @@ impl<'a> Check<'a> {
         verdict
     }
 
+    /// Whether the writer's node accepts every value of the reader's.
+    fn is_accepted(&mut self, reader: NodeId, writer: NodeId) -> Verdict {
+        std::mem::swap(&mut self.reader, &mut self.writer);
+        let verdict = self.accepts(writer, reader);
+        std::mem::swap(&mut self.reader, &mut self.writer);
+        verdict
+    }
+
     fn compare(&mut self, reader: NodeId, writer: NodeId) -> Verdict {
         self.budget.spend(1)?;
         if self.findings.len() >= FINDINGS_MAX {
@@ -111,17 +119,14 @@ impl<'a> Check<'a> {
                 Node::Choice { is_exclusive: true, options: read },
                 Node::Choice { is_exclusive: false, options },
             ) if read.len() > 1 && options.len() > 1 && !self.are_distinct_types(read) => {
-                self.fail(rules::COMBINATION_CHANGED, &[])
+                self.any_accepts(read, writer)? || self.fail(rules::COMBINATION_CHANGED, &[])
             }
             (_, Node::Choice { options, .. }) => self.compare_with_options(reader, options)?,
             (Node::Choice { options, .. }, _) => {
                 self.any_accepts(options, writer)? || self.fail(rules::OPTIONS_CHANGED, &[])
             }
             (Node::Not(read), Node::Not(written)) => {
-                std::mem::swap(&mut self.reader, &mut self.writer);
-                let excludes_less = self.accepts(*written, *read);
-                std::mem::swap(&mut self.reader, &mut self.writer);
-                excludes_less? || self.fail(rules::NOT_EXTENDED, &["not"])
+                self.is_accepted(*read, *written)? || self.fail(rules::NOT_EXTENDED, &["not"])
             }
             (Node::Values(read), Node::Values(written)) => {
                 self.budget.spend(read.len().min(written.len()))?;
@@ -130,10 +135,37 @@ impl<'a> Check<'a> {
                 written.is_subset(read) || self.fail(rule, &["enum"])
             }
             (Node::Typed(read), Node::Typed(written)) => keywords::compare(self, read, written)?,
-            (Node::Opaque(read, _), Node::Opaque(written, _)) if read == written => true,
-            (Node::Opaque(..), _) => self.fail(rules::KEYWORD_CHANGED, &[]),
+            (Node::Conditional(read), _) => self.compare_conditional(*read, writer)?,
+            (Node::Contains { item: read, has_maximum }, Node::Contains { item, .. }) => {
+                self.compare_at(&["contains"], *read, *item)?
+                    && (!has_maximum
+                        || self.is_accepted(*read, *item)?
+                        || self.fail(rules::KEYWORD_CHANGED, &["contains"]))
+            }
+            (Node::PropertyNames(read), Node::PropertyNames(written)) => {
+                self.compare_at(&["propertyNames"], *read, *written)?
+            }
+            (Node::Metaschema(read), Node::Metaschema(written)) if read == written => true,
+            (Node::Contains { .. } | Node::PropertyNames(_) | Node::Metaschema(_), _) => {
+                self.fail(rules::KEYWORD_CHANGED, &[])
+            }
             _ => self.fail(rules::TYPE_CHANGED, &[]),
         })
+    }
+
+    /// Each of the reader's branches must accept the writer's branches whose values can reach it.
+    fn compare_conditional(&mut self, read: [NodeId; 3], writer: NodeId) -> Verdict {
+        let [condition, then, otherwise] = read;
+        let Node::Conditional(written) = self.writer.nodes[writer] else {
+            let accepts_all = self.accepts(then, writer)? && self.accepts(otherwise, writer)?;
+            return Ok(accepts_all || self.fail(rules::KEYWORD_CHANGED, &["if"]));
+        };
+        let crosses_safely = (self.accepts(condition, written[0])?
+            || self.accepts(otherwise, written[1])?)
+            && (self.is_accepted(condition, written[0])? || self.accepts(then, written[2])?);
+        Ok((crosses_safely || self.fail(rules::KEYWORD_CHANGED, &["if"]))
+            & self.compare_at(&["then"], then, written[1])?
+            & self.compare_at(&["else"], otherwise, written[2])?)
     }
 
     /// The writer's values satisfy all its parts, so one part that the reader accepts is enough.

@@ -10,7 +10,7 @@ use regex_lite::Regex;
 use serde_json::{Map, Value};
 
 use super::document::{Index, Located, id_of};
-use super::rules::{BOUNDS, OPAQUE_KEYWORDS, TYPES};
+use super::rules::{BOUNDS, REFERENCE_KEYWORDS, TYPES};
 use crate::error::SchemaError;
 
 /// An index into [`Graph::nodes`].
@@ -35,9 +35,16 @@ pub(super) enum Node {
     /// `enum` or `const`, as JSON texts.
     Values(BTreeSet<String>),
     Typed(Box<Typed>),
-    /// A keyword that is compared only for equality: its text, and the subschemas that it applies
-    /// to the same value.
-    Opaque(String, Vec<NodeId>),
+    /// `if`, `then` and `else`.
+    Conditional([NodeId; 3]),
+    Contains {
+        item: NodeId,
+        /// With `maxContains`, matching more items can make an array invalid.
+        has_maximum: bool,
+    },
+    PropertyNames(NodeId),
+    /// A `$ref` to this URL.
+    Metaschema(String),
 }
 
 #[derive(Default)]
@@ -48,6 +55,8 @@ pub(super) struct Typed {
     pub pattern: Option<String>,
     pub multiple_of: Option<f64>,
     pub has_unique_items: bool,
+    /// Kafka Connect's `bytes`.
+    pub is_connect_bytes: bool,
     /// The properties of an object, or the leading items of an array by index.
     pub members: BTreeMap<String, NodeId>,
     pub pattern_members: Vec<PatternMember>,
@@ -118,7 +127,7 @@ impl<'a> Builder<'a, '_> {
         let mut parts = Vec::new();
         for (keyword, value) in object {
             parts.push(match keyword.as_str() {
-                "$ref" | "$dynamicRef" | "$recursiveRef" => self.reference(value, resource)?,
+                it if REFERENCE_KEYWORDS.contains(&it) => self.reference(value, resource)?,
                 "allOf" => Node::All(self.ids(value, resource)),
                 "anyOf" | "oneOf" => Node::Choice {
                     is_exclusive: keyword == "oneOf",
@@ -129,15 +138,15 @@ impl<'a> Builder<'a, '_> {
                 "enum" => Node::Values(
                     value.as_array().into_iter().flatten().map(Value::to_string).collect(),
                 ),
-                "if" => {
-                    let branches = ["if", "then", "else"].map(|key| object.get(key));
-                    let ids = branches.iter().flatten().map(|it| self.id(it, resource)).collect();
-                    Node::Opaque(format!("{branches:?}"), ids)
-                }
-                _ if OPAQUE_KEYWORDS.contains(&keyword.as_str()) => {
-                    self.id(value, resource);
-                    Node::Opaque(format!("{keyword}{value}"), Vec::new())
-                }
+                "if" => Node::Conditional(
+                    ["if", "then", "else"]
+                        .map(|key| object.get(key).map_or(ANY, |it| self.id(it, resource))),
+                ),
+                "contains" => Node::Contains {
+                    item: self.id(value, resource),
+                    has_maximum: object.contains_key("maxContains"),
+                },
+                "propertyNames" => Node::PropertyNames(self.id(value, resource)),
                 _ => continue,
             });
         }
@@ -158,7 +167,7 @@ impl<'a> Builder<'a, '_> {
             Some(Located { value, resource }) => Ok(Node::All(vec![self.id(value, resource)])),
             // The metaschemas are built into the validator.
             None if boon::Draft::from_url(text.split('#').next().unwrap_or(text)).is_some() => {
-                Ok(Node::Opaque(text.to_owned(), Vec::new()))
+                Ok(Node::Metaschema(text.to_owned()))
             }
             None => Err(SchemaError::invalid(format!(
                 "$ref {url} is neither in the schema nor in its references"
@@ -167,7 +176,8 @@ impl<'a> Builder<'a, '_> {
     }
 
     fn typed(&mut self, name: &'static str, object: &'a Object, resource: &'a Value) -> Typed {
-        let mut typed = Typed { name, ..Typed::default() };
+        let is_connect_bytes = object.get("connect.type").is_some_and(|it| it == "bytes");
+        let mut typed = Typed { name, is_connect_bytes, ..Typed::default() };
         let family = if name == "integer" { "number" } else { name };
         for (index, bound) in BOUNDS.iter().enumerate().filter(|(_, it)| it.applies_to == family) {
             typed

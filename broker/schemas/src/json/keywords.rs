@@ -13,6 +13,10 @@ pub(super) fn compare<'a>(check: &mut Check<'a>, read: &'a Typed, written: &'a T
     match (read.name, written.name) {
         ("number", "integer") => {}
         ("integer", "number") => return Ok(check.fail(rules::TYPE_NARROWED, &[])),
+        // Connect writes a decimal as a number or as Base64, and reads both.
+        _ if read.name != written.name && read.is_connect_bytes && written.is_connect_bytes => {
+            return Ok(true);
+        }
         (read, written) if read != written => return Ok(check.fail(rules::TYPE_CHANGED, &[])),
         _ => {}
     }

@@ -5,6 +5,7 @@ mod compatibility;
 mod document;
 mod graph;
 mod keywords;
+mod lenient;
 mod rules;
 mod validate;
 

@@ -25,8 +25,7 @@ pub(super) const TYPES: [(&str, &[&str]); 7] = [
     ),
 ];
 
-/// Keywords that a reader may drop, but not add or change.
-pub(super) const OPAQUE_KEYWORDS: [&str; 2] = ["contains", "propertyNames"];
+pub(super) const REFERENCE_KEYWORDS: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 
 /// A numeric limit, which a reader may drop or relax.
 pub(super) struct Bound {
@@ -129,7 +128,7 @@ pub(super) const TYPE_CHANGED: Rule =
     ("TYPE_CHANGED", "the type in {reader} differs from {writer}");
 pub(super) const TYPE_NARROWED: Rule = ("TYPE_NARROWED", "{reader} allows only integers");
 pub(super) const KEYWORD_CHANGED: Rule =
-    ("KEYWORD_CHANGED", "{reader} adds or changes if, contains or propertyNames");
+    ("KEYWORD_CHANGED", "{reader} adds or tightens if, contains or propertyNames");
 pub(super) const ENUM_NARROWED: Rule =
     ("ENUM_ARRAY_NARROWED", "{reader} lacks a value of {writer}");
 pub(super) const ENUM_CHANGED: Rule = ("ENUM_ARRAY_CHANGED", "{reader} lacks a value of {writer}");

@@ -1,12 +1,14 @@
 //! Validates schemas and records with `boon`.
 
-use boon::{Compiler, Draft, SchemaIndex, Schemas, UrlLoader};
+use boon::{Compiler, Draft, SchemaIndex, Schemas, UrlLoader, ValidationError};
 use regex_syntax::ast::{ErrorKind, parse::Parser};
 use serde_json::Value;
 
 use super::document::{JsonSchema, best_match, id_of};
 use super::graph::{Graph, Node, NodeId};
+use super::lenient::{self, DRAFT_7, Resource};
 use crate::error::{RecordError, SchemaError};
+use crate::number::Exact;
 
 /// The base of relative references. No loader knows the scheme.
 const ROOT_URL: &str = "schema:///root";
@@ -28,46 +30,87 @@ pub(crate) fn validate_record(schema: &JsonSchema, value: &Value) -> Result<(), 
         compile(schema, true).or_else(|_| compile(schema, false))
     });
     let Validator(schemas, root) = compiled.as_ref().map_err(RecordError::mismatch)?;
-    schemas.validate(value, *root).map_err(|error| RecordError::mismatch(last_cause(&error)))
+    match schemas.validate(value, *root) {
+        Err(error) if !is_rounding(&error) => {
+            Err(RecordError::mismatch(format!("at #{}", last_cause(&error))))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a record fails only because the library divides doubles: to it, 19.99 is no multiple of
+/// 0.01.
+fn is_rounding(error: &ValidationError<'_, '_>) -> bool {
+    use boon::ErrorKind::{AllOf, AnyOf, Group, MultipleOf, OneOf, Reference, Schema};
+    let exact = |number: &serde_json::Number| Exact::parse(&number.to_string());
+    let mut causes = error.causes.iter().map(is_rounding);
+    match &error.kind {
+        MultipleOf { got, want } => {
+            exact(got).zip(exact(want)).is_some_and(|(got, want)| got.is_multiple_of(&want))
+        }
+        Group | Schema { .. } | Reference { .. } | AllOf => causes.len() > 0 && causes.all(|it| it),
+        AnyOf => causes.any(|it| it),
+        OneOf(None) => causes.filter(|it| *it).count() == 1,
+        _ => false,
+    }
 }
 
 /// Without `has_patterns`, regular expressions are checked only for balance: compiling them is
 /// slow, and the library lacks lookaround, which schemas may use.
+///
+/// The schema as written comes first, because only that keeps `$dynamicRef` dynamic.
 fn compile(schema: &JsonSchema, has_patterns: bool) -> Result<Validator, SchemaError> {
+    compile_as_written(schema, has_patterns)
+        .or_else(|_| compile_resources(lenient::rewrite(schema)?, Vec::new(), has_patterns))
+}
+
+fn compile_as_written(schema: &JsonSchema, has_patterns: bool) -> Result<Validator, SchemaError> {
     let mut documents = schema.documents.clone();
     for (_, document) in &mut documents {
         let draft = document.get("$schema").and_then(Value::as_str);
         // As in Confluent's registry, an unknown draft counts as draft 7.
         if draft.is_some_and(|url| Draft::from_url(url).is_none()) {
-            document["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+            document["$schema"] = DRAFT_7.into();
         }
-        if !has_patterns {
-            remove_patterns(document)?;
-        }
+    }
+    let (_, schema) = documents.remove(0);
+    let root = Resource { url: ROOT_URL.to_owned(), place: "#".to_owned(), schema };
+    compile_resources(vec![root], documents, has_patterns)
+}
+
+/// Compiles the first resource.
+fn compile_resources(
+    mut resources: Vec<Resource>,
+    mut references: Vec<(String, Value)>,
+    has_patterns: bool,
+) -> Result<Validator, SchemaError> {
+    if !has_patterns {
+        let own = resources.iter_mut().map(|it| &mut it.schema);
+        own.chain(references.iter_mut().map(|(_, it)| it)).try_for_each(remove_patterns)?;
     }
     let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
     compiler.set_default_draft(Draft::V7);
-    let (_, root) = documents.remove(0);
     // Replaces the default loader, which reads files.
-    compiler.use_loader(Box::new(References(documents)));
-    let compiled = match compiler.add_resource(ROOT_URL, root) {
-        Ok(()) => compiler.compile(ROOT_URL, &mut schemas),
-        Err(error) => Err(error),
-    };
-    match compiled {
+    compiler.use_loader(Box::new(References(references)));
+    let added =
+        resources.iter_mut().try_for_each(|it| compiler.add_resource(&it.url, it.schema.take()));
+    match added.and_then(|()| compiler.compile(&resources[0].url, &mut schemas)) {
         Ok(index) => Ok(Validator(schemas, index)),
-        Err(boon::CompileError::ValidationError { src, .. }) => {
-            Err(SchemaError::invalid(last_cause(&src)))
+        Err(boon::CompileError::ValidationError { url, src }) => {
+            let resource = resources.iter().find(|it| it.url == url.trim_end_matches('#'));
+            let place = resource.map_or("#", |it| &it.place);
+            Err(SchemaError::invalid(format!("at {place}{}", last_cause(&src))))
         }
-        Err(error) => Err(SchemaError::invalid(format!("{error:#}").replace(ROOT_URL, ""))),
+        Err(error) => Err(SchemaError::invalid(format!("{error:#}").replace("schema:///", ""))),
     }
 }
 
-fn last_cause(mut error: &boon::ValidationError<'_, '_>) -> String {
-    while let Some(cause) = error.causes.first() {
+/// A JSON pointer, and what is wrong there.
+fn last_cause(mut error: &ValidationError<'_, '_>) -> String {
+    while let Some(cause) = error.causes.iter().find(|it| !is_rounding(it)) {
         error = cause;
     }
-    format!("at #{}: {}", error.instance_location, error.kind)
+    format!("{}: {}", error.instance_location, error.kind)
 }
 
 struct References(Vec<(String, Value)>);
@@ -132,7 +175,8 @@ fn expand(
         return Ok(known);
     }
     let children = match &graph.nodes[id] {
-        Node::All(ids) | Node::Choice { options: ids, .. } | Node::Opaque(_, ids) => ids.clone(),
+        Node::All(ids) | Node::Choice { options: ids, .. } => ids.clone(),
+        Node::Conditional(ids) => ids.to_vec(),
         Node::Not(id) => vec![*id],
         Node::Typed(typed) => typed.dependent_schemas.values().copied().collect(),
         _ => Vec::new(),
