@@ -80,9 +80,7 @@ impl Call<'_> {
         name: &'s str,
         operation: Operation,
     ) -> Result<&'s str, ApiError> {
-        let name = subject_name(name)?;
-        let alias = store.own_config(Some(name)).and_then(|it| it.get("alias")?.as_str());
-        let subject = alias.filter(|alias| !alias.is_empty()).unwrap_or(name);
+        let subject = follow_alias(store, name)?;
         self.authorize(Some(subject), operation).map(|()| subject)
     }
 
@@ -97,7 +95,12 @@ impl Call<'_> {
     }
 
     pub(crate) fn may_see(&self, version: &Version) -> bool {
-        self.registry.broker.allows(self.caller, Operation::Describe, topic_of(&version.subject))
+        self.may(&version.subject, Operation::Describe)
+    }
+
+    /// Unlike [`Call::authorize`], this audits no denial.
+    pub(crate) fn may(&self, subject: &str, operation: Operation) -> bool {
+        self.registry.broker.allows(self.caller, operation, topic_of(subject))
     }
 
     /// A version with this id in a subject that the caller may see.
@@ -127,6 +130,13 @@ fn topic_of(subject: &str) -> Resource<'_> {
     )
 }
 
+/// The subject that a name in a request stands for.
+pub(crate) fn follow_alias<'s>(store: &'s Store, name: &'s str) -> Result<&'s str, ApiError> {
+    let name = subject_name(name)?;
+    let alias = store.own_config(Some(name)).and_then(|it| it.get("alias")?.as_str());
+    Ok(alias.filter(|alias| !alias.is_empty()).unwrap_or(name))
+}
+
 /// Checks a subject name, and removes the prefix of the default context.
 pub(crate) fn subject_name(name: &str) -> Result<&str, ApiError> {
     let name = name.strip_prefix(":.:").unwrap_or(name);
@@ -141,7 +151,8 @@ pub(crate) fn subject_name(name: &str) -> Result<&str, ApiError> {
     Err(ApiError::InvalidSubject { reason })
 }
 
-/// Rejects fields that would otherwise be dropped. Clients send null, false or [] for unused ones.
+/// Rejects fields that Confluent's registry would act on. Clients send null, false or [] for unused
+/// ones.
 pub(crate) fn reject_unsupported<'a>(
     mut fields: impl Iterator<Item = (&'a String, &'a Value)>,
 ) -> Result<(), ApiError> {

@@ -7,32 +7,15 @@ use registry_log::{Definition, Level, Mode, Reference, Registration, Store, Vers
 use schemas::limits::DEPENDENCIES_MAX;
 use schemas::{Budget, Schema, SchemaError, SchemaType};
 use security::Operation;
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::call::{Call, reject_unsupported};
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::parsed::{parse, unresolved};
+use crate::submission::{NamedVersion, Submission};
 
-/// Fields of another registry's responses, which an import may send back. They are stored.
-const FOREIGN_FIELDS: [&str; 2] = ["guid", "ts"];
 /// A check stops after the version that brings it to this many reasons.
 const REASONS_MAX: usize = 50;
-
-/// The body of a registration, lookup or compatibility check.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Submission {
-    schema: Option<String>,
-    schema_type: Option<String>,
-    references: Option<Vec<Reference>>,
-    metadata: Option<Map<String, Value>>,
-    rule_set: Option<Map<String, Value>>,
-    id: Option<i32>,
-    version: Option<i32>,
-    #[serde(flatten)]
-    other: Map<String, Value>,
-}
 
 /// A submission, resolved against one store.
 pub(crate) struct Candidate<'a> {
@@ -42,6 +25,8 @@ pub(crate) struct Candidate<'a> {
     pub registration: Registration,
     normalize: bool,
     identity: String,
+    /// The schema as the request has it.
+    submitted: String,
 }
 
 impl<'a> Candidate<'a> {
@@ -51,10 +36,7 @@ impl<'a> Candidate<'a> {
         subject: &str,
         body: &Submission,
     ) -> Result<Candidate<'a>, ApiError> {
-        let (other, unknown): (Map<_, _>, Map<_, _>) =
-            body.other.clone().into_iter().partition(|(name, _)| FOREIGN_FIELDS.contains(&&**name));
-        // The path names the subject.
-        reject_unsupported(unknown.iter().filter(|(name, _)| *name != "subject"))?;
+        let other = body.foreign_fields()?;
         let is_configured = store.setting(Some(subject), "normalize").is_some_and(|it| it == true);
         let normalize = call.query.flag("normalize") || is_configured;
         let mut definition = Definition {
@@ -67,7 +49,7 @@ impl<'a> Candidate<'a> {
             rule_set: body.rule_set.clone().map(Value::Object),
             schema: body.schema.clone().unwrap_or_default(),
         };
-        let (schema, _) = parse(store, &definition)?;
+        let ((schema, _), submitted) = (parse(store, &definition)?, definition.schema.clone());
         // Text that another registry has stored keeps its form, and so its id.
         if normalize || store.with_definition(&definition).next().is_none() {
             definition.schema = schema.text(normalize);
@@ -84,31 +66,56 @@ impl<'a> Candidate<'a> {
         let registration =
             Registration { subject: subject.to_owned(), definition, id, version, other };
         let identity = schema.identity(normalize);
-        Ok(Candidate { call, store, schema, registration, normalize, identity })
+        Ok(Candidate { call, store, schema, registration, normalize, identity, submitted })
     }
 
-    /// The newest version of the subject that `accepts` and that has an equivalent schema.
+    /// The version of the subject that `accepts` and that has an equivalent schema. If there are
+    /// several, each is still found by its own text; otherwise the newest wins.
     pub(crate) fn find(&self, accepts: impl Fn(&Version) -> bool) -> Option<&'a Arc<Version>> {
+        let own = &self.registration.definition;
         let versions = || self.store.versions(&self.registration.subject).filter(|it| accepts(it));
-        let same = versions().rfind(|it| it.definition == self.registration.definition);
+        let same = versions().rfind(|it| it.definition == *own);
         let fingerprint = hash(&self.identity);
-        same.or_else(|| versions().rfind(|it| self.is_equivalent(it, fingerprint)))
+        let is_equivalent =
+            |it: &&Arc<Version>| self.is_equivalent(it, &self.identity, fingerprint);
+        same.or_else(|| {
+            versions().rfind(|it| it.definition.schema == own.schema && is_equivalent(it))
+        })
+        .or_else(|| versions().rfind(is_equivalent))
     }
 
-    /// Metadata and rules count only if the request has them.
-    fn is_equivalent(&self, version: &Arc<Version>, fingerprint: u64) -> bool {
+    /// The version that a release which rounded numbers has stored for this schema. It is not the
+    /// same schema, so it serves only a request that cannot add the exact one.
+    pub(crate) fn find_rounded(
+        &self,
+        accepts: impl Fn(&Version) -> bool,
+    ) -> Option<&'a Arc<Version>> {
+        let schema =
+            self.schema.schema_type().with_rounded_numbers(&self.submitted, self.normalize)?;
+        let rounded = Definition { schema, ..self.registration.definition.clone() };
+        let identity = parse(self.store, &rounded).ok()?.0.identity(self.normalize);
+        let (mut versions, fingerprint) =
+            (self.store.versions(&self.registration.subject), hash(&identity));
+        versions.rfind(|it| accepts(it) && self.is_equivalent(it, &identity, fingerprint))
+    }
+
+    /// Metadata, rules and references count only if the request has them. A class that is
+    /// generated from Avro has the types of its references in place.
+    fn is_equivalent(&self, version: &Arc<Version>, identity: &str, fingerprint: u64) -> bool {
         let (own, other) = (&self.registration.definition, &version.definition);
         let parsed = || self.call.registry.parsed.get(self.store, version);
         let fingerprints =
             || parsed().map_or([0; 2], |it| [false, true].map(|form| hash(&it.identity(form))));
+        let has_same_references = || {
+            own.references.len() == other.references.len()
+                && own.references.iter().all(|it| other.references.contains(it))
+        };
         own.schema_type == other.schema_type
-            && (own.metadata.is_none() || own.metadata == other.metadata)
-            && (own.rule_set.is_none() || own.rule_set == other.rule_set)
             && version.fingerprints.get_or_init(fingerprints)[usize::from(self.normalize)]
                 == fingerprint
-            && own.references.len() == other.references.len()
-            && own.references.iter().all(|it| other.references.contains(it))
-            && parsed().is_ok_and(|it| it.identity(self.normalize) == self.identity)
+            && own.is_contract_of(other)
+            && (own.references.is_empty() || has_same_references())
+            && parsed().is_ok_and(|it| it.identity(self.normalize) == identity)
     }
 
     /// Completes the definition as Confluent's registry does. A new version inherits the metadata
@@ -116,7 +123,9 @@ impl<'a> Candidate<'a> {
     pub(crate) fn complete(&mut self, mode: Mode) {
         let Registration { subject, id, .. } = &self.registration;
         let holder = id.and_then(|id| self.store.with_id(id).next());
-        if let Some(holder) = holder.filter(|it| self.is_equivalent(it, hash(&self.identity))) {
+        if let Some(holder) =
+            holder.filter(|it| self.is_equivalent(it, &self.identity, hash(&self.identity)))
+        {
             self.registration.definition = holder.definition.clone();
         } else if let Some(previous) = self.store.live_versions(subject).next_back()
             && mode != Mode::Import
@@ -176,7 +185,7 @@ impl<'a> Candidate<'a> {
 fn resolve(
     call: &Call<'_>,
     store: &Store,
-    references: &[Reference],
+    references: &[NamedVersion],
 ) -> Result<Vec<Reference>, ApiError> {
     if references.len() > DEPENDENCIES_MAX {
         return Err(
@@ -186,7 +195,8 @@ fn resolve(
     let resolved = references.iter().map(|reference| {
         let subject = call.subject(store, &reference.subject, Operation::Describe)?;
         let target = store.version(subject, Some(reference.version).filter(|it| *it != -1), false);
-        let version = target.map_err(|_| unresolved(reference))?.version;
+        let version =
+            target.map_err(|_| unresolved(&reference.subject, reference.version))?.version;
         Ok(Reference { name: reference.name.clone(), subject: subject.to_owned(), version })
     });
     resolved.collect()

@@ -1,4 +1,4 @@
-//! The errors of the REST API, with Confluent's codes.
+//! The errors of the REST API, with Confluent's codes and the phrases that clients search for.
 
 use http_server::{Denied, StatusCode};
 use registry_log::RegistryError;
@@ -31,7 +31,10 @@ pub enum ApiError {
         reasons.join(", ")
     )]
     Incompatible { subject: String, reasons: Vec<String> },
-    #[error("'{text}' is not a valid version. Use a number from 1 to 2147483647, or \"latest\".")]
+    #[error(
+        "The specified version '{text}' is not a valid version id. Use a number from 1 to \
+         2147483647, or \"latest\"."
+    )]
     InvalidVersion { text: String },
     #[error(
         "Invalid compatibility level. Valid values are NONE, BACKWARD, FORWARD, FULL, \

@@ -20,6 +20,7 @@ mod parsed;
 mod query;
 mod registry;
 mod routes;
+mod submission;
 mod topic;
 mod writer;
 

@@ -77,6 +77,15 @@ pub(crate) fn parse(
     Ok((schema, bytes + definition.schema.len()))
 }
 
+/// The direct and indirect references of a schema.
+pub(crate) fn all_references<'a>(
+    store: &'a Store,
+    definition: &'a Definition,
+) -> Result<BTreeSet<&'a Reference>, SchemaError> {
+    let mut seen = BTreeSet::new();
+    collect(store, definition, &mut seen, &mut Vec::new()).map(|()| seen)
+}
+
 /// Adds the direct and indirect references, each after those that it needs.
 fn collect<'a>(
     store: &'a Store,
@@ -95,14 +104,15 @@ fn collect<'a>(
             });
         }
         let target = store.version(&reference.subject, Some(reference.version), true);
-        let target = &target.map_err(|_| unresolved(reference))?.definition;
+        let target =
+            &target.map_err(|_| unresolved(&reference.subject, reference.version))?.definition;
         collect(store, target, seen, found)?;
         found.push((&reference.name, target));
     }
     Ok(())
 }
 
-pub(crate) fn unresolved(Reference { subject, version, .. }: &Reference) -> SchemaError {
+pub(crate) fn unresolved(subject: &str, version: i32) -> SchemaError {
     let reason = format!("the reference to version {version} of subject '{subject}' is not found");
     SchemaError::Invalid { reason }
 }

@@ -21,8 +21,12 @@ pub fn delete_version(
     let found = store.version(subject, Some(version), true)?;
     check_writable(store, Some(subject))?;
     match (is_permanent, found.deleted) {
-        (false, true) => return Err(RegistryError::VersionSoftDeleted { version }),
-        (true, false) => return Err(RegistryError::VersionNotSoftDeleted { version }),
+        (false, true) => {
+            return Err(RegistryError::VersionSoftDeleted { subject: subject.into(), version });
+        }
+        (true, false) => {
+            return Err(RegistryError::VersionNotSoftDeleted { subject: subject.into(), version });
+        }
         _ => check_unreferenced(store, found, |it| is_permanent || !it.deleted)?,
     }
     let entries = match is_permanent {
@@ -44,7 +48,7 @@ pub fn delete_subject(
     subject: &str,
     is_permanent: bool,
 ) -> Result<Change<Vec<i32>>, RegistryError> {
-    let last = store.version(subject, None, true)?.version;
+    let last = store.last_number(subject, true)?;
     check_writable(store, Some(subject))?;
     match (is_permanent, store.live_versions(subject).next()) {
         (false, None) => return Err(RegistryError::SubjectSoftDeleted { subject: subject.into() }),

@@ -1,6 +1,7 @@
 //! Why the registry's state does not allow a request.
 
-/// A rejected request. The messages of the "not found" errors are those that clients know.
+/// A rejected request. Clients and their tests search the messages for the phrases of Confluent's
+/// registry, so each message has its phrase.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
     #[error("Subject '{subject}' not found.")]
@@ -9,21 +10,30 @@ pub enum RegistryError {
     VersionNotFound { version: i32 },
     #[error("Subject '{subject}' was soft deleted. Set permanent=true to delete it permanently.")]
     SubjectSoftDeleted { subject: String },
-    #[error("Subject '{subject}' must be soft deleted before it is deleted permanently.")]
+    #[error("Subject '{subject}' was not deleted first before being permanently deleted.")]
     SubjectNotSoftDeleted { subject: String },
-    #[error("Version {version} was soft deleted. Set permanent=true to delete it permanently.")]
-    VersionSoftDeleted { version: i32 },
-    #[error("Version {version} must be soft deleted before it is deleted permanently.")]
-    VersionNotSoftDeleted { version: i32 },
-    #[error("Version {version} of '{subject}' is referenced by the schema with id {id}.")]
+    #[error(
+        "Subject '{subject}' Version {version} was soft deleted. Set permanent=true to delete it \
+         permanently."
+    )]
+    VersionSoftDeleted { subject: String, version: i32 },
+    #[error(
+        "Subject '{subject}' Version {version} was not deleted first before being permanently \
+         deleted."
+    )]
+    VersionNotSoftDeleted { subject: String, version: i32 },
+    #[error(
+        "One or more references exist to the schema: the schema with id {id} refers to version \
+         {version} of '{subject}'."
+    )]
     Referenced { subject: String, version: i32, id: i32 },
-    #[error("The next version of the subject is {next}, not {version}.")]
+    #[error("Version is not one more than previous version: the next is {next}, not {version}.")]
     NotNextVersion { version: i32, next: i32 },
-    #[error("{} is in {mode} mode; {hint}.", scope_name(subject.as_deref()))]
+    #[error("{} {hint}; its mode is {mode}.", scope_name(subject.as_deref()))]
     WrongMode { subject: Option<String>, mode: String, hint: &'static str },
     #[error("Cannot import since found existing subjects. Set force=true to import anyway.")]
     NotEmpty,
-    #[error("Id {id} belongs to another schema.")]
+    #[error("Overwrite new schema with id {id} is not permitted: another schema has that id.")]
     IdTaken { id: i32 },
     #[error("Version {version} belongs to another schema.")]
     VersionTaken { version: i32 },

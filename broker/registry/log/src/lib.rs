@@ -12,6 +12,7 @@
 
 mod batches;
 mod change;
+mod contract;
 mod deletion;
 mod entry;
 mod error;

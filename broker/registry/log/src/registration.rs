@@ -36,9 +36,11 @@ impl Registration {
     pub fn check_mode(&self, store: &Store) -> Result<Mode, RegistryError> {
         let subject = Some(self.subject.as_str());
         match (check_writable(store, subject)?, self.id) {
-            (mode @ Mode::Import, None) => Err(mode.error(subject, "a schema needs an id")),
+            (mode @ Mode::Import, None) => {
+                Err(mode.error(subject, "is not in read-write mode, so a schema needs an id"))
+            }
             (mode @ Mode::ReadWrite, Some(_)) => {
-                Err(mode.error(subject, "an id can be given only in IMPORT mode"))
+                Err(mode.error(subject, "is not in import mode, so a schema cannot have an id"))
             }
             (mode, _) => Ok(mode),
         }

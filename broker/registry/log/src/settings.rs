@@ -103,7 +103,7 @@ impl Mode {
 pub fn check_writable(store: &Store, subject: Option<&str>) -> Result<Mode, RegistryError> {
     match Mode::of(store, subject) {
         mode @ (Mode::ReadOnly | Mode::ReadOnlyOverride) => {
-            Err(mode.error(subject, "it is read-only"))
+            Err(mode.error(subject, "is in read-only mode"))
         }
         mode => Ok(mode),
     }

@@ -126,7 +126,17 @@ impl Store {
         self.versions(subject).filter(|it| !it.deleted)
     }
 
-    /// A version by number, or the latest.
+    /// The highest version number of a subject.
+    ///
+    /// # Errors
+    /// If the subject does not exist.
+    pub fn last_number(&self, subject: &str, with_deleted: bool) -> Result<i32, RegistryError> {
+        let last = self.versions(subject).rfind(|it| with_deleted || !it.deleted);
+        let not_found = || RegistryError::SubjectNotFound { subject: subject.to_owned() };
+        last.map(|it| it.version).ok_or_else(not_found)
+    }
+
+    /// A version by number, or the latest, which is never a soft deleted one.
     ///
     /// # Errors
     /// If the subject or the version does not exist.
@@ -136,12 +146,13 @@ impl Store {
         number: Option<i32>,
         with_deleted: bool,
     ) -> Result<&Arc<Version>, RegistryError> {
-        let is_visible = |it: &&Arc<Version>| with_deleted || !it.deleted;
-        let not_found = || RegistryError::SubjectNotFound { subject: subject.to_owned() };
-        let latest = self.versions(subject).rfind(is_visible).ok_or_else(not_found)?;
-        let Some(version) = number else { return Ok(latest) };
-        let found = self.versions.get(&(subject.to_owned(), version)).filter(is_visible);
-        found.ok_or(RegistryError::VersionNotFound { version })
+        self.last_number(subject, with_deleted)?;
+        let found = match number {
+            Some(number) => self.versions.get(&(subject.to_owned(), number)),
+            None => self.live_versions(subject).next_back(),
+        };
+        let found = found.filter(|it| with_deleted || !it.deleted);
+        found.ok_or(RegistryError::VersionNotFound { version: number.unwrap_or(-1) })
     }
 
     /// The versions that have this id.

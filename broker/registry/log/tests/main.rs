@@ -194,3 +194,39 @@ fn an_import_keeps_ids_and_versions_but_overwrites_nothing() {
     let again = log.commit(|store| set_mode(store, None, Some(Mode::Import), false));
     assert_eq!(again, Err(RegistryError::NotEmpty));
 }
+
+#[test]
+fn the_latest_version_is_never_a_soft_deleted_one() {
+    let mut log = Log::default();
+    for text in ["x", "y"] {
+        log.register(schema("a", text)).unwrap();
+    }
+    let latest = |log: &Log| log.store.version("a", None, true).map(|it| it.version);
+    log.commit(|store| delete_version(store, "a", 2, false)).unwrap();
+    assert_eq!(latest(&log), Ok(1));
+    assert_eq!(log.delete("a", false), Ok(vec![1]));
+    assert_eq!(latest(&log), Err(RegistryError::VersionNotFound { version: -1 }));
+    assert_eq!(log.delete("a", true), Ok(vec![1, 2]));
+}
+
+#[test]
+fn metadata_and_rules_are_the_same_as_javas_print_of_them() {
+    let definition = |fields: &str| {
+        let text = format!("{{'schema':'x',{fields}}}").replace('\'', "\"");
+        serde_json::from_str::<Definition>(&text).unwrap()
+    };
+    let rule = |fields: &str| format!("'ruleSet':{{'domainRules':[{{'name':'r',{fields}}}]}}");
+    let metadata = "'metadata':{'properties':{'v':1},'tags':{'f':['b','a']},'sensitive':null}";
+    let stored = definition(&format!("{metadata},{}", rule("'expr':'e','other':1")));
+    let cases = [
+        ("'metadata':{'tags':{'f':['a','b']},'properties':{'v':'1'}}".to_owned(), true),
+        ("'metadata':{'tags':{'f':['a','b']},'properties':{'v':'2'}}".to_owned(), false),
+        (rule("'kind':'TRANSFORM','mode':'WRITEREAD','expr':'e','disabled':false"), true),
+        (rule("'expr':'e','disabled':true"), false),
+        (rule("'expr':'e','mode':'WRITE'"), false),
+        (rule("'expr':'e','other':2"), false),
+    ];
+    for (fields, expected) in cases {
+        assert_eq!(definition(&fields).is_contract_of(&stored), expected, "{fields}");
+    }
+}

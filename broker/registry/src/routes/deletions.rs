@@ -22,7 +22,7 @@ pub(super) fn version(call: &Call<'_>, name: &str, version: &str) -> Result<Valu
     let store = call.latest()?;
     let subject = call.subject(&store, name, Delete)?;
     // Resolved once, or a retry could delete the next version too.
-    let number = store.version(subject, number, is_permanent || number.is_some())?.version;
+    let number = store.version(subject, number, true)?.version;
     call.registry
         .writer
         .commit(|store| Ok(delete_version(store, subject, number, is_permanent)?))?;

@@ -66,7 +66,7 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value, ApiError> {
 pub(super) fn versions(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let store = call.latest()?;
     let subject = call.subject(&store, name, Describe)?;
-    store.version(subject, None, is_selected(call, true))?;
+    store.last_number(subject, is_selected(call, true))?;
     let is_signed = call.query.flag("deletedAsNegative");
     let listed = store.versions(subject).filter(|it| is_selected(call, it.deleted));
     let number = |it: &Arc<Version>| if is_signed && it.deleted { -it.version } else { it.version };
@@ -84,7 +84,7 @@ pub(super) fn version(call: &Call<'_>, name: &str, version: &str) -> Result<Valu
 
 pub(super) fn referrers(call: &Call<'_>, name: &str, version: &str) -> Result<Value, ApiError> {
     let (number, store) = (version_number(version)?, call.latest()?);
-    let target = store.version(call.subject(&store, name, Describe)?, number, number.is_some())?;
+    let target = store.version(call.subject(&store, name, Describe)?, number, true)?;
     let ids: BTreeSet<i32> =
         store.referrers(target).filter(|it| is_listed(call, it)).map(|it| it.id).collect();
     Ok(call.query.page(ids.into_iter())?.collect())
@@ -94,7 +94,7 @@ pub(super) fn referrers(call: &Call<'_>, name: &str, version: &str) -> Result<Va
 pub(super) fn by_metadata(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let store = call.latest()?;
     let subject = call.subject(&store, name, Describe)?;
-    store.version(subject, None, is_selected(call, true))?;
+    store.last_number(subject, is_selected(call, true))?;
     let has_all = |metadata: &Value| {
         let mut wanted = call.query.all("key").zip(call.query.all("value"));
         wanted.all(|(key, value)| metadata["properties"][key] == value)

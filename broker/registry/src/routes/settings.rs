@@ -1,12 +1,29 @@
 //! The config and the mode of a subject, or with `None` of the registry.
 
-use http_server::StatusCode;
 use registry_log::{Change, Level, Mode, Settings, Store, set_config, set_mode};
 use security::Operation::{AlterConfigs, Describe};
 use serde_json::{Value, json};
 
 use crate::call::{Call, reject_unsupported, subject_name};
 use crate::error::ApiError;
+
+/// The config fields of Confluent's registry. Like that, this one ignores all others.
+const CONFIG_FIELDS: [&str; 14] = [
+    "alias",
+    "aliasForDeks",
+    "compatibility",
+    "compatibilityGroup",
+    Level::FIELD,
+    "compatibilityPolicy",
+    "defaultMetadata",
+    "defaultRuleSet",
+    "normalize",
+    "overrideMetadata",
+    "overrideRuleSet",
+    "validateFields",
+    "validateNewSchemas",
+    "validateRules",
+];
 
 pub(super) fn get_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
     let store = readable(call, subject)?;
@@ -27,13 +44,13 @@ fn effective_config(store: &Store, subject: Option<&str>) -> Value {
 }
 
 pub(super) fn put_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
-    let body: Settings = call.json_body()?;
+    let mut body: Settings = call.json_body()?;
+    body.retain(|name, value| CONFIG_FIELDS.contains(&&**name) && !value.is_null());
     call.latest()?;
     call.authorize(subject, AlterConfigs)?;
     let mut fields = Settings::new();
     for (name, value) in &body {
         let (name, value) = match (name.as_str(), value) {
-            (_, Value::Null) => continue,
             ("compatibility" | Level::FIELD, _) => {
                 let level =
                     value.as_str().and_then(Level::from_name).ok_or(ApiError::InvalidLevel)?;
@@ -50,13 +67,11 @@ pub(super) fn put_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value
         };
         fields.insert(name.to_owned(), value);
     }
-    if fields.is_empty() {
-        let message = "Set compatibility, normalize, alias or compatibilityGroup.";
-        return Err(ApiError::http(StatusCode::UNPROCESSABLE_ENTITY, message));
+    if !fields.is_empty() {
+        call.registry.writer.commit(|store| Ok(set_config(store, subject, &fields)?))?;
+        call.audit(format_args!("set the config of {} to {}", scope_name(subject), json!(fields)));
     }
-    call.registry.writer.commit(|store| Ok(set_config(store, subject, &fields)?))?;
-    call.audit(format_args!("set the config of {} to {}", scope_name(subject), json!(fields)));
-    Ok(body.into_iter().filter(|(_, value)| !value.is_null()).collect())
+    Ok(body.into())
 }
 
 pub(super) fn delete_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
@@ -81,7 +96,6 @@ pub(super) fn get_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, 
 
 pub(super) fn put_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
     let body: Settings = call.json_body()?;
-    reject_unsupported(body.iter().filter(|(name, _)| *name != "mode"))?;
     let mode = body.get("mode").and_then(Value::as_str).and_then(Mode::from_name);
     let mode = mode.ok_or(ApiError::InvalidMode)?;
     change_mode(call, subject, Some(mode)).map(|_| json!({"mode": mode.name()}))

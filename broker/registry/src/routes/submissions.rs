@@ -7,21 +7,15 @@ use security::Operation::{Describe, Write};
 use serde_json::{Value, json};
 
 use super::view::{self, version_number};
-use crate::call::Call;
-use crate::candidate::{Candidate, Submission};
+use crate::call::{Call, follow_alias};
+use crate::candidate::Candidate;
 use crate::error::ApiError;
+use crate::submission::Submission;
 
 pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let body: Submission = call.json_body()?;
     // Serializers register their schema at every start, so that must not wait for other writes.
-    let known = call.find(|store| {
-        let candidate = Candidate::new(call, store, call.subject(store, name, Write)?, &body)?;
-        let known = candidate.find(|it| candidate.registration.is_satisfied_by(it));
-        if known.is_none() && candidate.registration.check_mode(store)? != Mode::Import {
-            candidate.schema.validate()?;
-        }
-        Ok(known.cloned())
-    })?;
+    let known = call.find(|store| find_or_validate(call, store, name, &body))?;
     let version = match known {
         Some(known) => known,
         None => {
@@ -41,6 +35,38 @@ pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     }
 }
 
+/// The version that already satisfies a registration. `None` if the schema is new and may be added.
+fn find_or_validate(
+    call: &Call<'_>,
+    store: &Store,
+    name: &str,
+    body: &Submission,
+) -> Result<Option<Arc<Version>>, ApiError> {
+    let subject = follow_alias(store, name)?;
+    let candidate = || Candidate::new(call, store, subject, &body.or_latest_schema(store, subject));
+    let look_up = |candidate: &Candidate<'_>| {
+        let accepts = |it: &Version| candidate.registration.is_satisfied_by(it);
+        candidate.find(accepts).or_else(|| candidate.find_rounded(accepts)).cloned()
+    };
+    // ksqlDB registers a key's schema in order to look the key up. A lookup would reveal as much.
+    if !call.may(subject, Write)
+        && call.may(subject, Describe)
+        && let Some(known) = candidate().ok().as_ref().and_then(look_up)
+    {
+        return Ok(Some(known));
+    }
+    call.authorize(Some(subject), Write)?;
+    let candidate = candidate()?;
+    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
+        return Ok(Some(known.clone()));
+    }
+    match candidate.registration.check_mode(store) {
+        Ok(Mode::Import) => Ok(None),
+        Ok(_) => Ok(candidate.schema.validate().map(|()| None)?),
+        Err(wrong_mode) => Ok(Some(look_up(&candidate).ok_or(wrong_mode)?)),
+    }
+}
+
 fn plan(
     call: &Call<'_>,
     store: &Store,
@@ -48,7 +74,8 @@ fn plan(
     body: &Submission,
 ) -> Result<Change<Arc<Version>>, ApiError> {
     let subject = call.subject(store, name, Write)?;
-    let mut candidate = Candidate::new(call, store, subject, body)?;
+    let mut candidate =
+        Candidate::new(call, store, subject, &body.or_latest_schema(store, subject))?;
     if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
         return Ok(Change { entries: Vec::new(), response: known.clone() });
     }
@@ -67,9 +94,10 @@ pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let (body, with_deleted): (Submission, _) = (call.json_body()?, call.query.flag("deleted"));
     call.find(|store| {
         let subject = call.subject(store, name, Describe)?;
-        store.version(subject, None, with_deleted)?;
+        store.last_number(subject, with_deleted)?;
         let candidate = Candidate::new(call, store, subject, &body)?;
-        let found = candidate.find(|it| with_deleted || !it.deleted);
+        let accepts = |it: &Version| with_deleted || !it.deleted;
+        let found = candidate.find(accepts).or_else(|| candidate.find_rounded(accepts));
         view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
     })
 }

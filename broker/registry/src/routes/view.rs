@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use registry_log::{Store, Version};
+use security::Operation::Describe;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::parsed::all_references;
 
 /// The version number in a path; `None` is the latest.
 pub(super) fn version_number(text: &str) -> Result<Option<i32>, ApiError> {
-    match text.parse() {
+    match text.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
-        _ if text.eq_ignore_ascii_case("latest") => Ok(None),
+        _ if text.trim().eq_ignore_ascii_case("latest") => Ok(None),
         _ => Err(ApiError::InvalidVersion { text: text.to_owned() }),
     }
 }
@@ -25,10 +27,20 @@ pub(super) fn definition(
     of: &Arc<Version>,
 ) -> Result<Value, ApiError> {
     let mut view = json!(of.definition);
-    if call.query.get("format") == Some("serialized")
-        && let Some(serialized) = call.registry.parsed.get(store, of)?.serialized()
-    {
-        view["schema"] = serialized.into();
+    let parsed = || call.registry.parsed.get(store, of);
+    let formatted = match call.query.get("format") {
+        Some("serialized") => parsed()?.serialized(),
+        // Only Avro has this format. It shows the text of other subjects.
+        Some("resolved") if of.definition.schema_type.is_none() => {
+            for reference in all_references(store, &of.definition)? {
+                call.authorize(Some(&reference.subject), Describe)?;
+            }
+            parsed()?.resolved()?
+        }
+        _ => None,
+    };
+    if let Some(formatted) = formatted {
+        view["schema"] = formatted.into();
     }
     Ok(view)
 }
