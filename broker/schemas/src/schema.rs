@@ -126,8 +126,8 @@ impl Schema {
         }
     }
 
-    /// A text that is equal for schemas that count as the same. Unlike [`Schema::text`], it does not
-    /// depend on which library printed the schema. It is never stored, so a release may change it.
+    /// A text that is equal for schemas that count as the same. Unlike [`Schema::text`], it does
+    /// not depend on which library printed the schema. It is never stored, so it may change.
     pub fn identity(&self, normalize: bool) -> String {
         match &self.0 {
             Parsed::Protobuf(schema) => protobuf::print(schema, true, normalize),
