@@ -5,4 +5,5 @@ mod messages;
 mod run;
 mod schemas;
 
-pub use run::{Args, outdated_sources, run};
+pub use run::{Args, compare_sources, run};
+pub use schemas::are_available as has_schemas;

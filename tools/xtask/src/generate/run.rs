@@ -54,16 +54,6 @@ pub fn run(args: &Args) -> Result<bool> {
     Ok(tally.green())
 }
 
-/// tidy's check of the generated sources. A contributor without Maven can still run tidy; CI
-/// installs it.
-pub fn outdated_sources() -> Result<Vec<String>> {
-    if !schemas::are_available()? {
-        eprintln!("generated sources are not checked: Maven (mvn) is missing");
-        return Ok(Vec::new());
-    }
-    compare_sources()
-}
-
 /// Path and content of each generated source.
 fn sources() -> Result<Vec<(String, String)>> {
     let schemas = schemas::load()?;
@@ -78,7 +68,7 @@ fn changed_sources() -> Result<Vec<(String, String)>> {
     Ok(sources)
 }
 
-fn compare_sources() -> Result<Vec<String>> {
+pub fn compare_sources() -> Result<Vec<String>> {
     let finding = |(path, _)| format!("{path} is out of date; run cargo xtask generate sources");
     Ok(changed_sources()?.into_iter().map(finding).collect())
 }

@@ -23,6 +23,9 @@ pub type Findings = Vec<String>;
 
 type Check = (&'static str, fn(&Tree) -> Result<Findings>);
 
+/// The only check that needs an outside tool.
+const GENERATED: &str = "generated sources are current";
+
 const CHECKS: &[Check] = &[
     ("crates point down", arrows::crates_point_down),
     ("only runtime names the ring", arrows::only_runtime_names_the_ring),
@@ -45,7 +48,7 @@ const CHECKS: &[Check] = &[
     ("documents show commands that exist", command_lines::commands_exist),
     ("documents name config keys that exist", config_keys::keys_exist),
     ("the API matrix is current", documents::api_matrix_is_current),
-    ("generated sources are current", |_| crate::generate::outdated_sources()),
+    (GENERATED, |_| crate::generate::compare_sources()),
     ("behaviours are tested", behaviours::behaviours_are_tested),
     ("sources are formatted", format::sources_are_formatted),
 ];
@@ -58,6 +61,11 @@ pub fn run(args: &Args) -> Result<bool> {
     let mut tally = Tally::default();
     for (name, check) in CHECKS {
         if args.only.as_ref().is_some_and(|only| !name.contains(only.as_str())) {
+            continue;
+        }
+        if *name == GENERATED && !crate::generate::has_schemas()? {
+            println!("skipped test {name}: not installed: mvn");
+            tally.skipped += 1;
             continue;
         }
         let findings = check(&tree)?;
