@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 const FOLDERS: [&str; 10] =
     [".cargo", ".ci", "benches", "broker", "deploy", "docs", "net", "raft", "storage", "tools"];
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     ".dockerignore",
     ".gitignore",
     "ARCHITECTURE.md",
+    "CHANGELOG.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",
