@@ -17,6 +17,8 @@ pub enum ApiError {
     Denied(#[from] Denied),
     #[error("Schema {id} belongs to subjects that this user is not authorized to describe")]
     IdDenied { id: i32 },
+    #[error("Schema {id} refers to subjects that this user is not authorized to describe")]
+    ReferenceDenied { id: i32 },
     #[error("Schema not found")]
     SchemaNotFound,
     #[error("Schema {id} not found")]
@@ -71,7 +73,9 @@ impl ApiError {
     pub fn code(&self) -> u16 {
         match self {
             ApiError::State(error) => state_code(error),
-            ApiError::Denied(_) | ApiError::IdDenied { .. } => 40301,
+            ApiError::Denied(_) | ApiError::IdDenied { .. } | ApiError::ReferenceDenied { .. } => {
+                40301
+            }
             ApiError::SchemaNotFound | ApiError::IdNotFound { .. } => 40403,
             ApiError::NoConfig { .. } => 40408,
             ApiError::NoMode { .. } => 40409,

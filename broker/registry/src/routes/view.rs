@@ -33,7 +33,9 @@ pub(super) fn definition(
         // Only Avro has this format. It shows the text of other subjects.
         Some("resolved") if of.definition.schema_type.is_none() => {
             for reference in all_references(store, &of.definition)? {
-                call.authorize(Some(&reference.subject), Describe)?;
+                // Audited, but the response must not name a subject that a hidden one refers to.
+                call.authorize(Some(&reference.subject), Describe)
+                    .map_err(|_| ApiError::ReferenceDenied { id: of.id })?;
             }
             parsed()?.resolved()?
         }
