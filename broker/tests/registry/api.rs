@@ -3,22 +3,9 @@
 use client::{Codec, ErrorCode, NewRecord, Start};
 use serde_json::{Value, json};
 
-use super::rest::{Rest, VALIDATION, avro, produce, with_id};
+use super::rest::{NONE, Rest, VALIDATION, avro, produce, run, with, with_id};
 use crate::node::Node;
 use crate::node::records::create;
-
-const NONE: Value = Value::Null;
-
-fn run(rest: &Rest, steps: Vec<(&str, Value, Result<Value, i64>)>) {
-    for (line, body, expected) in steps {
-        assert_eq!(rest.call(line, &body), expected, "{line} {:.200}", body.to_string());
-    }
-}
-
-fn with(mut body: Value, more: Value) -> Value {
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    body
-}
 
 #[test]
 fn subjects_versions_and_ids_behave_as_in_confluents_registry_and_survive_a_crash() {

@@ -3,5 +3,6 @@
 mod api;
 mod clustered;
 mod commands;
+mod confluent_clients;
 mod rest;
 mod secured;

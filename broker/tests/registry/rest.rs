@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use crate::node::Node;
 
+/// The body of a request that has none.
+pub const NONE: Value = Value::Null;
 pub const VALIDATION: (&str, &str) = ("confluent.value.schema.validation", "true");
 
 pub struct Rest(pub HttpEndpoint);
@@ -39,6 +41,19 @@ impl Rest {
     }
 }
 
+/// Sends each line with its body, and compares the response or its `error_code`.
+pub fn run(rest: &Rest, steps: Vec<(&str, Value, Result<Value, i64>)>) {
+    for (line, body, expected) in steps {
+        assert_eq!(rest.call(line, &body), expected, "{line} {:.200}", body.to_string());
+    }
+}
+
+/// The body with more fields.
+pub fn with(mut body: Value, more: Value) -> Value {
+    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    body
+}
+
 /// The body for an Avro record, in canonical form. A field whose name ends in `?` has a default.
 pub fn avro(fields: &[&str]) -> Value {
     let field = |name: &&str| match name.strip_suffix('?') {
@@ -47,6 +62,11 @@ pub fn avro(fields: &[&str]) -> Value {
     };
     let fields = fields.iter().map(field).collect::<Vec<_>>().join(",");
     json!({"schema": format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)})
+}
+
+/// The body for an Avro schema that refers to version 1 of `subject` for the type `name`.
+pub fn referring(schema: &str, name: &str, subject: &str) -> Value {
+    json!({"schema": schema, "references": [{"name": name, "subject": subject, "version": 1}]})
 }
 
 pub fn with_id(id: i32) -> Option<Vec<u8>> {

@@ -4,7 +4,7 @@ use client::HttpEndpoint;
 use security::{Acl, Operation, Principal, Resource};
 use serde_json::{Value, json};
 
-use super::rest::{Rest, avro};
+use super::rest::{NONE, Rest, avro, referring, run, with};
 use crate::access::guarded::{AUTHORIZER, allow};
 use crate::security::site::{ADA, PLAIN, Site};
 
@@ -26,9 +26,12 @@ fn a_subject_has_the_acls_of_its_topic() {
     let secret = ada.register("secret-value", &avro(&["s"])).unwrap();
     assert_eq!(bob.register("orders-value", &avro(&["a"])), Err(40301));
 
-    let write = allow(Operation::Write, Resource::topic("orders"));
-    let write = Acl { principal: Principal::user("bob"), host: "*".into(), ..write };
-    site.connect(&node, "SASL_SSL", ADA).unwrap().access().create_acls(&[write]).unwrap();
+    let grant = |operation: Operation, topic: &str| {
+        let acl = allow(operation, Resource::topic(topic));
+        let acl = Acl { principal: Principal::user("bob"), host: "*".into(), ..acl };
+        site.connect(&node, "SASL_SSL", ADA).unwrap().access().create_acls(&[acl]).unwrap();
+    };
+    grant(Operation::Write, "orders");
     let own = bob.register("orders-value", &avro(&["a"])).unwrap();
     assert_eq!(bob.get("/subjects"), Ok(json!(["orders-value"])));
     assert_eq!(bob.get(&format!("/schemas/ids/{own}")), Ok(avro(&["a"])));
@@ -46,5 +49,62 @@ fn a_subject_has_the_acls_of_its_topic() {
     ];
     for (line, body) in denied {
         assert_eq!(bob.call(line, &body), Err(40301), "{line}");
+    }
+
+    a_reader_gets_the_id_of_a_known_schema_but_adds_none(&ada, &bob, &grant);
+    a_resolved_schema_needs_access_to_every_reference(&ada, &bob, &grant);
+}
+
+fn a_reader_gets_the_id_of_a_known_schema_but_adds_none(
+    ada: &Rest,
+    bob: &Rest,
+    grant: &dyn Fn(Operation, &str),
+) {
+    let (deleted, known) = (avro(&["k"]), avro(&["k", "l?"]));
+    ada.register("users-key", &deleted).unwrap();
+    let id = ada.register("users-key", &known).unwrap();
+    ada.call("DELETE /subjects/users-key/versions/1", &NONE).unwrap();
+    assert_eq!(bob.register("users-key", &known), Err(40301));
+    grant(Operation::Read, "users");
+    let metadata = json!({"metadata": {"properties": {"owner": "bob"}}});
+    let post = "POST /subjects/users-key/versions";
+    let steps = vec![
+        (post, known.clone(), Ok(json!({"id": id}))),
+        (post, avro(&["k", "l?", "m?"]), Err(40301)),
+        (post, deleted, Err(40301)),
+        (post, metadata.clone(), Err(40301)),
+        (post, with(known.clone(), metadata), Err(40301)),
+        (post, with(known.clone(), json!({"version": 3})), Err(40301)),
+        (post, json!({"schema": "{"}), Err(40301)),
+        ("POST /subjects/users-value/versions", known, Err(40301)),
+        ("GET /subjects/users-key/versions", NONE, Ok(json!([2]))),
+    ];
+    run(bob, steps);
+}
+
+/// `orders-key` refers to `middle`, and that to `secret-value`.
+fn a_resolved_schema_needs_access_to_every_reference(
+    ada: &Rest,
+    bob: &Rest,
+    grant: &dyn Fn(Operation, &str),
+) {
+    let middle = r#"{"type":"record","name":"M","fields":[{"name":"r","type":"R"}]}"#;
+    ada.register("middle", &referring(middle, "R", "secret-value")).unwrap();
+    let outer = referring(r#"["null","M"]"#, "M", "middle");
+    let id = ada.register("orders-key", &outer).unwrap();
+    assert_eq!(bob.get(&format!("/schemas/ids/{id}")), Ok(outer));
+    let by_id = format!("/schemas/ids/{id}?format=resolved");
+    let paths = [by_id.as_str(), "/subjects/orders-key/versions/1?format=resolved"];
+    for missing in ["middle", "secret"] {
+        for path in paths {
+            assert_eq!(bob.get(path), Err(40301), "{path} without {missing}");
+            let (_, text) = bob.0.request("GET", path, None).unwrap();
+            assert!(!text.contains(missing), "{text}");
+        }
+        grant(Operation::Describe, missing);
+    }
+    for path in paths {
+        let resolved = bob.get(path).unwrap();
+        assert!(resolved["schema"].as_str().unwrap().contains(r#""name":"s""#), "{resolved}");
     }
 }
