@@ -26,7 +26,8 @@ pub struct ProducerBudget {
     /// Time and result of the last audit. Before the first one, restored states are uncounted.
     audited: Option<(Instant, usize)>,
     added: usize,
-    /// States that seem idle but were restored within the retry window. They take no room.
+    /// States that seem idle but were restored within the retry window. They take no room, up to
+    /// `states_max` of them: each move of a partition restores its states again.
     spared: usize,
 }
 
@@ -85,6 +86,7 @@ impl ProducerBudget {
 
     /// Records the exact count after an audit, and how many of those states were due for eviction.
     pub fn audited(&mut self, now: Instant, states: usize, spared: usize) {
+        let spared = spared.min(self.states_max);
         (self.audited, self.added, self.spared) = (Some((now, states)), 0, spared);
     }
 
@@ -131,6 +133,15 @@ mod tests {
         budget.audited(START, 35, 4);
         assert!(budget.has_room());
         budget.add();
+        assert!(!budget.has_room());
+    }
+
+    #[test]
+    fn spared_states_at_most_double_the_bound() {
+        let mut budget = ProducerBudget::new(32, WINDOW);
+        budget.audited(START, 63, 63);
+        assert!(budget.has_room());
+        budget.audited(START, 64, 64);
         assert!(!budget.has_room());
     }
 
