@@ -234,6 +234,15 @@ fn a_request_to_a_follower_returns_the_current_leader() {
     let leader = cluster.leader("t", 0);
     let id = BrokerId(leader as i32 + 1);
     let mut connection = cluster.connect(followers(leader)[0]);
+    // Leaders are announced to each node separately.
+    let topic_id = eventually("the follower knows the leader", || {
+        let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![asked]))
+            .with_allow_auto_topic_creation(false);
+        let topic = connection.call(&request).expect("a response").topics.remove(0);
+        (topic.partitions.first()?.leader_id == id).then_some(topic.topic_id)
+    });
     let batch = bytes::Bytes::copy_from_slice(&batch(10, None));
     let ask = |connection: &mut Connection, version| {
         let data = PartitionProduceData::default().with_records(Some(batch.clone()));
@@ -261,11 +270,6 @@ fn a_request_to_a_follower_returns_the_current_leader() {
         (BrokerId(-1), 0)
     );
     // Fetch returns the leader from version 16; a replica id makes the follower reject the request.
-    let topic_id = {
-        let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
-        let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-        connection.call(&request).expect("a response").topics[0].topic_id
-    };
     let partition =
         FetchPartition::default().with_current_leader_epoch(-1).with_partition_max_bytes(1);
     let topic = FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![partition]);
