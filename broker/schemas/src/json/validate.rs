@@ -92,9 +92,13 @@ fn compile_resources(
     compiler.set_default_draft(Draft::V7);
     // Replaces the default loader, which reads files.
     compiler.use_loader(Box::new(References(references)));
-    let added =
-        resources.iter_mut().try_for_each(|it| compiler.add_resource(&it.url, it.schema.take()));
-    match added.and_then(|()| compiler.compile(&resources[0].url, &mut schemas)) {
+    let failure =
+        resources.iter_mut().find_map(|it| compiler.add_resource(&it.url, it.schema.take()).err());
+    let compiled = match failure {
+        Some(error) => Err(error),
+        None => compiler.compile(&resources[0].url, &mut schemas),
+    };
+    match compiled {
         Ok(index) => Ok(Validator(schemas, index)),
         Err(boon::CompileError::ValidationError { url, src }) => {
             let resource = resources.iter().find(|it| it.url == url.trim_end_matches('#'));
