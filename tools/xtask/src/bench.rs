@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 const GLOMMIO_VARIABLE: &str = "MILLRACE_GLOMMIO_BIN";
 
 pub fn run(args: &[String]) -> Result<bool> {
-    let (profile, args) = step::take_option(args, "--profile")?;
-    let profile = profile.as_deref().unwrap_or("dist");
+    let (profiles, args) = step::take_option(args, "--profile")?;
+    let profile = profiles.last().map_or("dist", String::as_str);
     let has = |option: &str| args.iter().any(|arg| arg.split('=').next() == Some(option));
     let mut benches = step::cargo();
     benches.args(["run", "--quiet", "--profile", profile, "--package", "benches", "--"]);

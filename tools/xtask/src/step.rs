@@ -86,20 +86,20 @@ pub fn watched(command: &mut Command, mut each: impl FnMut(&str) -> Result<()>) 
     Ok(child.wait()?.success())
 }
 
-/// Takes `NAME VALUE` or `NAME=VALUE` out of arguments that are otherwise forwarded.
-pub fn take_option(args: &[String], name: &str) -> Result<(Option<String>, Vec<String>)> {
-    let (mut value, mut rest) = (None, Vec::new());
+/// Takes every `NAME VALUE` or `NAME=VALUE` out of arguments that are otherwise forwarded.
+pub fn take_option(args: &[String], name: &str) -> Result<(Vec<String>, Vec<String>)> {
+    let (mut values, mut rest) = (Vec::new(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match arg.split_once('=') {
-            Some((option, given)) if option == name => value = Some(given.to_owned()),
+            Some((option, given)) if option == name => values.push(given.to_owned()),
             None if arg == name => {
-                value = Some(args.next().with_context(|| format!("{name} needs a value"))?.clone());
+                values.push(args.next().with_context(|| format!("{name} needs a value"))?.clone());
             }
             _ => rest.push(arg.clone()),
         }
     }
-    Ok((value, rest))
+    Ok((values, rest))
 }
 
 fn not_started(command: &Command) -> String {
