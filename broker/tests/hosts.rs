@@ -150,7 +150,9 @@ fn version_and_check_name_the_executor_and_what_a_missing_io_uring_means() {
     let (_, version) = stdout(Command::new(MILLRACE).arg("--version"));
     let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("MILLRACE_COMMIT"));
     assert_eq!(version, format!("millrace {release} (executor: {executor}) commit {commit}\n"));
-    let (passed, check) = denying(IO_URING, EPERM, || stdout(Command::new(MILLRACE).arg("check")));
+    let data = tempfile::tempdir().unwrap();
+    let check = || stdout(Command::new(MILLRACE).args(["check", "--data"]).arg(data.path()));
+    let (passed, check) = denying(IO_URING, EPERM, check);
     assert!(check.contains(&format!(" {executor}: ")), "{check}");
     assert_eq!((passed, check.contains("falls back to epoll")), (!is_glommio, !is_glommio));
 }
