@@ -12,4 +12,5 @@ pub enum KeyFormat {
     V2,
     V4,
     V5,
+    V7,
 }

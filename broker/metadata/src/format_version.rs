@@ -31,8 +31,11 @@ impl FormatVersion {
     pub const V5: FormatVersion = FormatVersion(5);
     /// Adds the entries that `docs/operate/upgrades.md` lists under version 6.
     pub const V6: FormatVersion = FormatVersion(6);
+    /// Adds the records, files, objects and peer calls that `docs/operate/upgrades.md` lists under
+    /// version 7.
+    pub const V7: FormatVersion = FormatVersion(7);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V6;
+    pub const LATEST: FormatVersion = FormatVersion::V7;
 }
 
 impl From<KeyFormat> for FormatVersion {
@@ -42,6 +45,7 @@ impl From<KeyFormat> for FormatVersion {
             KeyFormat::V2 => FormatVersion::V2,
             KeyFormat::V4 => FormatVersion::V4,
             KeyFormat::V5 => FormatVersion::V5,
+            KeyFormat::V7 => FormatVersion::V7,
         }
     }
 }
