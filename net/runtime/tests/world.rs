@@ -478,3 +478,27 @@ fn node_clocks_have_the_configured_offset_and_drift() {
 fn a_deadlock_is_found() {
     World::with_seed(16).run(std::future::pending::<()>());
 }
+
+#[test]
+fn a_backup_replaces_a_directory_durably_and_also_on_another_node() {
+    let world = World::with_seed(1);
+    let nodes = ["a", "b"].map(|name| world.add_node(name, DiskFaults::default()));
+    let backup = nodes[0].with_disk(|disk| {
+        disk.put("/data/t-0/log", b"old").unwrap();
+        disk.make_dir("/data/empty").unwrap();
+        let backup = disk.back_up("/data");
+        for path in ["/data/t-0/log", "/data/t-1/log", "/other"] {
+            disk.put(path, b"new").unwrap();
+        }
+        backup
+    });
+    for node in &nodes {
+        node.with_disk(|disk| {
+            disk.restore("/data", &backup).unwrap();
+            assert_eq!(disk.files("/data/"), [std::path::Path::new("/data/t-0/log")]);
+            assert_eq!(disk.stable("/data/t-0/log").unwrap(), b"old");
+            disk.move_dir("/data/empty", "/moved").unwrap();
+        });
+    }
+    assert_eq!(nodes[0].with_disk(|disk| disk.read("/other")).unwrap(), b"new");
+}

@@ -28,7 +28,8 @@
 //!
 //! Reads, writes and syncs fail at random or by a [`FaultRule`] for paths and operations. After a
 //! failed sync the data is readable but not durable, even after a later sync (as on Linux). Bits
-//! flip on demand ([`Disk::flip`]). A disk may be full (`capacity`), slow or stalled.
+//! flip on demand ([`Disk::flip`]). A disk may be full (`capacity`), slow or stalled, and a directory
+//! may go back to an earlier state ([`Disk::back_up`], [`Disk::restore`]).
 //!
 //! **Network** ([`NetworkFaults`], and partitions per direction). A connection delivers bytes in
 //! order, in pieces of any size, after a delay; connections overtake each other; a lost segment
@@ -40,6 +41,7 @@
 //! **Clocks.** A node's wall clock may be offset and may drift. Its monotonic clock is exact unless
 //! [`NodeHandle::set_clock_rate`] changes its rate.
 
+mod backup;
 mod bit_flip;
 mod disk;
 mod disk_faults;
@@ -64,6 +66,7 @@ pub(crate) mod start;
 pub(crate) mod task;
 pub(crate) mod time;
 
+pub use backup::Backup;
 pub use bit_flip::BitFlip;
 pub use disk::Disk;
 pub use disk_faults::{DiskFaults, DiskOperation, FaultRule};
