@@ -16,6 +16,7 @@ use crate::drives::Drives;
 use crate::log_levels::LogLevels;
 use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
+use crate::problems::Problems;
 use crate::space_plan::SpacePlan;
 
 /// See [`NodeContext::relay_nodes_min`].
@@ -32,6 +33,8 @@ pub struct NodeContext {
     pub drives: Drives,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
+    /// What `millrace cluster health` reports about this node.
+    pub problems: Problems,
     /// The log levels. Set before the shards start, by a process that has a log.
     pub log_levels: OnceLock<&'static LogLevels>,
     /// The version and commit of the binary. Set before the shards start.
@@ -93,6 +96,7 @@ impl NodeContext {
             memory,
             config,
             metrics: NodeMetrics::new(shards),
+            problems: Problems::default(),
             log_levels: OnceLock::new(),
             build: OnceLock::new(),
             ready: Arc::default(),
