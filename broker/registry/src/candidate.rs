@@ -5,17 +5,20 @@ use std::sync::Arc;
 
 use registry_log::{Definition, Level, Mode, Reference, Registration, Store, Version};
 use schemas::limits::DEPENDENCIES_MAX;
-use schemas::{Budget, Schema, SchemaError, SchemaType};
+use schemas::{Budget, IndexMatch, Schema, SchemaError, SchemaType};
 use security::Operation;
 use serde_json::Value;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::parsed::{parse, unresolved};
+use crate::parsed::{dependencies, parse, schema_type, unresolved};
 use crate::submission::{NamedVersion, Submission};
 
 /// A check stops after the version that brings it to this many reasons.
 const REASONS_MAX: usize = 50;
+/// Marks a version whose Protobuf text is ambiguous because it was submitted so. Without the mark,
+/// the text may come from a registry that printed every map before the nested messages.
+const KEEPS_ORDER: &str = "keepsMessageOrder";
 
 /// A submission, resolved against one store.
 pub(crate) struct Candidate<'a> {
@@ -36,7 +39,7 @@ impl<'a> Candidate<'a> {
         subject: &str,
         body: &Submission,
     ) -> Result<Candidate<'a>, ApiError> {
-        let other = body.foreign_fields()?;
+        let mut other = body.foreign_fields()?;
         let is_configured = store.setting(Some(subject), "normalize").is_some_and(|it| it == true);
         let normalize = call.query.flag("normalize") || is_configured;
         let mut definition = Definition {
@@ -49,7 +52,13 @@ impl<'a> Candidate<'a> {
             rule_set: body.rule_set.clone().map(Value::Object),
             schema: body.schema.clone().unwrap_or_default(),
         };
-        let ((schema, _), submitted) = (parse(store, &definition)?, definition.schema.clone());
+        let (submitted, dependencies) =
+            (definition.schema.clone(), dependencies(store, &definition)?);
+        let mut schema = Schema::parse(schema_type(&definition)?, &submitted, &dependencies)?;
+        // Only the parameter, because a serializer does not know the subject's config.
+        if call.query.flag("normalize") {
+            schema = schema.renumbered(&dependencies)?;
+        }
         // Text that another registry has stored keeps its form, and so its id.
         if normalize || store.with_definition(&definition).next().is_none() {
             definition.schema = schema.text(normalize);
@@ -63,6 +72,10 @@ impl<'a> Candidate<'a> {
             definition.references.sort();
         }
         let (id, version) = (body.id.filter(|it| *it >= 0), body.version.filter(|it| *it > 0));
+        // An import is the print of another registry.
+        if id.is_none() && schema.has_ambiguous_indexes() {
+            other.insert(KEEPS_ORDER.to_owned(), true.into());
+        }
         let registration =
             Registration { subject: subject.to_owned(), definition, id, version, other };
         let identity = schema.identity(normalize);
@@ -77,31 +90,42 @@ impl<'a> Candidate<'a> {
         let same = versions().rfind(|it| it.definition == *own);
         let fingerprint = hash(&self.identity);
         let is_equivalent =
-            |it: &&Arc<Version>| self.is_equivalent(it, &self.identity, fingerprint);
+            |it: &&Arc<Version>| self.compare(it, &self.identity, fingerprint) == IndexMatch::Exact;
         same.or_else(|| {
             versions().rfind(|it| it.definition.schema == own.schema && is_equivalent(it))
         })
         .or_else(|| versions().rfind(is_equivalent))
     }
 
-    /// The version that a release which rounded numbers has stored for this schema. It is not the
-    /// same schema, so it serves only a request that cannot add the exact one.
-    pub(crate) fn find_rounded(
+    /// Like [`Candidate::find`], for a request that cannot add a version. A close one then serves
+    /// too: one whose message indexes suit only some readers, or whose numbers an earlier release
+    /// has rounded.
+    pub(crate) fn find_closest(
         &self,
         accepts: impl Fn(&Version) -> bool,
     ) -> Option<&'a Arc<Version>> {
+        let newest = |identity: &str| {
+            let (mut versions, fingerprint) =
+                (self.store.versions(&self.registration.subject), hash(identity));
+            versions.rfind(|it| {
+                accepts(it) && self.compare(it, identity, fingerprint) != IndexMatch::Different
+            })
+        };
+        (self.find(&accepts).or_else(|| newest(&self.identity)))
+            .or_else(|| newest(&self.rounded_identity()?))
+    }
+
+    fn rounded_identity(&self) -> Option<String> {
         let schema =
             self.schema.schema_type().with_rounded_numbers(&self.submitted, self.normalize)?;
         let rounded = Definition { schema, ..self.registration.definition.clone() };
-        let identity = parse(self.store, &rounded).ok()?.0.identity(self.normalize);
-        let (mut versions, fingerprint) =
-            (self.store.versions(&self.registration.subject), hash(&identity));
-        versions.rfind(|it| accepts(it) && self.is_equivalent(it, &identity, fingerprint))
+        Some(parse(self.store, &rounded).ok()?.0.identity(self.normalize))
     }
 
-    /// Metadata, rules and references count only if the request has them. A class that is
-    /// generated from Avro has the types of its references in place.
-    fn is_equivalent(&self, version: &Arc<Version>, identity: &str, fingerprint: u64) -> bool {
+    /// `Different` unless the version has this identity. Metadata, rules and references count only
+    /// if the request has them. A class that is generated from Avro has the types of its references
+    /// in place.
+    fn compare(&self, version: &Arc<Version>, identity: &str, fingerprint: u64) -> IndexMatch {
         let (own, other) = (&self.registration.definition, &version.definition);
         let parsed = || self.call.registry.parsed.get(self.store, version);
         let fingerprints =
@@ -110,12 +134,17 @@ impl<'a> Candidate<'a> {
             own.references.len() == other.references.len()
                 && own.references.iter().all(|it| other.references.contains(it))
         };
-        own.schema_type == other.schema_type
+        let is_likely = own.schema_type == other.schema_type
             && version.fingerprints.get_or_init(fingerprints)[usize::from(self.normalize)]
                 == fingerprint
             && own.is_contract_of(other)
-            && (own.references.is_empty() || has_same_references())
-            && parsed().is_ok_and(|it| it.identity(self.normalize) == identity)
+            && (own.references.is_empty() || has_same_references());
+        match is_likely.then(parsed) {
+            Some(Ok(stored)) if stored.identity(self.normalize) == identity => {
+                self.schema.index_match(&stored, version.other.contains_key(KEEPS_ORDER))
+            }
+            _ => IndexMatch::Different,
+        }
     }
 
     /// Completes the definition as Confluent's registry does. A new version inherits the metadata
@@ -123,8 +152,8 @@ impl<'a> Candidate<'a> {
     pub(crate) fn complete(&mut self, mode: Mode) {
         let Registration { subject, id, .. } = &self.registration;
         let holder = id.and_then(|id| self.store.with_id(id).next());
-        if let Some(holder) =
-            holder.filter(|it| self.is_equivalent(it, &self.identity, hash(&self.identity)))
+        if let Some(holder) = holder
+            && self.compare(holder, &self.identity, hash(&self.identity)) != IndexMatch::Different
         {
             self.registration.definition = holder.definition.clone();
         } else if let Some(previous) = self.store.live_versions(subject).next_back()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use registry_log::{Definition, Reference, Store, Version};
-use schemas::limits::DEPENDENCIES_MAX;
+use schemas::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX};
 use schemas::{Dependency, Schema, SchemaError, SchemaType};
 
 use crate::error::ApiError;
@@ -57,24 +57,33 @@ pub(crate) fn parse(
     store: &Store,
     definition: &Definition,
 ) -> Result<(Schema, usize), SchemaError> {
+    let dependencies = dependencies(store, definition)?;
+    let bytes: usize = dependencies.iter().map(|it| it.text.len()).sum();
+    let schema = Schema::parse(schema_type(definition)?, &definition.schema, &dependencies)?;
+    Ok((schema, bytes + definition.schema.len()))
+}
+
+pub(crate) fn schema_type(definition: &Definition) -> Result<SchemaType, SchemaError> {
     let name = definition.schema_type.as_deref().unwrap_or(SchemaType::Avro.name());
-    let schema_type = SchemaType::from_name(name).ok_or_else(|| SchemaError::Invalid {
+    SchemaType::from_name(name).ok_or_else(|| SchemaError::Invalid {
         reason: "schemaType must be AVRO, PROTOBUF or JSON".to_owned(),
-    })?;
+    })
+}
+
+/// The texts of the direct and indirect references of a schema.
+pub(crate) fn dependencies(
+    store: &Store,
+    definition: &Definition,
+) -> Result<Vec<Dependency>, SchemaError> {
     let mut found = Vec::new();
     collect(store, definition, &mut BTreeSet::new(), &mut found)?;
-    let dependency = |(name, it): &(&str, &Definition)| Dependency {
-        name: (*name).into(),
-        text: it.schema.clone(),
-    };
-    let bytes: usize = found.iter().map(|(_, it)| it.schema.len()).sum();
-    if bytes > schemas::limits::DEPENDENCY_BYTES_MAX {
+    if found.iter().map(|(_, it)| it.schema.len()).sum::<usize>() > DEPENDENCY_BYTES_MAX {
         let what = "the size of the references in bytes";
-        return Err(SchemaError::Limit { what, max: schemas::limits::DEPENDENCY_BYTES_MAX });
+        return Err(SchemaError::Limit { what, max: DEPENDENCY_BYTES_MAX });
     }
-    let dependencies: Vec<Dependency> = found.iter().map(dependency).collect();
-    let schema = Schema::parse(schema_type, &definition.schema, &dependencies)?;
-    Ok((schema, bytes + definition.schema.len()))
+    let dependency =
+        |(name, it): (&str, &Definition)| Dependency { name: name.into(), text: it.schema.clone() };
+    Ok(found.into_iter().map(dependency).collect())
 }
 
 /// The direct and indirect references of a schema.

@@ -21,5 +21,6 @@ mod wire;
 
 pub use error::{RecordError, SchemaError};
 pub use incompatibility::{Budget, Incompatibility};
+pub use protobuf::IndexMatch;
 pub use schema::{Dependency, Schema, SchemaType};
 pub use wire::schema_id;

@@ -5,6 +5,7 @@ use crate::incompatibility::{Budget, FINDINGS_MAX, Incompatibility, Rule};
 use crate::json_reader::{Syntax, read_record, read_schema};
 use crate::json_value::Style;
 use crate::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, SCHEMA_BYTES_MAX};
+use crate::protobuf::IndexMatch;
 use crate::{avro, json, json_text, protobuf, wire};
 
 const SCHEMA_TYPE_CHANGED: Rule =
@@ -121,7 +122,7 @@ impl Schema {
     pub fn text(&self, normalize: bool) -> String {
         match &self.0 {
             Parsed::Avro(schema) => avro::canonical(schema, normalize),
-            Parsed::Protobuf(schema) => protobuf::print(schema, normalize, normalize),
+            Parsed::Protobuf(schema) => schema.text(normalize),
             Parsed::Json(schema) => schema.text(normalize),
         }
     }
@@ -130,10 +131,40 @@ impl Schema {
     /// not depend on which library printed the schema. It is never stored, so it may change.
     pub fn identity(&self, normalize: bool) -> String {
         match &self.0 {
-            Parsed::Protobuf(schema) => protobuf::print(schema, true, normalize),
+            Parsed::Protobuf(schema) => protobuf::identity(schema, normalize),
             Parsed::Avro(schema) => avro::identity(schema, normalize),
             Parsed::Json(schema) => schema.identity(normalize),
         }
+    }
+
+    /// Whether records of this schema may carry the id of `stored`, which has the same identity.
+    /// `keeps_order` is whether `stored` is known to have its declarations in their submitted order.
+    pub fn index_match(&self, stored: &Schema, keeps_order: bool) -> IndexMatch {
+        match (&self.0, &stored.0) {
+            (Parsed::Protobuf(own), Parsed::Protobuf(stored)) => {
+                protobuf::index_match(own, stored, keeps_order)
+            }
+            _ => IndexMatch::Exact,
+        }
+    }
+
+    /// Whether Java and `protoc` give different indexes to a nested Protobuf message of this text.
+    pub fn has_ambiguous_indexes(&self) -> bool {
+        matches!(&self.0, Parsed::Protobuf(schema) if protobuf::has_ambiguous_indexes(schema))
+    }
+
+    /// The schema with the message indexes that Java's serializer writes when it asks for
+    /// normalization. `dependencies` are those that it was parsed with.
+    ///
+    /// # Errors
+    /// If the schema exceeds a limit once it is printed.
+    pub fn renumbered(self, dependencies: &[Dependency]) -> Result<Schema, SchemaError> {
+        Ok(Schema(match self.0 {
+            Parsed::Protobuf(schema) => {
+                Parsed::Protobuf(Box::new(protobuf::renumbered(*schema, dependencies)?))
+            }
+            other => other,
+        }))
     }
 
     /// For Avro, the schema with the types of its references defined in place.
@@ -204,14 +235,13 @@ impl Schema {
         json: &str,
     ) -> Result<Vec<u8>, RecordError> {
         let exact = read_record(json)?;
-        let too_large = || RecordError::mismatch("a number exceeds the range of a double");
-        let value = || exact.to_value().ok_or_else(too_large);
         let mut out = wire::header(id);
         match &self.0 {
             Parsed::Avro(schema) => avro::encode(schema, &exact, &mut out)?,
-            Parsed::Protobuf(schema) => protobuf::encode(schema, message, value()?, &mut out)?,
+            Parsed::Protobuf(schema) => protobuf::encode(schema, message, &exact, &mut out)?,
             Parsed::Json(schema) => {
-                json::validate_record(schema, &value()?)?;
+                let too_large = || RecordError::mismatch("a number exceeds the range of a double");
+                json::validate_record(schema, &exact.to_value().ok_or_else(too_large)?)?;
                 out.extend(json_text::minify(json).bytes());
             }
         }

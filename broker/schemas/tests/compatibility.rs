@@ -68,7 +68,9 @@ fn protobuf_fields_keep_their_encoding() {
         ("int32 a = 1;", "optional int32 a = 1;", ""),
         ("int32 a = 1;", "sint32 a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
         ("string a = 1;", "repeated bytes a = 1;", ""),
-        ("int32 a = 1;", "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+        ("int32 a = 1;", "repeated int32 a = 1;", ""),
+        ("repeated int32 a = 1;", "int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+        ("optional int32 a = 1;", "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
         ("string a = 1;", "M a = 1;", "FIELD_KIND_CHANGED"),
         ("M a = 1;", "N a = 1; message N {}", "FIELD_NAMED_TYPE_CHANGED"),
         ("message N {}", "", "MESSAGE_REMOVED"),
@@ -82,7 +84,14 @@ fn protobuf_fields_keep_their_encoding() {
     ];
     check(SchemaType::Protobuf, |body| proto3(&format!("message M {{ {body} }}")), &cases);
     let required = "message M { required int32 a = 1; }";
+    let (plain, nested) = (proto3("message M { int32 a = 1; }"), "message M { M m = 1; }");
+    let edition = |text: &str| format!("edition = '2023'; {text}");
+    let delimited = edition(&format!("option features.message_encoding = DELIMITED; {nested}"));
     let files = [
+        (required, &plain[..], ""),
+        (&plain, required, "FIELD_NUMERIC_LABEL_CHANGED"),
+        (&plain, &edition("message M { int32 a = 1; }"), ""),
+        (&proto3(nested), &delimited, "FIELD_KIND_CHANGED"),
         ("message M {}", required, "REQUIRED_FIELD_ADDED"),
         (required, "message M {}", "REQUIRED_FIELD_REMOVED"),
         ("package a; message M {}", "package b; message M {}", "PACKAGE_CHANGED"),

@@ -5,6 +5,7 @@ mod identity;
 mod numbers;
 mod parsing;
 mod properties;
+mod protobuf;
 mod records;
 mod tolerance;
 

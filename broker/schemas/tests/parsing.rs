@@ -1,9 +1,8 @@
 //! Parsing, formatting and limits of the three schema languages.
 
-use base64::Engine;
-use prost_reflect::prost::Message;
 use schemas::SchemaType::{Avro, Json, Protobuf};
 
+use crate::protobuf::protox_files::{descriptor, served};
 use crate::{parse, proto3, quoted, record, try_parse};
 
 #[test]
@@ -127,24 +126,10 @@ fn protobuf_text_in_canonical_form_is_unchanged() {
 
 #[test]
 fn a_descriptor_is_the_same_schema_as_its_text() {
-    struct Source;
-    impl protox::file::FileResolver for Source {
-        fn open_file(&self, name: &str) -> Result<protox::file::File, protox::Error> {
-            match name {
-                "a.proto" => protox::file::File::from_source(name, PROTO),
-                _ => protox::file::GoogleFileResolver::new().open_file(name),
-            }
-        }
-    }
-    let mut compiler = protox::Compiler::with_file_resolver(Source);
-    let pool = compiler.open_file("a.proto").unwrap().descriptor_pool();
-    let bytes = pool.get_file_by_name("a.proto").unwrap().encode_to_vec();
-    let base64 = base64::engine::general_purpose::STANDARD;
     let expected = parse(Protobuf, &PROTO.replace("(tag)", "(shop.tag)"));
-    assert_eq!(parse(Protobuf, &base64.encode(bytes)).identity(false), expected.identity(false));
-    let serialized = base64.decode(expected.serialized().unwrap()).unwrap();
-    let file = prost_reflect::prost_types::FileDescriptorProto::decode(&serialized[..]).unwrap();
-    assert_eq!(file.message_type[0].field[4].type_name(), ".shop.State");
+    assert_eq!(parse(Protobuf, &descriptor(PROTO)).identity(false), expected.identity(false));
+    let order = served(&expected).messages().next().unwrap();
+    assert_eq!(order.descriptor_proto().field[4].type_name(), ".shop.State");
 }
 
 #[test]

@@ -149,6 +149,11 @@ fn javas_print_finds_the_original(rest: &Rest) {
         json!({"schema": format!(r#"{{"type":"record","name":"R","fields":{fields}}}"#)})
     };
     let json_schema = |text: &str| json!({"schemaType": "JSON", "schema": text});
+    let tagged = |meta: &str| {
+        let field = format!("int32 a = 1 [(confluent.field_meta) = {{ {meta} }}];");
+        let schema = format!("syntax = 'proto3'; message M {{ {field} }}");
+        json!({"schemaType": "PROTOBUF", "schema": schema})
+    };
     // As written, as Java prints it, and a schema that differs.
     let cases = [
         (
@@ -162,6 +167,12 @@ fn javas_print_finds_the_original(rest: &Rest) {
             json_schema(r#"{"title":"caf\u00e9 \/","minimum":1e-08}"#),
             json_schema(r#"{"title":"café /","minimum":1E-8}"#),
             json_schema(r#"{"title":"café /","minimum":1E-9}"#),
+        ),
+        (
+            "protobuf",
+            tagged("doc: 'x' tags: 'PII'"),
+            tagged("doc: 'x', tags: ['PII']"),
+            tagged("doc: 'x', tags: []"),
         ),
     ];
     for (subject, written, printed, another) in cases {

@@ -4,5 +4,6 @@ mod api;
 mod clustered;
 mod commands;
 mod confluent_clients;
+mod message_indexes;
 mod rest;
 mod secured;

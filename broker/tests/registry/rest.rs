@@ -4,6 +4,7 @@ use client::{Client, Codec, ErrorCode, HttpEndpoint, NewRecord, Security};
 use serde_json::{Value, json};
 
 use crate::node::Node;
+use crate::node::records::create;
 
 /// The body of a request that has none.
 pub const NONE: Value = Value::Null;
@@ -67,6 +68,17 @@ pub fn avro(fields: &[&str]) -> Value {
 /// The body for an Avro schema that refers to version 1 of `subject` for the type `name`.
 pub fn referring(schema: &str, name: &str, subject: &str) -> Value {
     json!({"schema": schema, "references": [{"name": name, "subject": subject, "version": 1}]})
+}
+
+/// Creates `_schemas` with these keys and values, as a copy of another registry's topic does.
+pub fn store_records(node: &Node, records: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>) {
+    create(node, "_schemas", 1, &[("cleanup.policy", "compact")]);
+    let mut client = node.client();
+    let mut writer = client.writer("_schemas", None, Codec::Zstd).unwrap();
+    for (key, value) in records {
+        writer.write(&NewRecord { key: Some(key), value, ..NewRecord::default() }).unwrap();
+    }
+    writer.flush().unwrap();
 }
 
 pub fn with_id(id: i32) -> Option<Vec<u8>> {

@@ -45,8 +45,7 @@ fn find_or_validate(
     let subject = follow_alias(store, name)?;
     let candidate = || Candidate::new(call, store, subject, &body.or_latest_schema(store, subject));
     let look_up = |candidate: &Candidate<'_>| {
-        let accepts = |it: &Version| candidate.registration.is_satisfied_by(it);
-        candidate.find(accepts).or_else(|| candidate.find_rounded(accepts)).cloned()
+        candidate.find_closest(|it| candidate.registration.is_satisfied_by(it)).cloned()
     };
     // ksqlDB registers a key's schema in order to look the key up. A lookup would reveal as much.
     if !call.may(subject, Write)
@@ -96,8 +95,7 @@ pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
         let subject = call.subject(store, name, Describe)?;
         store.last_number(subject, with_deleted)?;
         let candidate = Candidate::new(call, store, subject, &body)?;
-        let accepts = |it: &Version| with_deleted || !it.deleted;
-        let found = candidate.find(accepts).or_else(|| candidate.find_rounded(accepts));
+        let found = candidate.find_closest(|it| with_deleted || !it.deleted);
         view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
     })
 }

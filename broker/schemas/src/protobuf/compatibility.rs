@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::compile::Protobuf;
 use crate::error::SchemaError;
@@ -15,6 +15,8 @@ const PACKAGE: Rule = ("PACKAGE_CHANGED", "the package of {reader} differs from 
 const MESSAGE_REMOVED: Rule = ("MESSAGE_REMOVED", "{reader} lacks this message of {writer}");
 const KIND: Rule =
     ("FIELD_KIND_CHANGED", "the field changes between a scalar, a message and a map");
+const MESSAGE_ENCODING: Rule =
+    ("FIELD_KIND_CHANGED", "the field changes between a delimited and a length-prefixed message");
 const SCALAR_KIND: Rule =
     ("FIELD_SCALAR_KIND_CHANGED", "the type in {reader} cannot read that in {writer}");
 const NAMED_TYPE: Rule =
@@ -50,7 +52,8 @@ pub(crate) fn check(
     writer: &Protobuf,
     budget: &mut Budget,
 ) -> Result<Vec<Incompatibility>, SchemaError> {
-    let mut check = Check::default();
+    let has_edition = [reader, writer].iter().any(|it| it.written.syntax.is_edition());
+    let mut check = Check { has_edition, ..Check::default() };
     let (reader, writer) = (&reader.resolved, &writer.resolved);
     if reader.package_name() != writer.package_name() {
         check.report(PACKAGE, "package");
@@ -69,6 +72,8 @@ pub(crate) fn check(
 
 #[derive(Default)]
 struct Check {
+    /// Java prints a proto2 group as a message field, so only with editions do the two differ.
+    has_edition: bool,
     queue: VecDeque<(MessageDescriptor, MessageDescriptor)>,
     seen: BTreeSet<(String, String)>,
     findings: Vec<Incompatibility>,
@@ -117,6 +122,11 @@ impl Check {
     fn field(&mut self, read: &FieldDescriptor, written: &FieldDescriptor) {
         let rule = match (read.kind(), written.kind()) {
             _ if read.is_map() != written.is_map() => KIND,
+            (Kind::Message(_), Kind::Message(_))
+                if self.has_edition && read.is_group() != written.is_group() =>
+            {
+                MESSAGE_ENCODING
+            }
             (Kind::Message(reader), Kind::Message(writer)) => {
                 if read.is_map() || local_name(&reader) == local_name(&writer) {
                     return self.enqueue(reader, writer);
@@ -126,6 +136,8 @@ impl Check {
             (Kind::Message(_), _) | (_, Kind::Message(_)) => KIND,
             (reader, writer) if encoding(&reader) != encoding(&writer) => SCALAR_KIND,
             (Kind::String | Kind::Bytes, _) => return,
+            _ if written.is_required() && has_no_label(read) => return,
+            _ if has_no_label(written) && read.is_list() => return,
             _ if read.cardinality() != written.cardinality() => NUMERIC_LABEL,
             _ => return,
         };
@@ -134,7 +146,7 @@ impl Check {
 
     fn oneofs(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
         let names: BTreeSet<String> = reader.oneofs().map(|it| it.name().to_owned()).collect();
-        for oneof in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
+        for oneof in writer.oneofs() {
             let (kept, removed): (Vec<_>, Vec<_>) =
                 oneof.fields().partition(|field| reader.get_field(field.number()).is_some());
             // A oneof may be removed as a whole.
@@ -145,7 +157,7 @@ impl Check {
         for oneof in reader.oneofs() {
             let (mut plain, mut oneofs) = (0, BTreeSet::new());
             for written in oneof.fields().filter_map(|field| writer.get_field(field.number())) {
-                match written.containing_oneof().filter(|oneof| !oneof.is_synthetic()) {
+                match written.containing_oneof() {
                     Some(oneof) => oneofs.extend([oneof.name().to_owned()]),
                     None => plain += 1,
                 }
@@ -156,6 +168,13 @@ impl Check {
             }
         }
     }
+}
+
+/// Confluent's registry compares labels only if both are written. That is followed here wherever
+/// the reader can read every record.
+fn has_no_label(field: &FieldDescriptor) -> bool {
+    field.cardinality() == Cardinality::Optional
+        && !field.field_descriptor_proto().proto3_optional()
 }
 
 fn local_name(message: &MessageDescriptor) -> &str {

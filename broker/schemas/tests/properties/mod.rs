@@ -1,5 +1,6 @@
-//! Seeded property tests of Avro and JSON Schema. A failure prints the schema or the value.
+//! Seeded property tests. A failure prints the schema or the value.
 
 mod avro;
 mod json;
+mod protobuf;
 mod random;

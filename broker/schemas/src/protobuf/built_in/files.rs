@@ -1,12 +1,9 @@
 //! The files that Confluent's serializers import without registering them.
 
-use prost_reflect::DescriptorPool;
-use prost_reflect::prost_types::FileDescriptorProto;
-
-use super::compile::parse_text;
-
 const META: &str = r#"import "google/protobuf/descriptor.proto";
-message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3;
+    repeated Rule rules = 4; }
+message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
 extend google.protobuf.FileOptions { Meta file_meta = 1088; }
 extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
 extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -95,14 +92,50 @@ const FILES: &[(&str, &str)] = &[
     ),
 ];
 
-/// A file of `google/protobuf`. A reference cannot replace these.
-pub(super) fn well_known(name: &str) -> Option<FileDescriptorProto> {
-    Some(DescriptorPool::global().get_file_by_name(name)?.file_descriptor_proto().clone())
-}
+/// The features of code generators: the language, and the declarations of its proto2 file.
+const FEATURES: &[(&str, &str)] = &[
+    (
+        "cpp",
+        "extend google.protobuf.FeatureSet { optional CppFeatures cpp = 1000; }
+         message CppFeatures { optional bool legacy_closed_enum = 1;
+         optional StringType string_type = 2; optional bool enum_name_uses_string_view = 3;
+         optional RepeatedType repeated_type = 4;
+         enum StringType { STRING_TYPE_UNKNOWN = 0; VIEW = 1; CORD = 2; STRING = 3; }
+         enum RepeatedType { REPEATED_TYPE_UNKNOWN = 0; LEGACY = 1; PROXY = 2; } }",
+    ),
+    (
+        "go",
+        "extend google.protobuf.FeatureSet { optional GoFeatures go = 1002; }
+         message GoFeatures { optional bool legacy_unmarshal_json_enum = 1;
+         optional APILevel api_level = 2; optional StripEnumPrefix strip_enum_prefix = 3;
+         optional OptimizeModeFeature.OptimizeMode optimize_mode = 4;
+         enum APILevel { API_LEVEL_UNSPECIFIED = 0; API_OPEN = 1; API_HYBRID = 2; API_OPAQUE = 3; }
+         enum StripEnumPrefix { STRIP_ENUM_PREFIX_UNSPECIFIED = 0; STRIP_ENUM_PREFIX_KEEP = 1;
+         STRIP_ENUM_PREFIX_GENERATE_BOTH = 2; STRIP_ENUM_PREFIX_STRIP = 3; }
+         message OptimizeModeFeature { enum OptimizeMode { OPTIMIZE_MODE_UNSPECIFIED = 0;
+         SPEED = 1; CODE_SIZE = 2; } } }",
+    ),
+    (
+        "java",
+        "extend google.protobuf.FeatureSet { optional JavaFeatures java = 1001; }
+         message JavaFeatures { optional bool legacy_closed_enum = 1;
+         optional Utf8Validation utf8_validation = 2; optional bool large_enum = 3;
+         optional bool use_old_outer_classname_default = 4;
+         optional NestInFileClassFeature.NestInFileClass nest_in_file_class = 5;
+         enum Utf8Validation { UTF8_VALIDATION_UNKNOWN = 0; DEFAULT = 1; VERIFY = 2; }
+         message NestInFileClassFeature { enum NestInFileClass { NEST_IN_FILE_CLASS_UNKNOWN = 0;
+         NO = 1; YES = 2; LEGACY = 3; } } }",
+    ),
+];
 
-/// A file of `confluent` or `google/type`.
-pub(super) fn common(name: &str) -> Option<FileDescriptorProto> {
-    let (path, body) = FILES.iter().find(|(path, _)| name.strip_suffix(".proto") == Some(path))?;
+/// The text of a built-in file that a reference can replace.
+pub(in crate::protobuf) fn common(name: &str) -> Option<String> {
+    let path = name.strip_suffix(".proto")?;
+    if let Some(file) = path.strip_prefix("google/protobuf/") {
+        let (_, body) = FEATURES.iter().find(|it| file.strip_suffix("_features") == Some(it.0))?;
+        return Some(format!("package pb; import 'google/protobuf/descriptor.proto'; {body}"));
+    }
+    let (_, body) = FILES.iter().find(|(it, _)| *it == path)?;
     let package = path.rsplit_once('/')?.0.replace('/', ".");
-    parse_text(name, &format!("syntax = 'proto3'; package {package}; {body}")).ok()
+    Some(format!("syntax = 'proto3'; package {package}; {body}"))
 }
