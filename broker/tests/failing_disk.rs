@@ -2,7 +2,7 @@
 //! acknowledges nothing after the failure, and has all acknowledged records once the disk works
 //! again.
 
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use rustix::process::{Resource, Rlimit, prlimit};
 
 use crate::node::load::Load;
 use crate::node::process::CapturedLog;
@@ -47,7 +47,7 @@ fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let nothing = Rlimit { current: Some(0), maximum: Some(0) };
-        prlimit(Pid::from_raw(node.id() as i32), Resource::Fsize, nothing).unwrap();
+        prlimit(Some(node.pid()), Resource::Fsize, nothing).unwrap();
         assert_fail_stop(node, &log, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         assert_all_there(&Node::start(data.path(), 1, &BUSY), &acknowledged);

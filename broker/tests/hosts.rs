@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
 use crate::node::address::free_port;
@@ -43,10 +43,6 @@ fn denying<T: Send>(calls: &[i64], action: SeccompAction, start: impl FnOnce() -
         start()
     };
     std::thread::scope(|scope| scope.spawn(filtered).join().unwrap())
-}
-
-fn pid(node: &Node) -> Pid {
-    Pid::from_raw(node.id() as i32).unwrap()
 }
 
 fn uses_io_uring(node: &Node) -> bool {
@@ -210,7 +206,7 @@ fn dev_leaves_cpu_latency_to_the_host_and_needs_no_other_program() {
 fn sighup_stops_a_node_cleanly_unless_it_was_started_with_nohup() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::run(dev_after("trap '' HUP", data.path(), &[]));
-    kill_process(pid(&node), Signal::HUP).unwrap();
+    kill_process(node.pid(), Signal::HUP).unwrap();
     assert_serves(&node, "t");
     assert!(node.stop().success());
     // The test itself may run under nohup.
@@ -218,7 +214,7 @@ fn sighup_stops_a_node_cleanly_unless_it_was_started_with_nohup() {
     command.args(["--default-signal=HUP", MILLRACE, "dev", "--port", "0", "--shards", "1"]);
     command.arg("--data").arg(data.path());
     let node = Node::run(command);
-    kill_process(pid(&node), Signal::HUP).unwrap();
+    kill_process(node.pid(), Signal::HUP).unwrap();
     assert!(node.wait().success());
 }
 
@@ -227,11 +223,11 @@ fn a_node_serves_after_being_suspended_and_resumed() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     for round in 0..10 {
-        kill_process(pid(&node), Signal::STOP).unwrap();
+        kill_process(node.pid(), Signal::STOP).unwrap();
         let stopped =
             || thread_status(&node, "shard-", "State:").iter().all(|s| s.starts_with('T'));
         eventually("the shards stop", || stopped().then_some(()));
-        kill_process(pid(&node), Signal::CONT).unwrap();
+        kill_process(node.pid(), Signal::CONT).unwrap();
         write(&node, "t", round * 10, round * 10 + 10, 100);
     }
     assert_once_each(&read_all(&node, "t"), 100);
@@ -246,14 +242,14 @@ fn a_node_waits_out_a_shortage_of_descriptors() {
     let mut connection = node.connect();
     let limit = getrlimit(Resource::Nofile);
     let none = Rlimit { current: Some(0), ..limit };
-    let before = prlimit(Some(pid(&node)), Resource::Nofile, none).unwrap();
+    let before = prlimit(Some(node.pid()), Resource::Nofile, none).unwrap();
     // This record needs a segment file, and then a checkpoint file.
     let batch = crate::node::requests::batch(100, None);
     crate::node::requests::produce(&mut connection, "t", 0..1, &batch);
     let _waiting = std::net::TcpStream::connect(&node.address).unwrap();
     log.wait_for("waiting for a free descriptor");
     log.wait_for("cannot accept a connection");
-    prlimit(Some(pid(&node)), Resource::Nofile, before).unwrap();
+    prlimit(Some(node.pid()), Resource::Nofile, before).unwrap();
     assert_serves(&node, "after");
     assert_eq!(node.client().describe_topic("t").unwrap().partitions[0].end_offset, 1);
     assert!(node.stop().success());

@@ -6,13 +6,13 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use client::{Client, NewTopic};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 
 use crate::node::address::own_host;
 use crate::node::{Node, eventually};
 
 fn signal(node: &Node, signal: Signal) {
-    kill_process(Pid::from_raw(node.id() as i32).unwrap(), signal).unwrap();
+    kill_process(node.pid(), signal).unwrap();
 }
 
 fn is_ready(address: &str) -> bool {

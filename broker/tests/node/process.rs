@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{Client, Connection};
+use rustix::process::Pid;
 use testkit::{Process, Signal};
 
 /// The timeout of every wait.
@@ -128,6 +129,11 @@ impl Node {
     /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
+    }
+
+    /// The process id, for system calls.
+    pub fn pid(&self) -> Pid {
+        Pid::from_raw(self.id() as i32).expect("a child's id is positive")
     }
 
     /// Whether the process runs.
