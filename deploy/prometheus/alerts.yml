@@ -200,5 +200,5 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} topic(s) of link {{ $labels.link }} stopped because the source diverged."
+          summary: "{{ $value }} topic(s) of link {{ $labels.link }} are not being mirrored."
           runbook: docs/operate/runbooks.md#millracelinkfailed

@@ -178,7 +178,7 @@ shard_metrics! {
         share_locks_expired,
         /// Records written to dead-letter topics.
         share_dead_letters,
-        /// Records not written because their dead-letter topic is unusable.
+        /// Records not written because their dead-letter topic is unusable or rejected them.
         share_dead_letters_dropped,
         /// Data points pushed by clients that were dropped at a limit.
         telemetry_points_dropped,

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin::{as_change, known_link};
 use crate::progress::{self, Progress};
 use crate::source::{Bound, Pool, SourceTopic, list_offsets};
-use crate::sync::{Syncer, call_syncer};
+use crate::sync::{SkipCause, Skipped, Syncer, call_syncer};
 use crate::{LinkError, LinkShard};
 
 /// Below the request timeouts of clients.
@@ -77,6 +77,9 @@ impl Promotion {
         let before = known_link(image, &self.link)?;
         let mut link =
             Link { is_promoted: before.is_promoted || self.topics.is_empty(), ..before.clone() };
+        if self.drained.iter().flatten().any(|(id, _)| image.topic_by_id(*id).is_none()) {
+            return Err(just_deleted());
+        }
         let mut records = Vec::new();
         for (topic, mirror) in unpromoted(image, &self.link, &self.topics)? {
             let partitions = image.topic_by_id(topic).map(|it| it.partitions.len());
@@ -126,6 +129,10 @@ fn no_syncer() -> LinkError {
     LinkError::NotDrained("the node that syncs the link did not respond in time".to_owned())
 }
 
+fn just_deleted() -> LinkError {
+    not_drained("a mirror has just been deleted, and is not copied again yet")
+}
+
 fn not_drained(reason: impl ToString) -> LinkError {
     LinkError::NotDrained(reason.to_string())
 }
@@ -165,8 +172,8 @@ async fn drain(
     if synced.has_more {
         return Err(not_drained("mirror topics are still being created or changed"));
     }
-    if let Some(reason) = synced.uncreated.as_ref().filter(|_| names.is_empty()) {
-        return Err(not_drained(reason));
+    if names.is_empty() {
+        reject_skipped(&synced.skipped)?;
     }
     let image = shard.replicas.image();
     let mut sources = BTreeMap::new();
@@ -178,6 +185,10 @@ async fn drain(
                 .unwrap_or_else(|| format!("topic {} is new", mirror.source_name))
         };
         sources.insert(id, synced.present.remove(&id).ok_or_else(absent).map_err(not_drained)?);
+    }
+    let mut synced_ids = synced.present.keys().chain(synced.absent.keys());
+    if names.is_empty() && synced_ids.any(|id| image.topic_by_id(*id).is_none()) {
+        return Err(just_deleted());
     }
     let ends = source_ends(&syncer.pool, &sources).await?;
     let progress = progress::collect(&shard.cluster, &syncer.name, sources.keys().copied()).await;
@@ -198,6 +209,20 @@ async fn drain(
         return Err(not_drained("producers still write to the source"));
     }
     Ok(sources.into_iter().map(|(id, (_, topic))| (id, topic.leaders.len())).collect())
+}
+
+/// A promotion of the whole link would leave a selected topic without a mirror behind for good.
+fn reject_skipped(skipped: &[Skipped]) -> Result<(), LinkError> {
+    let taken = skipped.iter().find(|it| it.cause == SkipCause::NameTaken);
+    match (taken, skipped.first()) {
+        (Some(Skipped { name, reason, .. }), _) => Err(LinkError::Invalid(format!(
+            "{} is not mirrored, because {reason}; delete that topic to copy the source's, exclude \
+             it from the link, or promote with --force",
+            excerpt(name)
+        ))),
+        (None, Some(topic)) => Err(not_drained(&topic.reason)),
+        (None, None) => Ok(()),
+    }
 }
 
 fn reject_failed(image: &Image, link: &str, names: &[String]) -> Result<(), LinkError> {

@@ -107,7 +107,7 @@ impl LinkShard {
             if let Some(syncer) = self.syncer(&link.name) {
                 let mirrors = image.links.mirrors_of(&link.name);
                 let failed = mirrors.filter(|(_, it)| matches!(it.state, MirrorState::Failed(_)));
-                stats.topics_failed = failed.count() as u64;
+                stats.topics_failed = (failed.count() + syncer.skipped_topics.get()) as u64;
                 stats.sync_age = syncer.synced_at.get().elapsed();
             }
             let copier = self.copier(&link.name);

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use super::shell::Shell;
 use crate::node::address::own_host;
 use crate::node::{Node, eventually};
 use crate::security::site::{ADA, PLAIN, Site, USERS};
 
+const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
 const FAST: &str = "--sync-interval 100ms";
 
 /// Waits until the output of a line has `expected`, with runs of white space as one space.
@@ -152,4 +154,39 @@ fn links_need_rights_on_the_cluster_and_are_audited_without_secrets() {
     ]);
     wait_for(&shell, &format!("cat {audit}"), "set link a to cluster");
     assert!(!shell.output(&format!("cat {audit}")).contains("right-secret"));
+}
+
+#[test]
+fn a_selected_topic_without_a_mirror_is_reported_and_blocks_the_promotion() {
+    let http = format!("{}:9644", own_host());
+    let shell = Shell::start(&[
+        "millrace.protected.topics=kept",
+        &format!("millrace.metrics.listen={http}"),
+    ]);
+    let source = Shell::start(&[]);
+    source.output("for t in kept orders; do millrace topic create $t --partitions 1; done");
+    source.output("seq 3 | millrace produce orders");
+    shell.transcript(&[
+        "millrace topic create orders => created",
+        &format!(
+            "millrace link create l --source {} --topics '*' {FAST} => mirrors 1 topic(s)",
+            source.node.address
+        ),
+        "millrace link promote l !> orders is not mirrored, because topic orders already exists",
+        "millrace link delete l --delete-topics !> kept is protected",
+    ]);
+    let wait_for_failed = |count: u32| {
+        let sample = format!("millrace_link_topics_failed{{link=\"l\"}} {count}\n");
+        eventually(&sample, || {
+            let page = testkit::http::get(http.parse().unwrap(), "/metrics", HTTP_TIMEOUT).ok()?.1;
+            page.contains(&sample).then_some(())
+        });
+    };
+    wait_for_failed(1);
+    shell.output("millrace topic delete orders");
+    wait_for_failed(0);
+    shell.transcript(&[
+        "millrace link promote l => promoted 2 topic(s)",
+        "millrace consume orders --format '%s ' 2>/dev/null == 1 2 3",
+    ]);
 }

@@ -29,7 +29,7 @@ pub(super) fn write(page: &mut Exposition, links: &[LinkStats]) {
     );
     gauge(
         "topics_failed",
-        "Mirror topics that stopped because their source diverged; 0 except on the syncing node",
+        "Selected topics that have no mirror, or whose source diverged; 0 except on the syncing node",
         |it| it.topics_failed as f64,
     );
     gauge(

@@ -10,7 +10,7 @@ mod offset_writer;
 mod syncer;
 mod topic_changes;
 
-pub(crate) use new_topics::{NewTopics, discover, wanted_names};
+pub(crate) use new_topics::{NewTopics, SkipCause, Skipped, discover, wanted_names};
 pub(crate) use offset_writer::{CommitCall, OffsetWriter};
 pub(crate) use syncer::{Syncer, call_syncer, syncing_node};
 pub(crate) use topic_changes::fail_mirrors;

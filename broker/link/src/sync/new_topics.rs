@@ -39,8 +39,17 @@ pub(crate) struct Skipped {
     /// Its name in the source.
     pub name: String,
     pub reason: String,
-    /// It should have one. Otherwise it is missing in the source, or its name is taken here.
-    pub is_failure: bool,
+    pub cause: SkipCause,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SkipCause {
+    /// The source does not describe the topic.
+    Unavailable,
+    /// This cluster uses the mirror's name for another topic.
+    NameTaken,
+    /// Reading its configs or creating the mirror failed.
+    Failure,
 }
 
 /// The topics to ask the source about; `None` for all.
@@ -88,12 +97,14 @@ pub(crate) async fn discover(
             continue;
         }
         let shown = excerpt(&local);
-        let checked = source.get(name).and_then(|topic| {
+        let taken = |problem| Err((SkipCause::NameTaken, format!("topic {shown} {problem}")));
+        let described = source.get(name).map_err(|reason| (SkipCause::Unavailable, reason));
+        let checked = described.and_then(|topic| {
             if topic.is_internal || INTERNAL_TOPICS.contains(&&*local) {
-                return Err(format!("topic {shown} is internal and cannot be mirrored"));
+                return taken("is internal and cannot be mirrored");
             }
             match image.topic(&local) {
-                Some(_) => Err(format!("topic {shown} already exists in this cluster")),
+                Some(_) => taken("already exists in this cluster"),
                 None => Ok(topic),
             }
         });
@@ -105,8 +116,8 @@ pub(crate) async fn discover(
                 found.push((name, local, topic));
             }
             Ok(_) => new.has_more = true,
-            Err(reason) => {
-                new.skipped.push(Skipped { name: name.to_owned(), reason, is_failure: false })
+            Err((cause, reason)) => {
+                new.skipped.push(Skipped { name: name.to_owned(), reason, cause })
             }
         }
     }
@@ -124,7 +135,7 @@ pub(crate) async fn discover(
             Ok(configs) => rules.overrides(name, &configs, &mut Vec::new()),
             Err(error) => {
                 let (name, reason) = (name.to_owned(), error.to_string());
-                new.skipped.push(Skipped { name, reason, is_failure: true });
+                new.skipped.push(Skipped { name, reason, cause: SkipCause::Failure });
                 continue;
             }
         };
@@ -163,7 +174,7 @@ impl NewTopics {
             if result.error_code != 0 {
                 let reason = excerpt(result.error_message.as_deref().unwrap_or_default());
                 let reason = format!("cannot create topic {}: {reason}", excerpt(&result.name));
-                skipped.push(Skipped { name: source_name, reason, is_failure: true });
+                skipped.push(Skipped { name: source_name, reason, cause: SkipCause::Failure });
                 continue;
             }
             let (topic, source) =

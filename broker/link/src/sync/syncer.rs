@@ -19,7 +19,7 @@ use runtime::time::{Instant, sleep};
 use super::configs::ConfigRules;
 use super::group_offsets::{self, Reading};
 use super::topic_changes::{self, Wanted, commit, fail_mirrors, mirroring};
-use super::{discover, wanted_names};
+use super::{Skipped, discover, wanted_names};
 use crate::LinkShard;
 use crate::error::SourceError;
 use crate::source::{Pool, Source, SourceTopic, SourceTopics, describe_configs, read_groups};
@@ -54,6 +54,8 @@ pub(crate) struct Syncer {
     pub notices: RefCell<Vec<String>>,
     /// When a round last read everything from the source, or when this node began to sync.
     pub synced_at: Cell<Instant>,
+    /// How many selected topics had no mirror when the source was last read.
+    pub skipped_topics: Cell<usize>,
     rounds: Cell<u64>,
     last_reading: RefCell<Rc<Reading>>,
     /// Mirrors whose source had another id in the last round. One stale broker does not stop them.
@@ -70,8 +72,8 @@ pub(crate) struct SyncedTopics {
     pub absent: BTreeMap<TopicId, String>,
     /// Selected topics still wait to be created.
     pub has_more: bool,
-    /// Why a selected topic could not be created.
-    pub uncreated: Option<String>,
+    /// The selected topics that have no mirror.
+    pub skipped: Vec<Skipped>,
     pub notices: Vec<String>,
 }
 
@@ -93,6 +95,7 @@ impl Syncer {
             lock: Semaphore::new(1),
             notices: RefCell::default(),
             synced_at: Cell::new(Instant::now()),
+            skipped_topics: Cell::new(0),
             rounds: Cell::new(0),
             last_reading: RefCell::default(),
             suspects: RefCell::default(),
@@ -115,7 +118,8 @@ impl Syncer {
         let _lock = self.lock.acquire(1).await;
         let began = Instant::now();
         let (mut notices, has_more) = match self.sync_topics(shard, false).await {
-            Ok(SyncedTopics { present, absent, has_more, notices, .. }) => {
+            Ok(SyncedTopics { present, absent, has_more, skipped, notices }) => {
+                self.skipped_topics.set(skipped.len());
                 let mirrors = present.into_iter().map(|(id, (name, _))| (name, id)).collect();
                 let groups = self.sync_groups(shard, &mirrors, false).await;
                 if groups.is_read {
@@ -211,8 +215,8 @@ impl Syncer {
             synced.has_more |= committed.is_err();
             committed.unwrap_or_default()
         };
-        synced.uncreated = skipped.iter().find(|it| it.is_failure).map(|it| it.reason.clone());
-        synced.notices.extend(skipped.into_iter().map(|it| it.reason));
+        synced.notices.extend(skipped.iter().map(|it| it.reason.clone()));
+        synced.skipped = skipped;
         Ok(())
     }
 
