@@ -42,6 +42,9 @@ pub struct Args {
     /// Add a transactional read-process-write client per library; consumers read committed
     #[arg(long)]
     pub transactions: bool,
+    /// Use extents, nodes with two drives and tiered storage; the faults are kills and power cuts
+    #[arg(long, conflicts_with = "durability")]
+    pub storage_mix: bool,
     /// Run without the Java clients
     #[arg(long)]
     pub no_java: bool,

@@ -107,7 +107,7 @@ impl Cluster {
         let mut seeded = self.seeded.clone();
         self.seeded.next();
         for id in ids {
-            let lost = self.node(*id).disk.cut_power(spared, &mut seeded)?;
+            let lost = self.node(*id).cut_disks(spared, &mut seeded)?;
             eprintln!("  node {id} loses {lost} unflushed sectors");
         }
         for id in ids {

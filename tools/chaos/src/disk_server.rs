@@ -134,13 +134,13 @@ pub struct MountedDisk {
 impl MountedDisk {
     /// `base` is the directory for mount points. `media` is the file for durable content; it is
     /// unlinked before this returns.
-    pub fn create(base: &Path, node: usize, media: &Path, bytes: u64) -> Result<Self> {
+    pub fn create(base: &Path, name: &str, media: &Path, bytes: u64) -> Result<Self> {
         let file = fs::File::options().read(true).write(true).create_new(true).open(media);
         let file = file.with_context(|| format!("cannot create {}", media.display()))?;
         fs::remove_file(media)?;
         file.set_len(bytes)?;
         let disk = Arc::new(Disk::new(file, bytes));
-        let (served, root) = (base.join(format!("disk{node}")), base.join(format!("node{node}")));
+        let (served, root) = (base.join(format!("disk{name}")), base.join(format!("node{name}")));
         fs::create_dir_all(&served)?;
         fs::create_dir_all(&root)?;
         let mut config = Config::default();

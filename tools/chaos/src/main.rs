@@ -27,6 +27,7 @@ mod sandbox;
 mod schedule;
 mod seeded;
 mod shell;
+mod storage_mix;
 mod timeline;
 mod verdict;
 

@@ -17,7 +17,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Retries until success, or returns the last error on timeout. An attempt that sees progress
 /// resets `since`.
-fn retry<T>(what: &str, mut attempt: impl FnMut(&mut Instant) -> Result<T>) -> Result<T> {
+pub(crate) fn retry<T>(
+    what: &str,
+    mut attempt: impl FnMut(&mut Instant) -> Result<T>,
+) -> Result<T> {
     let mut since = Instant::now();
     loop {
         match attempt(&mut since) {
@@ -35,7 +38,7 @@ fn id(node: usize) -> i32 {
 }
 
 /// Reassigns every partition as `wanted` specifies and waits for completion.
-fn place(bootstrap: &str, wanted: impl Fn(&mut Vec<Assigned>)) -> Result<()> {
+pub(crate) fn place(bootstrap: &str, wanted: impl Fn(&mut Vec<Assigned>)) -> Result<()> {
     let mut goal: Option<Vec<Assigned>> = None;
     let mut fewest = usize::MAX;
     retry("complete reassignments", |since| {

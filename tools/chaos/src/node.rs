@@ -3,8 +3,8 @@
 use crate::args::{Args, Durability};
 use crate::disk::Spared;
 use crate::disk_server::MountedDisk;
-use crate::network;
 use crate::seeded::Seeded;
+use crate::{network, storage_mix};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ pub struct Node {
     pub id: usize,
     pub process: testkit::Node,
     pub disk: MountedDisk,
+    second_disk: Option<MountedDisk>,
     /// Whether an injected fault may currently kill or pause the node, or break its disk.
     pub excused: bool,
     member: Member,
@@ -35,8 +36,13 @@ fn member(id: usize, dir: PathBuf) -> Member {
 
 impl Node {
     pub fn create(args: &Args, id: usize, binary: &Path, base: &Path, out: &Path) -> Result<Self> {
-        let media = out.join(format!("node-{id}.media"));
-        let disk = MountedDisk::create(base, id, &media, args.disk_mb << 20)?;
+        let mount = |name: String| {
+            let media = out.join(format!("node-{name}.media"));
+            MountedDisk::create(base, &name, &media, args.disk_mb << 20)
+        };
+        let disk = mount(id.to_string())?;
+        let has_second = args.storage_mix && storage_mix::has_second_drive(id);
+        let second_disk = has_second.then(|| mount(format!("{id}b"))).transpose()?;
         let mut others: Vec<Member> =
             (1..=args.nodes as usize).map(|id| member(id, disk.root.clone())).collect();
         let quorum = testkit::voters(&others);
@@ -45,8 +51,25 @@ impl Node {
         let mut command = Command::new(nsenter);
         command.arg(network).arg(binary).args(member.command(binary).get_args());
         let process = testkit::Node::new(command, out.join(format!("node-{id}.log")));
-        let (process, settings) = (process.in_own_group(), settings(args, &member));
-        Ok(Self { id, disk, process, excused: false, member, others, quorum, settings })
+        let (process, mut settings) = (process.in_own_group(), settings(args, &member));
+        if args.storage_mix {
+            settings += &storage_mix::settings(&base.join("store"));
+        }
+        if let Some(second) = &second_disk {
+            let dirs = [member.data(), second.root.join("data")];
+            settings += &format!("log.dirs={},{}\n", dirs[0].display(), dirs[1].display());
+        }
+        Ok(Self {
+            id,
+            disk,
+            second_disk,
+            process,
+            excused: false,
+            member,
+            others,
+            quorum,
+            settings,
+        })
     }
 
     pub fn bootstrap(id: usize) -> String {
@@ -70,19 +93,33 @@ impl Node {
         self.process.stop(STOP_TIMEOUT).with_context(|| format!("node {}", self.id))
     }
 
-    /// Cuts the machine's power, the disk first, so that no late write of the dying process
+    /// The text of the node's metrics endpoint.
+    pub fn metrics(&self) -> Result<String> {
+        Ok(testkit::http::get(self.member.http(), "/metrics", READY_TIMEOUT)?.1)
+    }
+
+    fn disks(&self) -> impl Iterator<Item = &MountedDisk> {
+        std::iter::once(&self.disk).chain(&self.second_disk)
+    }
+
+    /// Cuts the power of the disks alone, and returns the number of sectors lost.
+    pub fn cut_disks(&self, spared: Spared, seeded: &mut Seeded) -> Result<usize> {
+        self.disks().map(|disk| disk.cut_power(spared, seeded)).sum()
+    }
+
+    /// Cuts the machine's power, the disks first, so that no late write of the dying process
     /// persists.
     pub fn cut_power(&mut self, spared: Spared, seeded: &mut Seeded) -> Result<usize> {
-        let lost = self.disk.cut_power(spared, seeded)?;
+        let lost = self.cut_disks(spared, seeded)?;
         self.process.signal(Signal::KILL)?;
         Ok(lost)
     }
 
     /// Restores power without starting the node.
     pub fn power_on(&mut self) -> Result<()> {
-        self.disk.disk.fail();
+        self.disks().for_each(|disk| disk.disk.fail());
         self.process.kill()?;
-        self.disk.power_on()
+        self.disks().try_for_each(MountedDisk::power_on)
     }
 
     /// Deletes the node's data and configures it to join the cluster as a new node.
@@ -101,7 +138,7 @@ impl Drop for Node {
     /// A run that ends with an error kills the process, which blocks while the disk holds a request.
     fn drop(&mut self) {
         if self.process.is_running() {
-            self.disk.disk.fail();
+            self.disks().for_each(|disk| disk.disk.fail());
         }
     }
 }

@@ -3,10 +3,11 @@
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::load::{Clients, Load};
+use crate::node::Node;
 use crate::recorder::{Recorder, now};
 use crate::report::Run;
 use crate::schedule::{self, Step};
-use crate::{open_transactions, sandbox, verdict};
+use crate::{open_transactions, sandbox, storage_mix, verdict};
 use anyhow::Result;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::path::{Path, PathBuf};
@@ -60,6 +61,7 @@ pub fn run(args: &Args) -> Result<bool> {
         out.display()
     );
     crate::shell::run("mount", &["-t", "tmpfs", "chaos", BASE])?;
+    std::fs::create_dir(Path::new(BASE).join("store"))?;
     let recorder = Arc::new(Recorder::create(&out.join("history.jsonl"))?);
     let mut cluster = Cluster::create(args, seed, &binary(), Path::new(BASE), &out)?;
     cluster.start()?;
@@ -67,7 +69,11 @@ pub fn run(args: &Args) -> Result<bool> {
     let load = Load::new(args, clients, cluster.bootstrap(), recorder.clone(), &out);
     let began = Instant::now();
     let mut running = Running { args, cluster, load, recorder, stop, began, last_progress: began };
-    running.load.create_topic()?;
+    if args.storage_mix {
+        storage_mix::create_topic(&running.cluster.bootstrap(), args.nodes, args.partitions)?;
+    } else {
+        running.load.create_topic()?;
+    }
     running.load.begin(args.rate)?;
     running.wait_until(Instant::now() + WARM_UP)?;
     for step in &steps {
@@ -150,6 +156,10 @@ impl Running<'_> {
         let came_through = read.is_ok();
         if let Err(error) = read {
             self.fail(format!("{error:#}"));
+        }
+        if self.args.storage_mix {
+            let metrics: Result<String> = self.cluster.nodes.iter().map(Node::metrics).collect();
+            self.cluster.note(metrics.and_then(|metrics| storage_mix::check_use(&metrics)));
         }
         self.cluster.stop()?;
         let counts = self.recorder.counts();

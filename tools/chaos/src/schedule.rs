@@ -75,6 +75,9 @@ const KINDS: [Kind; 19] = [
     kind("both", 4, Loses::Memory, both),
 ];
 
+/// The faults of `--storage-mix`. The others assume three replicas or one drive.
+const CRASHES: [&str; 2] = ["kill", "power-cut"];
+
 pub fn names() -> Vec<&'static str> {
     KINDS.iter().map(|kind| kind.name).collect()
 }
@@ -144,6 +147,7 @@ pub fn steps(args: &Args, seed: u64) -> Vec<Step> {
     let kinds: Vec<&Kind> = KINDS
         .iter()
         .filter(|kind| args.durability == Durability::Disk || kind.loses != Loses::AllMemory)
+        .filter(|kind| !args.storage_mix || CRASHES.iter().any(|it| kind.name.starts_with(it)))
         .filter(|kind| {
             args.only.is_empty() || args.only.iter().any(|only| kind.name.contains(only))
         })
@@ -205,6 +209,13 @@ mod tests {
     fn memory_durability_excludes_faults_on_all_nodes() {
         let all = steps(&args("--minutes 120 --durability memory"), 4);
         assert!(all.iter().all(|step| !step.fault.name().ends_with("-all")));
+    }
+
+    #[test]
+    fn the_storage_mix_has_only_kills_and_power_cuts() {
+        let all = steps(&args("--minutes 30 --storage-mix"), 3);
+        let seen: BTreeSet<&str> = all.iter().map(|step| step.fault.name()).collect();
+        assert_eq!(seen, BTreeSet::from(["kill", "kill-all", "power-cut", "power-cut-all"]));
     }
 
     #[test]
