@@ -47,6 +47,7 @@ mod offline_replicas;
 mod process_crash;
 mod produce_command;
 mod producer_bound;
+mod protected_topics;
 mod quorum;
 mod reference;
 mod registry;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::broker_values::BrokerValues;
+use crate::topic_list::TopicList;
 
 /// `millrace.balancer.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub struct BalancerConfig {
     pub cooldown_ms: i64,
     pub operator_hold_ms: i64,
     pub disk_reserve_percent: u32,
-    excluded_topics: Vec<String>,
+    excluded_topics: TopicList,
 }
 
 impl BalancerConfig {
@@ -54,15 +55,12 @@ impl BalancerConfig {
             cooldown_ms: number("millrace.balancer.cooldown.ms"),
             operator_hold_ms: number("millrace.balancer.operator.hold.ms"),
             disk_reserve_percent: number("millrace.balancer.disk.reserve.percent") as u32,
-            excluded_topics: broker.list("millrace.balancer.exclude.topics"),
+            excluded_topics: TopicList::of(broker, "millrace.balancer.exclude.topics"),
         }
     }
 
     /// Whether the balancer never moves partitions of this topic.
     pub fn excludes(&self, topic: &str) -> bool {
-        self.excluded_topics.iter().any(|excluded| match excluded.strip_suffix('*') {
-            Some(prefix) => topic.starts_with(prefix),
-            None => topic == excluded,
-        })
+        self.excluded_topics.matches(topic)
     }
 }

@@ -7,12 +7,13 @@ use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
     FormatVersion, Image, Link, LinkRecord, LinkSettings, MetadataRecord, Mirror, MirrorState,
+    ProtectedTopics,
 };
 use runtime::time::timeout;
 
 use crate::settings::{BOOTSTRAP, CONNECTION_KEYS, PREFIX, Settings};
 use crate::source::{Pool, Source};
-use crate::sync::{NewTopics, discover, wanted_names};
+use crate::sync::{NewTopics, SkipCause, discover, wanted_names};
 use crate::{LinkError, LinkShard};
 
 const LINKS_MAX: usize = 64;
@@ -149,7 +150,8 @@ impl Definition {
         }
         let Change { records: created, response: skipped } = topics.decide(image, &link);
         let mut skipped = skipped.into_iter();
-        if let Some(topic) = skipped.find(|it| it.is_failure || settings.topics.has_name(&it.name))
+        if let Some(topic) =
+            skipped.find(|it| it.cause == SkipCause::Failure || settings.topics.has_name(&it.name))
         {
             return Err(LinkError::Invalid(topic.reason));
         }
@@ -171,14 +173,18 @@ pub fn delete(image: &Image, name: &str, with_topics: bool) -> Change<Result<(),
     as_change(known_link(image, name).and_then(|_| {
         let mirrors =
             image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);
-        let mut records: Vec<_> =
-            mirrors.map(|(topic, _)| MetadataRecord::DeleteTopic { topic }).collect();
-        if !records.is_empty() && !with_topics {
+        let topics: Vec<_> = mirrors.filter_map(|(id, _)| image.topic_by_id(id)).collect();
+        if !topics.is_empty() && !with_topics {
             return Err(LinkError::Invalid(format!(
                 "link {name} has {} topic(s) that are not promoted; promote them first, or delete \
                  them too with --delete-topics",
-                records.len()
+                topics.len()
             )));
+        }
+        let (protected, mut records) = (ProtectedTopics::of(image), Vec::new());
+        for topic in topics {
+            protected.check_deletion(topic).map_err(|it| LinkError::Invalid(it.to_string()))?;
+            records.push(MetadataRecord::DeleteTopic { topic: topic.id });
         }
         records.push(MetadataRecord::Link(LinkRecord::RemoveLink { name: name.to_owned() }));
         Ok(records)

@@ -23,6 +23,7 @@ mod links;
 mod nodes;
 mod offline_replicas;
 mod placement;
+mod protected_topics;
 mod reassignment;
 mod record;
 mod record_version;
@@ -54,6 +55,7 @@ pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use placement::{
     Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, replica_lists,
 };
+pub use protected_topics::{ProtectedTopicError, ProtectedTopics, SCHEMAS_TOPIC};
 pub use reassignment::{Reassignment, ReassignmentState, Reassignments};
 pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,

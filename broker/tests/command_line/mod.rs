@@ -3,5 +3,6 @@
 mod administration;
 mod diagnostics;
 mod links;
+mod protected_topics;
 mod records;
 mod shell;

@@ -31,11 +31,13 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
             yield_if_slice_used().await;
         }
     }
+    let protected = view.protected_topics();
     let mut orders = Vec::new();
     let mut topics = Vec::with_capacity(wanted.len());
     for (t, (name, offsets)) in wanted.into_iter().enumerate() {
         yield_if_slice_used().await;
         let known = view.topic(Operation::Delete, name);
+        let is_protected = known.is_ok_and(|topic| protected.check_deletion(&topic).is_err());
         let mut partitions = Vec::with_capacity(offsets.len());
         for (p, (index, offset)) in offsets.into_iter().enumerate() {
             yield_if_slice_used().await;
@@ -43,6 +45,7 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
                 Err(error) => error.code(),
                 Ok((true, _)) => ErrorCode::InvalidTopicException,
                 Ok((false, None)) => ErrorCode::UnknownTopicOrPartition,
+                Ok((false, Some(_))) if is_protected => ErrorCode::PolicyViolation,
                 Ok((false, Some(partition))) => {
                     orders.push((partition, ((t, p), offset)));
                     ErrorCode::None

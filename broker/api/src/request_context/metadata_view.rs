@@ -160,6 +160,10 @@ impl MetadataView<'_> {
         }
     }
 
+    pub fn protected_topics(&self) -> metadata::ProtectedTopics {
+        metadata::ProtectedTopics::of(&self.image)
+    }
+
     /// The index of the last metadata entry in the image. Access can change only when this does.
     pub fn index(&self) -> u64 {
         self.image.index

@@ -1,7 +1,7 @@
 //! Millrace's own keys. Sizes are bytes, times carry their unit in the name.
 
 use crate::key::{Key, boolean, int, list, long, password, string};
-use crate::key_format::KeyFormat::{V1, V5};
+use crate::key_format::KeyFormat::{V1, V5, V7};
 use crate::validator::Validator::{AtLeast, Between, OneOf};
 
 /// The simulator's workloads are too small to reach the limits of a real budget.
@@ -37,6 +37,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("On how many directories of log.dirs each shard writes its WAL. With 1, the node stops when a drive that holds a WAL fails."),
     boolean("millrace.log.dirs.discard.lost", V5).default("false").dynamic()
         .applied("Whether a partition whose only records were on a replaced or removed drive continues at its end offset without them, instead of staying offline."),
+    list("millrace.protected.topics", V7).default("").dynamic()
+        .applied("Topics that cannot be deleted or trimmed, in addition to _schemas and the internal topics. A name that ends with * is a prefix, and !NAME lifts the protection of one topic."),
     long("millrace.wal.file.bytes", V1).default("134217728").valid(Between(1 << 20, 1 << 34))
         .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
     int("millrace.extent.min.bytes", V1).default("262144").valid(Between(0, 1 << 25))

@@ -14,7 +14,7 @@ use cluster::Change;
 use config::{
     AlterOp, Alteration, DynamicScope, GroupOverrides, InvalidConfig, TopicOverrides, Warning,
 };
-use metadata::{ConfigChange, ConfigResource, Image, MetadataRecord};
+use metadata::{ConfigChange, ConfigResource, Image, MetadataRecord, ProtectedTopics};
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -295,6 +295,12 @@ fn altered(
             let after = TopicOverrides::from_stored(from.clone()).altered(alterations)?;
             let before = TopicOverrides::from_stored(before.clone());
             overrides::check_topic(image, &before, &after)?;
+            ProtectedTopics::check_overrides(
+                image,
+                resource::topic(image, &requested.name)?,
+                &after,
+            )
+            .map_err(|error| ApiError::new(ErrorCode::PolicyViolation, error.to_string()))?;
             warnings.extend(after.warnings(&before));
             after.as_map().clone()
         }

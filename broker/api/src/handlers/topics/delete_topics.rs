@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
-use metadata::{Image, MetadataRecord, Topic, TopicId};
+use metadata::{Image, MetadataRecord, ProtectedTopics, Topic, TopicId};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -92,6 +92,7 @@ pub(super) fn decide(
     requested: &[DeleteTopicState],
 ) -> Change<Vec<DeletableTopicResult>> {
     let (mut records, mut response) = (Vec::new(), Vec::new());
+    let protected = ProtectedTopics::of(image);
     let mut deleted = BTreeSet::new();
     let mut repeated = BTreeSet::new();
     let mut times: BTreeMap<_, usize> = BTreeMap::new();
@@ -109,6 +110,10 @@ pub(super) fn decide(
             true => Err(duplicate(state)),
             false => find(image, state),
         };
+        let found = found.and_then(|topic| match protected.check_deletion(topic) {
+            Ok(()) => Ok(topic),
+            Err(error) => Err(ApiError::new(ErrorCode::PolicyViolation, error.to_string())),
+        });
         let found = found.and_then(|topic| match deleted.insert(topic.id) {
             true => Ok(topic),
             false => Err(ApiError::new(

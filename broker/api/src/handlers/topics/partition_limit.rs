@@ -6,13 +6,11 @@
 use config::NodeConfig;
 use metadata::{
     INTERNAL_TOPICS, Image, PartitionLimitError, PartitionRecord, PartitionRoom, Placer,
+    SCHEMAS_TOPIC,
 };
 use protocol::ErrorCode;
 
 use super::{ApiError, NEW_PARTITIONS_MAX};
-
-/// The schema registry's topic, which has one partition.
-const SCHEMAS_TOPIC: &str = "_schemas";
 
 impl From<PartitionLimitError> for ApiError {
     fn from(error: PartitionLimitError) -> ApiError {
