@@ -3,7 +3,8 @@
 //!
 //! A record is archived only after its dead letter is acknowledged, so a failure may duplicate a
 //! dead letter but not lose one. Kafka gives up after five attempts. Here only a topic that cannot
-//! take the records without an operator's action makes them be dropped.
+//! take the records without an operator's action makes them be dropped. A batch that the topic
+//! rejects is halved until the letter at fault is alone, so that only this one is dropped.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -44,13 +45,28 @@ pub(crate) fn start(hosted: &Rc<Hosted>) {
 
 async fn run(hosted: Rc<Hosted>) {
     let metrics = &hosted.shard.metrics;
+    let mut letters_max = LETTERS_MAX;
     loop {
         let waiting = hosted.update(|machine, _| {
-            machine.dead_letters().flat_map(Letter::each_of).take(LETTERS_MAX).collect::<Vec<_>>()
+            machine.dead_letters().flat_map(Letter::each_of).take(letters_max).collect::<Vec<_>>()
         });
         let Some(mut letters) = waiting.filter(|letters| !letters.is_empty()) else { break };
-        match write(&hosted, &mut letters).await {
-            Ok(()) => metrics.share_dead_letters.add(letters.len() as u64),
+        let written = match destination(&hosted).await {
+            Ok((config, topic)) => match write(&hosted, &config, &topic, &mut letters).await {
+                Err(Failure::Permanent(_)) if letters.len() > 1 => {
+                    letters_max = letters.len() / 2;
+                    task::yield_now().await;
+                    continue;
+                }
+                written => written,
+            },
+            Err(failure) => Err(failure),
+        };
+        match written {
+            Ok(()) => {
+                metrics.share_dead_letters.add(letters.len() as u64);
+                letters_max = (letters_max * 2).min(LETTERS_MAX);
+            }
             Err(Failure::Retriable) if Mutant::ShareDeadLetterDropped.is_on() => {}
             Err(Failure::Retriable) => {
                 sleep(RETRY_PAUSE).await;
@@ -58,10 +74,7 @@ async fn run(hosted: Rc<Hosted>) {
             }
             Err(Failure::Permanent(reason)) => {
                 metrics.share_dead_letters_dropped.add(letters.len() as u64);
-                if hosted.shard.dead_letter_log.is_due(LOG_INTERVAL) {
-                    let group = &*hosted.group_id;
-                    tracing::error!(?group, ?reason, "dropping the dead letters of a share group");
-                }
+                log_dropped(&hosted, &letters, &reason);
             }
         }
         let offsets = letters.iter().map(|letter| (letter.offset, letter.offset));
@@ -71,11 +84,35 @@ async fn run(hosted: Rc<Hosted>) {
     hosted.is_writing_dead_letters.set(false);
 }
 
-/// Writes one batch, and truncates `letters` to those in it.
-async fn write(hosted: &Hosted, letters: &mut Vec<Letter>) -> Result<(), Failure> {
+fn log_dropped(hosted: &Hosted, letters: &[Letter], reason: &str) {
+    if hosted.shard.dead_letter_log.is_due(LOG_INTERVAL) {
+        let image = hosted.shard.replicas.image();
+        tracing::error!(
+            group = ?hosted.group_id,
+            topic = image.topic_by_id(hosted.id.topic).map(|topic| &*topic.name),
+            partition = hosted.id.index,
+            first_offset = letters.first().map(|letter| letter.offset),
+            count = letters.len(),
+            ?reason,
+            "dropping the dead letters of a share group"
+        );
+    }
+}
+
+async fn destination(hosted: &Hosted) -> Result<(DeadLetterConfig, Arc<Topic>), Failure> {
     let unset = || Failure::Permanent("errors.deadletterqueue.topic.name was removed".to_owned());
     let config = hosted.config().dead_letters.clone().ok_or_else(unset)?;
     let topic = topic(&hosted.shard, &config).await?;
+    Ok((config, topic))
+}
+
+/// Writes one batch, and truncates `letters` to those in it.
+async fn write(
+    hosted: &Hosted,
+    config: &DeadLetterConfig,
+    topic: &Topic,
+    letters: &mut Vec<Letter>,
+) -> Result<(), Failure> {
     let bytes_max = topic.config.max_message_bytes;
     let batch = dead_letter_batch::build(hosted, letters, config.copies_record, bytes_max).await?;
     let index = hosted.id.index % topic.partitions.len() as i32;

@@ -113,6 +113,8 @@ async fn store_changes(hosted: &Rc<Hosted>, epochs: Epochs) -> ShareGroupError {
                 Err(ShareError::FencedLeaderEpoch | ShareError::FencedStateEpoch) => {
                     return ShareGroupError::Fenced;
                 }
+                // The state topic was deleted.
+                Err(ShareError::Uninitialized) => return ShareGroupError::Fenced,
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         } else if until_expiry.is_none() && !has_dead_letters && hosted.idle_time() > IDLE_TIME_MAX

@@ -1,5 +1,6 @@
 //! Deliveries, sessions, offsets and dead letters on one node with two shards.
 
+use client::{Codec, NewRecord};
 use protocol::ErrorCode;
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -9,8 +10,10 @@ use protocol::messages::*;
 use tempfile::TempDir;
 
 use super::consumer::*;
+use crate::node::address::own_host;
 use crate::node::records::{create, write};
 use crate::node::requests::{alter_broker, delete_records, known, name, text};
+use crate::node::segments::metric;
 use crate::node::{Node, eventually};
 
 const SETTINGS: [&str; 5] = [
@@ -23,8 +26,12 @@ const SETTINGS: [&str; 5] = [
 
 /// A node with 20 records in `t`, and a group that starts at the first of them.
 fn start() -> (TempDir, Node) {
+    start_with(&[])
+}
+
+fn start_with(settings: &[&str]) -> (TempDir, Node) {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 2, &SETTINGS);
+    let node = Node::start(data.path(), 2, &[&SETTINGS, settings].concat());
     create(&node, "t", 1, &[]);
     write(&node, "t", 0, 20, 2);
     configure(&mut node.connect(), "share.auto.offset.reset", "earliest");
@@ -158,4 +165,50 @@ fn rejected_and_exhausted_records_go_to_a_usable_dead_letter_topic() {
         (letters[1].key.clone(), letters[1].value.clone()),
         (Some("2".into()), Some("2 ".into()))
     );
+}
+
+#[test]
+fn a_share_group_starts_again_after_the_state_topic_is_deleted_on_purpose() {
+    let (_data, node) = start();
+    let mut a = Consumer::new(node.connect(), "a");
+    assert_eq!(a.acquire(), [(0, 9, 1)]);
+    let delete = || node.client().delete_topic("__share_group_state");
+    assert_eq!(delete().unwrap_err().code(), Some(ErrorCode::PolicyViolation));
+    let lifted = alter_broker(&node, "", "millrace.protected.topics", "!__share_group_state");
+    assert_eq!(lifted, ErrorCode::None);
+    delete().unwrap();
+    // The first acknowledgement finds that the state is gone.
+    assert_ne!(a.acknowledge(&[(0, 9, ACCEPT)]), ErrorCode::None);
+    assert_eq!(a.acquire(), [(0, 9, 1)]);
+    assert_eq!(a.acknowledge(&[(0, 9, ACCEPT)]), ErrorCode::None);
+    assert_eq!(position(&mut node.connect()), Some((10, 10)));
+}
+
+#[test]
+fn a_dead_letter_that_the_topic_rejects_is_dropped_without_its_neighbours() {
+    let http = format!("{}:9644", own_host());
+    let (_data, node) = start_with(&[&format!("millrace.metrics.listen={http}")]);
+    let enabled = ("errors.deadletterqueue.group.enable", "true");
+    create(&node, "dlq.t", 1, &[enabled, ("cleanup.policy", "compact")]);
+    let mut admin = node.connect();
+    configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t");
+    configure(&mut admin, "errors.deadletterqueue.copy.record.enable", "true");
+    let mut client = node.client();
+    let mut writer = client.writer("t", None, Codec::None).unwrap();
+    writer.write(&NewRecord { value: Some("no key".into()), ..Default::default() }).unwrap();
+    writer.flush().unwrap();
+    write(&node, "t", 21, 25, 2);
+
+    let mut a = Consumer::new(node.connect(), "a");
+    a.request.max_records = 25;
+    let mut end = 0;
+    while end < 25 {
+        end = a.acquire().last().unwrap().1 + 1;
+    }
+    assert_eq!(a.acknowledge(&[(0, 14, ACCEPT), (15, 24, REJECT)]), ErrorCode::None);
+    eventually("the records to be archived", || (position(&mut admin)?.0 == 25).then_some(()));
+    let keys = dead_letters(&mut node.client(), 9).into_iter().map(|it| it.key.unwrap());
+    let keys: Vec<_> = keys.map(|key| String::from_utf8_lossy(&key).into_owned()).collect();
+    assert_eq!(keys.join(" "), "15 16 17 18 19 21 22 23 24");
+    assert_eq!(metric(&http, "share_dead_letters_dropped_total"), 1.0);
 }
