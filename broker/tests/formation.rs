@@ -153,6 +153,25 @@ fn a_majority_founds_a_cluster_when_the_operator_follows_the_advice_for_it() {
     assert_eq!(members(&all[2]).0, BTreeSet::from([1, 2, 3]));
 }
 
+#[test]
+fn the_founders_of_a_cluster_are_ready_only_at_the_latest_format_version() {
+    for (founders, setting) in [(3, ""), (2, "\nmillrace.quorum.found.with.majority=true")] {
+        let dir = tempfile::tempdir().unwrap();
+        let all = places(dir.path(), &[1, 2, 3]);
+        let quorum = voters(&all) + setting;
+        let start = |place: &Place| {
+            let node = place.start(&quorum);
+            assert!(!node.connect().awaits_format_version().unwrap(), "node {}", place.id);
+            node
+        };
+        std::thread::scope(|scope| {
+            let starting =
+                Vec::from_iter(all[..founders].iter().map(|it| scope.spawn(|| start(it))));
+            let _nodes = Vec::from_iter(starting.into_iter().map(|it| it.join().unwrap()));
+        });
+    }
+}
+
 /// Stops three nodes, gives each a new address, and expects all of them back in sync.
 fn all_nodes_move(first: fn(&[Place]) -> Vec<Node>, quorum: fn(&[Place]) -> String) {
     let dir = tempfile::tempdir().unwrap();

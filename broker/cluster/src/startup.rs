@@ -1,6 +1,7 @@
 //! The steps of a node's startup that involve the metadata group.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use context::{Sharded, host_name};
 use futures_util::future::LocalBoxFuture;
@@ -10,12 +11,14 @@ use metadata::{
 };
 use raft_group::{GroupError, Membership, RaftIndex};
 use replica::replica_of;
+use runtime::Mutant;
 use runtime::task::Class;
 use server::Listener;
 
 use crate::balancing::run_balancer_loop;
 use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
+use crate::upgrade::finalize_at_founding;
 
 /// Why a node could not take its place in the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +91,11 @@ impl<'a> Startup<'a> {
             let endpoints = self.endpoints(bound).await;
             self.shard.spawn(Class::Background, run_balancer_loop);
             if self.shard.cluster().is_some() {
-                return self.shard.registration().join_cluster(endpoints).await;
+                self.shard.registration().join_cluster(endpoints).await?;
+                if self.shard.node.config.auto_finalize_format && self.is_founding() {
+                    finalize_at_founding(self.shard).await;
+                }
+                return Ok(());
             }
             // For moves between shards. In a cluster the driver runs from the start.
             self.shard.spawn(Class::Latency, |shard| async move {
@@ -119,6 +126,13 @@ impl<'a> Startup<'a> {
             let changed = self.shard.controller().change_metadata(register).await;
             changed.map_err(|e| StartError::Metadata(e.to_string()))
         })
+    }
+
+    /// Whether the cluster may be new: nothing has used it yet, as far as the metadata shows.
+    fn is_founding(self) -> bool {
+        self.shard.metadata_writer().latest().topics().next().is_none()
+            && !self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
+            && !Mutant::ReadyBeforeFinalized.is_on()
     }
 
     /// Advertised endpoints: as configured, else the bound address, else this host's name. A

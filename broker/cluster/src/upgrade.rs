@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId};
 use replica::node_of;
 use rpc::{CallError, CallFailure, PeerId};
-use runtime::time::sleep;
+use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
 use crate::messages::decode_call;
@@ -24,6 +24,9 @@ use crate::shard::ClusterShard;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a starting node waits for a member that does not respond, and how often it asks.
+const FOUNDER_WAIT_MAX: Duration = Duration::from_secs(10);
+const FOUNDER_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The response to [`BuiltInMethod::FormatSupport`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -53,6 +56,9 @@ pub enum Trigger {
     /// A node that needs the version is registering. Voters that have never registered are not
     /// waited for: they may be waiting for the same thing.
     Registration,
+    /// Like `Automatic`, in a cluster that was founded without some of its voters. A member that
+    /// has never registered and does not respond is no founder, and is not waited for.
+    FoundedByMajority,
 }
 
 /// Why a version was not finalized.
@@ -97,7 +103,9 @@ pub async fn finalize(
     let support = join_all(nodes.iter().map(|node| poll(&shard, *node))).await;
     for (node, support) in nodes.into_iter().zip(support) {
         // The node that needs the version does not hold it back itself.
-        if (node, trigger) != (image.node, Trigger::Registration) {
+        let is_waiting = (node, trigger) == (image.node, Trigger::Registration);
+        let is_absent = support.is_none() && !polled.contains_key(&node);
+        if !(is_waiting || is_absent && trigger == Trigger::FoundedByMajority) {
             check(node, support, version, trigger)?;
         }
     }
@@ -136,6 +144,37 @@ pub async fn run_auto_finalize_loop(shard: Rc<ClusterShard>) {
             }
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Finalizes the highest version that all nodes support, before a node of a new cluster serves.
+/// Clients would otherwise get errors that they do not retry, such as INVALID_CONFIG for a tiered
+/// topic. A node that has turned automatic finalization off ends the wait, as does one that is down.
+pub(crate) async fn finalize_at_founding(shard: &Rc<ClusterShard>) {
+    let trigger = match shard.node.config.quorum.bootstraps_with_majority {
+        true => Trigger::FoundedByMajority,
+        false => Trigger::Automatic,
+    };
+    let (began, mut version) = (Instant::now(), FormatVersion::LATEST);
+    loop {
+        let Err(reason) = finalize(shard.clone(), version, trigger).await else { return };
+        let may_pass = match reason {
+            UpgradeError::TooOld { latest, .. } => {
+                version = latest;
+                continue;
+            }
+            UpgradeError::Manual { .. } | UpgradeError::Commit(ChangeError::Stopping) => false,
+            UpgradeError::Unreachable { node } => {
+                let image = shard.metadata_writer().latest();
+                let is_fenced = image.nodes.get(&NodeId(node)).is_some_and(|node| node.fenced);
+                !is_fenced && began.elapsed() < FOUNDER_WAIT_MAX
+            }
+            UpgradeError::NodesChanged | UpgradeError::Commit(ChangeError::NotController) => true,
+        };
+        if !may_pass {
+            return tracing::info!(%version, %reason, "serving before the format version is finalized");
+        }
+        sleep(FOUNDER_RETRY_DELAY).await;
     }
 }
 
