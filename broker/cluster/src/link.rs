@@ -431,7 +431,9 @@ impl<'a> PeerLink<'a> {
     async fn run_tick_loop(self) {
         loop {
             sleep(TICK).await;
-            self.shard.raft.tick();
+            for group in self.shard.raft.tick() {
+                self.shard.replicas.leadership().wake_fetches(group);
+            }
         }
     }
 }

@@ -9,6 +9,9 @@
 //! uncommitted proposals are rolled back at once, and their waiters learn that the outcome is
 //! unknown.
 //!
+//! A follower serves reads only while it follows. Otherwise it would respond with no records and no
+//! error while the others continue without it, and a consumer would have no reason to leave.
+//!
 //! Metadata and data travel in different logs, so a follower may receive batches of a partition
 //! that it does not know yet. A leader whose metadata is newer than the index it last announced
 //! therefore first writes the new index to the group's log (a `Control` entry of 8 bytes). A
@@ -24,7 +27,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use metadata::{Image, METADATA_GROUP, NodeId, RaftGroupId};
+use metadata::{Image, METADATA_GROUP, NodeId, Offset, RaftGroupId};
 use raft_group::{
     Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
 };
@@ -34,6 +37,7 @@ use storage::wal::FRAME_ALIGNMENT;
 
 use crate::append_error::AppendError;
 use crate::apply::apply_entry;
+use crate::partition::PartitionState;
 use crate::shard::{Partition, ReplicaShard};
 
 /// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
@@ -115,6 +119,30 @@ impl LeaderTracker<'_> {
     /// a later term, especially after this node was starved of CPU.
     pub fn leads_in(self, group: RaftGroupId, term: u64) -> bool {
         self.shard.leadership.led.borrow().get(&group) == Some(&term)
+    }
+
+    /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
+    /// nothing more for the consumer and its leader does not count it as in sync.
+    pub(crate) fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
+        let is_out_of_sync = || {
+            let image = self.shard.image.borrow();
+            image.groups.get(&state.group).is_some_and(|it| !it.in_sync().contains(&image.node))
+        };
+        // Beyond the high watermark, the fetch ends with an error of its own.
+        let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
+        self.is_leaderless(state.group)
+            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
+    }
+
+    pub(crate) fn is_leaderless(self, group: RaftGroupId) -> bool {
+        self.shard.raft.is_leaderless(group) && !Mutant::LeaderlessReplicaServes.is_on()
+    }
+
+    /// Wakes the fetches that wait on a group which has become leaderless, so that they fail.
+    pub fn wake_fetches(self, group: RaftGroupId) {
+        for partition in self.shard.owned_in(group) {
+            partition.state.borrow_mut_untracked().waiters.wake_fetches();
+        }
     }
 
     pub(crate) fn must_hold(self, committed: &Committed) -> bool {

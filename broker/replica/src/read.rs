@@ -7,7 +7,7 @@
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
 //! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
-//! the log ends.
+//! the log ends. A follower that may be cut off rejects the read instead (`leadership.rs`).
 //!
 //! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
 //! the limits; every other batch fits both its partition's limit and the rest of the request's.
@@ -202,6 +202,9 @@ impl PartitionReader<'_> {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
+            if !state.leads && self.shard.leadership().would_hold_consumer(&state, part.offset) {
+                return Err(ReadError::NotLeader);
+            }
             let mut read = empty_read(&state);
             read.diverging = diverging(&state, part)?;
             if read.diverging.is_some() {

@@ -47,7 +47,7 @@ impl Watcher<'_> {
 
     /// Starts watching `parts`. Resolves at their first update or after `Watcher::end_watch`;
     /// resolves immediately if a high watermark has changed since the fetch saw it or a partition
-    /// is gone.
+    /// is gone or leaderless.
     ///
     /// The watch is registered by the call, not by the first poll, so an end message sent right
     /// after it always finds it.
@@ -63,7 +63,8 @@ impl Watcher<'_> {
                 break;
             };
             let mut state = partition.state.borrow_mut_untracked();
-            if state.high_watermark() != seen.0 {
+            let is_cut_off = !state.leads && self.shard.leadership().is_leaderless(state.group);
+            if state.high_watermark() != seen.0 || is_cut_off {
                 signal.fire();
                 break;
             }

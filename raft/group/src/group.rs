@@ -105,6 +105,8 @@ pub(crate) struct Group {
     pub(crate) installing: Option<Installing>,
     /// Ticks since snapshot offers were last repeated.
     pub(crate) offer_ticks: usize,
+    /// Ticks since this replica last knew a leader.
+    pub(crate) leaderless_ticks: usize,
     /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
@@ -181,6 +183,7 @@ impl Group {
             copying: None,
             installing: None,
             offer_ticks: 0,
+            leaderless_ticks: 0,
             memory: HeldInMemory::default(),
             lost: None,
             copies: ReplicaAckRequests::default(),
@@ -300,6 +303,11 @@ impl Group {
         Some(ReplicaId(self.raft.leader_id)).filter(|leader| leader.0 != 0)
     }
 
+    /// Whether no leader has been known for an election timeout, which outlasts a failover.
+    pub fn is_leaderless(&self) -> bool {
+        self.leader().is_none() && self.leaderless_ticks >= self.raft.election_timeout()
+    }
+
     pub fn term(&self) -> Term {
         Term(self.raft.term)
     }
@@ -334,6 +342,10 @@ impl Group {
 
     /// Advances the group's clock. A leader without peers does not need it.
     pub fn tick<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
+        self.leaderless_ticks = match self.leader() {
+            Some(_) => 0,
+            None => self.leaderless_ticks.saturating_add(1),
+        };
         if self.is_leader() && !self.has_peers() {
             return Ok(());
         }

@@ -248,14 +248,18 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Advances the clock of all groups by one tick. Single-member groups do not need ticks.
-    pub fn tick(&self) {
+    /// Returns the groups that have just become [leaderless](Self::is_leaderless).
+    pub fn tick(&self) -> Vec<RaftGroupId> {
         let mut state = self.state.borrow_mut();
-        if state.failed.is_none()
-            && let Err(error) = state.tick(&*self.wal)
-        {
-            state.fail(error);
-        }
+        let ticked = if state.failed.is_none() { state.tick(&*self.wal) } else { Ok(Vec::new()) };
         self.work.notify_one();
+        ticked.map_err(|error| state.fail(error)).unwrap_or_default()
+    }
+
+    /// Whether this replica has known no leader for an election timeout, so that it may be cut off
+    /// from a majority that continues without it.
+    pub fn is_leaderless(&self, raft_group: RaftGroupId) -> bool {
+        self.state.borrow().group(raft_group).is_some_and(|group| group.is_leaderless())
     }
 
     /// Builds the Raft part of the shard's checkpoint, covering all groups. `flushed` gives each

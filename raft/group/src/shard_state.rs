@@ -263,13 +263,16 @@ impl ShardState {
         Ok(())
     }
 
-    pub fn tick<W: FrameLog>(&mut self, wal: &W) -> Result<(), WalError> {
+    pub fn tick<W: FrameLog>(&mut self, wal: &W) -> Result<Vec<RaftGroupId>, WalError> {
         self.ticks_writing += u32::from(self.writing);
         let live = self.groups.values_mut().filter(|group| group.removed.is_none());
+        let mut leaderless = Vec::new();
         for group in live {
+            let was_leaderless = group.is_leaderless();
             group.tick(wal, &mut self.out)?;
+            leaderless.extend((group.is_leaderless() && !was_leaderless).then_some(group.id));
         }
-        Ok(())
+        Ok(leaderless)
     }
 
     /// Records an event just before its delivery. After `Ready`, the broker may open windows.

@@ -1,6 +1,7 @@
 //! Integration tests of `raft_group`, in one binary: each further binary costs a link step.
 
 mod crash;
+mod leaderless;
 mod lost_entries;
 mod members;
 mod node;
