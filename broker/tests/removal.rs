@@ -72,7 +72,7 @@ fn a_live_node_is_drained_removed_as_voter_and_unregistered_when_it_stops() {
         message.contains("drained and not a voter") && message.contains("stop it"),
         "{message}"
     );
-    assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2]));
+    assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 4]), "node 4 has taken its place");
     assert_eq!(holders(&all[0], "t"), BTreeSet::from([1, 2, 4]));
     write(&all[0], "t", 20..40);
     let mut removal = begin_removal(&all[1], 3);

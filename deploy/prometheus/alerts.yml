@@ -31,6 +31,27 @@ groups:
         annotations:
           summary: "{{ $value }} node(s) are fenced."
           runbook: docs/operate/runbooks.md#millracenodesfenced
+      - alert: MillraceNodeStale
+        expr: millrace_metadata_stale > 0 unless millrace_metadata_unreachable > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not hear from the leaders of some partitions."
+          runbook: docs/operate/runbooks.md#millracenodestale
+      - alert: MillraceTooFewVoters
+        expr: max by (job) (millrace_metadata_voters_missing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata quorum lacks {{ $value }} voter(s), and tolerates fewer failures than intended."
+          runbook: docs/operate/runbooks.md#millracetoofewvoters
+      - alert: MillraceTooFewReplicas
+        expr: max by (job) (millrace_partitions_lacking_replicas) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partition(s) have fewer replicas than before the recovery."
+          runbook: docs/operate/runbooks.md#millracetoofewreplicas
       - alert: MillracePartitionsWithoutLeader
         expr: max by (job) (millrace_partitions_without_leader) > 0
         for: 1m

@@ -43,6 +43,37 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="MillraceNodesFenced",job="m"}', value: 1}]
+  - name: MillraceNodeStale
+    interval: 1m
+    input_series:
+      - {series: 'millrace_metadata_stale{job="m",instance="a"}', values: 1x60}
+      - {series: 'millrace_metadata_unreachable{job="m",instance="a"}', values: 0x60}
+      - {series: 'millrace_metadata_stale{job="m",instance="b"}', values: 0x19 1 0x40}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceNodeStale",instance="a",job="m"}', value: 1}]
+  - name: MillraceTooFewVoters
+    interval: 1m
+    input_series:
+      - {series: 'millrace_metadata_voters_missing{job="m",instance="a"}', values: 1x60}
+      - {series: 'millrace_metadata_voters_missing{job="m",instance="b"}', values: 0x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceTooFewVoters",job="m"}', value: 1}]
+  - name: MillraceTooFewReplicas
+    interval: 1m
+    input_series:
+      - {series: 'millrace_partitions_lacking_replicas{job="m",instance="a"}', values: 6x60}
+      - {series: 'millrace_partitions_lacking_replicas{job="m",instance="b"}', values: 6x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceTooFewReplicas",job="m"}', value: 1}]
   - name: MillracePartitionsWithoutLeader
     interval: 1m
     input_series:

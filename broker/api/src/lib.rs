@@ -15,6 +15,7 @@ mod rejections;
 mod request_context;
 mod service;
 mod shard;
+mod stale_clients;
 mod table;
 mod topic_rights;
 mod unsupported;

@@ -81,7 +81,7 @@ api_table! {
     Metadata => raw_boxed(metadata::handle),
     OffsetCommit => decoded(groups::offset_commit::handle),
     OffsetFetch => decoded(groups::offset_fetch::handle),
-    FindCoordinator => decoded(groups::find_coordinator::handle),
+    FindCoordinator => raw_boxed(groups::find_coordinator::handle),
     JoinGroup => deferred(groups::join_group::handle),
     Heartbeat => decoded(groups::heartbeat::handle),
     LeaveGroup => decoded(groups::leave_group::handle),

@@ -12,6 +12,7 @@
 //! - `registration.rs`, `unregistration.rs`: a node registers its identity and addresses, and is
 //!   rejected if its id belongs to another directory;
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
+//! - `redundancy.rs`: the intended numbers of voters and replicas; `health.rs`: the nodes' problems;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
 //!   and unfenced when it returns;
@@ -48,6 +49,7 @@ mod formation;
 mod founding;
 #[cfg(test)]
 mod golden_tests;
+mod health;
 mod isr;
 mod isr_monitor;
 mod leader_log_start;
@@ -69,6 +71,7 @@ mod producer_ids;
 mod quorum;
 mod reassignment;
 mod recent_metadata;
+mod redundancy;
 mod registration;
 mod remote_copy;
 mod repair;
@@ -87,6 +90,7 @@ pub use balancing::{BalancerReport, MoveReport, describe_balancer, operator_hold
 pub use catch_up::ReplicaCopier;
 pub use change::ChangeLeases;
 pub use formation::ClusterFormation;
+pub use health::{HealthReport, collect_health};
 pub use isr_monitor::IsrTracker;
 pub use leaders::GroupLeaders;
 pub use link::{PeerLink, PeerTransport};

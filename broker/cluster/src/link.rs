@@ -35,6 +35,7 @@ use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
 use crate::messages::{HEARTBEAT, Heartbeat, LEADERS, RAFT, decode, encode};
 use crate::methods::BuiltInMethod;
+use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 use crate::upgrade::FormatSupport;
@@ -354,6 +355,7 @@ impl<'a> PeerLink<'a> {
                 self.shard
                     .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
                 task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
+                task::spawn(Class::Background, run_redundancy_loop(self.shard.clone())).detach();
                 let announce = offline_announcer::run_announcer_loop(self.shard.clone());
                 task::spawn(Class::Latency, announce).detach();
                 self.shard.spawn(Class::Latency, |shard| async move {
@@ -413,6 +415,7 @@ impl<'a> PeerLink<'a> {
                 | MetadataRecord::Capacity(_)
                 | MetadataRecord::Balancer(_)
                 | MetadataRecord::Link(_)
+                | MetadataRecord::Redundancy(_)
                 | MetadataRecord::Drive(_)
                 | MetadataRecord::Remote(_) => {}
             }

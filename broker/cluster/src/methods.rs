@@ -139,5 +139,7 @@ method_enum! {
         MeasureLoad = 240,
         /// The balancer's state.
         DescribeBalancer = 241,
+        /// A node's problems, for the health check.
+        NodeHealth = 281,
     }
 }

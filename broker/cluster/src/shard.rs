@@ -67,6 +67,7 @@ impl ClusterShard {
         shard.calls().register::<MeasureLoad>();
         shard.calls().register::<DescribeBalancer>();
         shard.calls().register::<FindSchemaIds>();
+        shard.calls().register::<crate::health::NodeHealth>();
         shard.calls().register::<crate::remote_copy::RemoteSegments>();
         shard
     }

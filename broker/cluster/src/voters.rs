@@ -29,7 +29,9 @@ use serde::{Deserialize, Serialize};
 
 use self::roll_call::RollCall;
 use crate::messages::{decode_call, encode};
+use crate::metadata_writer::Change;
 use crate::methods::BuiltInMethod;
+use crate::redundancy::intent_record;
 use crate::shard::ClusterShard;
 
 /// Upper limit for the timeout of a voter change.
@@ -46,7 +48,7 @@ const JOIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval at which a node checks whether it should become a voter.
 const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// More voters slow down every change and add no useful fault tolerance.
-const VOTERS_MAX: usize = 5;
+pub(crate) const VOTERS_MAX: usize = 5;
 /// How long a node that has joined may take to register before its learner is removed.
 const JOINING_MAX: Duration = Duration::from_secs(30);
 
@@ -242,6 +244,7 @@ impl Voters<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
+        self.record_intent(true).await?;
         let has_come = |members: &Membership| members.voters.contains(&replica);
         self.change_members(MemberChange::AddVoter(replica), has_come).await
     }
@@ -285,11 +288,25 @@ impl Voters<'_> {
             self.transfer_metadata_leadership(&responding).await;
             return Err(VoterChangeError::NotLeader);
         }
+        self.record_intent(false).await?;
         let step = match link {
             Some(_) => MemberChange::AddLearner(replica),
             None => MemberChange::Remove(replica),
         };
         self.change_members(step, |members| !members.has_voter(replica)).await
+    }
+
+    /// Records how many voters the quorum is meant to have, before one is added or removed.
+    async fn record_intent(self, add: bool) -> Result<(), VoterChangeError> {
+        let voters = self.led_metadata()?.membership.voters.len();
+        if intent_record(&self.shard.metadata_writer().latest(), voters, add).is_none() {
+            return Ok(());
+        }
+        let change = move |image: &Image| Change {
+            records: Vec::from_iter(intent_record(image, voters, add)),
+            response: (),
+        };
+        self.shard.controller().change_here(change).await.map_err(|_| VoterChangeError::NotLeader)
     }
 
     /// Waits until a majority of the voters other than `replica` has responded, and returns those

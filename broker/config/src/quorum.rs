@@ -31,6 +31,8 @@ pub struct Quorum {
     pub standalone: bool,
     /// A voter with an empty data directory bootstraps the cluster without waiting for all voters.
     pub bootstraps_with_majority: bool,
+    /// `process.roles` includes `controller`, so the node may be chosen to replace a voter.
+    pub is_controller: bool,
     /// A node that is not a metadata voter adds itself to the voters (KIP-853).
     pub auto_join: bool,
     /// The bind address for other nodes; `None` in a single-node cluster.
@@ -122,6 +124,7 @@ pub(crate) fn resolve(
         bootstrap,
         standalone,
         bootstraps_with_majority,
+        is_controller,
         auto_join,
         peer_listener,
         peer_advertised,

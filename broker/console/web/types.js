@@ -39,6 +39,9 @@
 /**
  * @typedef {object} Overview
  * @property {?number} controller
+ * @property {boolean} stale
+ * @property {number[]} staleNodes
+ * @property {{kind: string, message: string, affected: string[]}[]} problems
  * @property {number} topics
  * @property {number} partitions
  * @property {number} underReplicated
@@ -55,13 +58,14 @@
  * @property {boolean} compacted
  * @property {number} partitions
  * @property {number} replication
+ * @property {?number} intendedReplication
  * @property {number} underReplicated
  * @property {number} leaderless
  * @property {?number} bytes
  * @property {?number} records
  */
 /** @typedef {{partition: number, leader: ?number, replicas: number[], inSync: number[], startOffset: ?number, endOffset: ?number, bytes: ?number}} Partition */
-/** @typedef {{topic: Topic, partitions: Partition[]}} TopicDetails */
+/** @typedef {{topic: Topic, partitions: Partition[], stale: boolean}} TopicDetails */
 /** @typedef {{name: string, value: ?string, source: string, doc: ?string}} Config */
 
 /** @typedef {{size: number, truncated: boolean, text?: string, base64?: string, schema?: {id: number, json: string}, schemaError?: string}} Field */

@@ -283,6 +283,10 @@ shard_metrics! {
         isr_lag_bytes,
         /// Raft groups that copy data which is no longer in their leader's log.
         raft_groups_catching_up,
+        /// Voters of the metadata quorum, as far as this node knows.
+        metadata_voters,
+        /// Voters that the metadata quorum lacks to tolerate as many failures as intended.
+        metadata_voters_missing,
         /// Replicas on this node that are offline.
         replicas_offline,
         /// Bytes in the spill logs of offline replicas.

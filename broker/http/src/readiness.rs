@@ -6,6 +6,7 @@
 //! load balancer.
 
 use context::NodeMetrics;
+use metadata::staleness::lacks_metadata_leader;
 use metadata::{Image, PartitionId, RaftGroupId, RaftGroupView};
 
 /// Most partitions that a reason lists by name.
@@ -71,11 +72,6 @@ fn reasons_in(image: &Image) -> Vec<NotReady> {
         reasons.push(NotReady::OutOfSync { count, examples: names.join(", ") });
     }
     reasons
-}
-
-/// Whether this is a node of a cluster that knows no metadata leader.
-pub(crate) fn lacks_metadata_leader(image: &Image) -> bool {
-    image.controller.is_none() && image.nodes.values().any(|node| node.link.is_some())
 }
 
 /// The number of partitions whose replica on this node has to catch up.

@@ -6,9 +6,10 @@
 //! `OfflinePartitionsCount`, `LeaderCount`, `FencedBrokerCount`, `ActiveControllerCount` and
 //! `current-leader` of its `raft-metrics`.
 
-use metadata::Image;
+use metadata::staleness::{lacks_metadata_leader, may_be_stale, working_leader};
+use metadata::{Image, Redundancy};
 
-use crate::readiness::{count_out_of_sync, lacks_metadata_leader};
+use crate::readiness::count_out_of_sync;
 
 /// Replica health, counted over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct ReplicaHealth {
     pub under_min_in_sync: u64,
     /// Partitions in the whole cluster that have no leader.
     pub without_leader: u64,
+    /// Partitions in the whole cluster that have yet to regain their replication factor.
+    pub lacking_replicas: u64,
     /// Replicas on this node that have to catch up.
     pub out_of_sync: u64,
     /// Nodes that are fenced.
@@ -29,6 +32,8 @@ pub struct ReplicaHealth {
     pub metadata_leader: u64,
     /// 1 if this node knows no metadata leader, so its view of other nodes is stale.
     pub metadata_unreachable: u64,
+    /// 1 if other nodes may know metadata or leaders that this node does not.
+    pub metadata_stale: u64,
 }
 
 impl ReplicaHealth {
@@ -40,6 +45,8 @@ impl ReplicaHealth {
             nodes_fenced: fenced as u64,
             metadata_leader: u64::from(is_alone || image.controller == Some(image.node)),
             metadata_unreachable: u64::from(lacks_metadata_leader(image)),
+            metadata_stale: u64::from(may_be_stale(image)),
+            lacking_replicas: Redundancy::all_lacking(image).count() as u64,
             out_of_sync: count_out_of_sync(image) as u64,
             ..ReplicaHealth::default()
         };
@@ -47,12 +54,7 @@ impl ReplicaHealth {
             let least = usize::try_from(topic.config.min_insync_replicas).unwrap_or(1);
             let indexes = 0..topic.partitions.len() as i32;
             for placement in indexes.filter_map(|index| image.placement(topic, index)) {
-                let id = placement.group;
-                // Without a metadata majority, a dead leader is never fenced.
-                let is_lost = image.silent_leaders.contains(&id)
-                    || health.metadata_unreachable > 0 && image.suspected_leaders.contains_key(&id);
-                let works = |node: &_| *node == image.node || !is_lost;
-                let Some(leader) = image.serving_leader(&placement).filter(works) else {
+                let Some(leader) = working_leader(image, &placement) else {
                     health.without_leader += 1;
                     continue;
                 };
@@ -69,7 +71,7 @@ impl ReplicaHealth {
     }
 
     /// The name, help text and value of each gauge.
-    pub fn gauges(&self) -> [(&'static str, &'static str, u64); 8] {
+    pub fn gauges(&self) -> [(&'static str, &'static str, u64); 10] {
         [
             ("partitions_led", "Partitions that this node leads", self.led),
             (
@@ -86,6 +88,16 @@ impl ReplicaHealth {
                 "partitions_without_leader",
                 "Partitions in the cluster without a working leader, as far as this node knows",
                 self.without_leader,
+            ),
+            (
+                "partitions_lacking_replicas",
+                "Partitions in the cluster with fewer replicas than before a recovery",
+                self.lacking_replicas,
+            ),
+            (
+                "metadata_stale",
+                "1 while other nodes may know metadata or partition leaders that this node does not",
+                self.metadata_stale,
             ),
             (
                 "replicas_out_of_sync",

@@ -72,6 +72,8 @@ pub struct Image {
     pub(crate) partition_limits: OrdMap<NodeId, u32>,
     /// What the balancer owns or must leave alone.
     pub balancer: crate::BalancerState,
+    /// How many voters and replicas the cluster is meant to have.
+    pub redundancy: crate::Redundancy,
     /// Links to other clusters, and their mirror topics.
     pub links: crate::Links,
     /// The cluster's directory in the object store, once it has had a tiered topic.
@@ -164,6 +166,7 @@ impl Image {
             reassignments: Reassignments::default(),
             partition_limits: OrdMap::new(),
             balancer: Default::default(),
+            redundancy: Default::default(),
             links: Default::default(),
             remote_directory: None,
             has_shard_endpoints: false,
@@ -336,6 +339,7 @@ impl Image {
             }
             MetadataRecord::Link(link) => link.apply_to(self).map_err(contradiction)?,
             MetadataRecord::Drive(record) => record.apply_to(self),
+            MetadataRecord::Redundancy(record) => record.apply_to(self),
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
@@ -397,6 +401,7 @@ impl Image {
                 self.topics.remove(*topic);
                 self.reassignments.forget_topic(*topic);
                 self.balancer.forget_topic(*topic);
+                self.redundancy.forget_topic(*topic);
                 self.links.forget_topic(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {

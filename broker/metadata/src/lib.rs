@@ -27,10 +27,12 @@ mod protected_topics;
 mod reassignment;
 mod record;
 mod record_version;
+mod redundancy;
 mod remote;
 mod slots;
 mod snapshot;
 mod snapshot_encoder;
+pub mod staleness;
 mod stored_configs;
 mod topic_copy;
 mod topics;
@@ -53,7 +55,8 @@ pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use placement::{
-    Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, replica_lists,
+    Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, raise_replication,
+    replica_lists,
 };
 pub use protected_topics::{ProtectedTopicError, ProtectedTopics, SCHEMAS_TOPIC};
 pub use reassignment::{Reassignment, ReassignmentState, Reassignments};
@@ -61,6 +64,7 @@ pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,
     encode_records,
 };
+pub use redundancy::{Redundancy, RedundancyRecord};
 pub use remote::RemoteRecord;
 pub use slots::Slots;
 pub use snapshot_encoder::SnapshotEncoder;

@@ -174,6 +174,8 @@ pub enum MetadataRecord {
     Drive(DriveRecord),
     /// Tiered storage.
     Remote(crate::RemoteRecord),
+    /// Changes how many voters or replicas the cluster is meant to have.
+    Redundancy(crate::RedundancyRecord),
 }
 
 /// The registration of a node in a cluster of several nodes.

@@ -9,7 +9,7 @@ use security::SecurityRecord;
 
 use crate::{
     BalancerRecord, CapacityRecord, ConfigResource, CopyRecord, CopyWriter, DriveRecord,
-    FormatVersion, LinkRecord, MetadataRecord, Mirror, MirrorState, RemoteRecord,
+    FormatVersion, LinkRecord, MetadataRecord, Mirror, MirrorState, RedundancyRecord, RemoteRecord,
 };
 
 impl MetadataRecord {
@@ -72,6 +72,9 @@ impl MetadataRecord {
                     }
                 },
             },
+            Self::Redundancy(
+                RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },
+            ) => FormatVersion::V7,
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
         }

@@ -49,6 +49,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         groups,
         reassignments,
         balancer,
+        redundancy,
         links,
         configs,
         security,
@@ -96,6 +97,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
 
     let mut after = reassignments.to_records();
     after.extend(balancer.to_records());
+    after.extend(redundancy.to_records());
     after.extend(links.to_records().map(MetadataRecord::Link));
     after.extend(configs.to_records());
     if !runtime::Mutant::SecurityNotInSnapshot.is_on() {

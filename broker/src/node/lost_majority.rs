@@ -12,6 +12,8 @@
 //! Kept: everything on this node, committed or not. A partition that was being reassigned to this
 //! node continues with the data copied so far, since no other replica remains.
 //!
+//! Topics regain their replication factors when nodes join (`broker/cluster/src/redundancy.rs`).
+//!
 //! Terms jump ahead, so leader epochs never decrease. The other nodes' directories must not rejoin
 //! (`Image::check_directory`); new nodes join in the usual way.
 
@@ -27,12 +29,12 @@ use config::NodeConfig;
 use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::{
-    Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId,
-    ReassignmentState,
+    FormatVersion, Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord,
+    RaftGroupId, ReassignmentState, RedundancyRecord,
 };
 use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
 use replica::{RecoveredLog, newest_logs, node_of, recovery};
-use runtime::fs;
+use runtime::{Mutant, fs};
 
 use super::BootError;
 use crate::node::shard::Shard;
@@ -59,6 +61,8 @@ pub struct RecoveryReport {
     arriving: Vec<String>,
     /// Partitions without a replica here.
     lost: Vec<String>,
+    /// Whether the format version can record the replication factors.
+    keeps_factors: bool,
 }
 
 impl RecoveryReport {
@@ -110,6 +114,14 @@ impl fmt::Display for RecoveryReport {
             let (count, named) = count_and_names(&self.lost);
             writeln!(f, "lost entirely: {count} partitions have no replica here: {named}")?;
         }
+        let remedy = match self.keeps_factors {
+            true => "topics regain their replication factors when enough nodes have joined",
+            false => {
+                "raise the replication factors with `millrace topic alter --replication`, because \
+                 millrace.format.auto.finalize=false keeps the cluster from recording them"
+            }
+        };
+        writeln!(f, "every partition is left with one replica; {remedy}")?;
         write!(
             f,
             "the data directories of the abandoned nodes must not be used again; new nodes join \
@@ -155,7 +167,8 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
             }
         }
     }
-    Ok(build_report(&writer.latest(), &groups, &newest_logs(logs), identity.cluster_id))
+    let (image, logs) = (writer.latest(), newest_logs(logs));
+    Ok(build_report(&image, &groups, &logs, identity.cluster_id, config.auto_finalize_format))
 }
 
 fn build_report(
@@ -163,6 +176,7 @@ fn build_report(
     found: &[RecoveredGroup],
     logs: &BTreeMap<PartitionId, RecoveredLog>,
     cluster_id: String,
+    auto_finalize: bool,
 ) -> RecoveryReport {
     let partitions = |group: RaftGroupId| image.partitions().count(group);
     let describe = |group: &RecoveredGroup| {
@@ -191,6 +205,7 @@ fn build_report(
         groups: found.iter().map(describe).collect(),
         arriving,
         lost,
+        keeps_factors: auto_finalize || image.format_version() >= FormatVersion::V7,
     }
 }
 
@@ -221,7 +236,11 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     }))
     .await;
     let copied: BTreeMap<PartitionId, i32> = copied.into_iter().flatten().collect();
-    let change = move |image: &Image| Change { records: records(image, &copied), response: () };
+    let auto_finalize = shard.node.config.auto_finalize_format;
+    let change = move |image: &Image| {
+        let records = [records(image, &copied), factor_records(image, auto_finalize)].concat();
+        Change { records, response: () }
+    };
     let changed = shard.cluster.controller().change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
@@ -290,6 +309,30 @@ fn records(image: &Image, copied: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRe
     records
 }
 
+/// The records that make topics regain the replicas that `image` still assigns to them. They follow
+/// those that expel the other nodes, after which no older build can object to the format version.
+fn factor_records(image: &Image, auto_finalize: bool) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    if image.format_version() < FormatVersion::V7 {
+        if !auto_finalize {
+            return records;
+        }
+        records.push(MetadataRecord::FinalizeFormat { version: FormatVersion::LATEST });
+    }
+    for topic in image.topics().filter(|_| !Mutant::RecoveryForgetsFactor.is_on()) {
+        let replicas = |(index, partition): (i32, &PartitionRecord)| {
+            let moving = image.reassignment_of(PartitionId { topic: topic.id, index });
+            image.voters(moving.map_or(partition.group, |moving| moving.to)).len()
+        };
+        let factor = (0..).zip(topic.partitions.iter()).map(replicas).max().unwrap_or(0);
+        // A repeated or a second recovery finds fewer replicas than the first.
+        if factor > image.redundancy.factor(topic.id).unwrap_or(1) {
+            records.push(RedundancyRecord::regain(topic.id, factor));
+        }
+    }
+    records
+}
+
 /// The partition's record in the target group of its reassignment.
 fn taken_over(image: &Image, moving: &ReassignmentState, epoch: i32) -> PartitionRecord {
     let term = Term(image.groups.get(&moving.to).map_or(0, |to| to.term));
@@ -330,6 +373,17 @@ mod tests {
         }
         records.iter().for_each(|record| image.apply(record).unwrap());
         image
+    }
+
+    #[test]
+    fn the_replication_factor_is_recorded_once_and_only_if_the_format_version_may_rise() {
+        let mut image = image();
+        assert_eq!(factor_records(&image, false), []);
+        for _ in 0..2 {
+            let all = [records(&image, &BTreeMap::new()), factor_records(&image, true)].concat();
+            image.apply_all(&all).unwrap();
+            assert_eq!(image.redundancy.factor(TOPIC), Some(2));
+        }
     }
 
     #[test]

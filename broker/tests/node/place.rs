@@ -103,6 +103,23 @@ impl Place {
     }
 }
 
+/// Runs `millrace ARGS -o json` through one node, whatever its exit code.
+pub fn command_json(asked: &Place, args: &[&str]) -> serde_json::Value {
+    let mut command = Command::new(binary());
+    let output = command.args(args).args(["-o", "json", "-b", &asked.address()]).output();
+    let output = output.expect("the binary runs");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("no JSON in {output:?}"))
+}
+
+/// Waits until `millrace cluster health` reports exactly these kinds of problem through a node.
+pub fn wait_for_problems(asked: &Place, expected: &[&str]) -> serde_json::Value {
+    eventually(&format!("the problems are {expected:?}"), || {
+        let problems = command_json(asked, &["cluster", "health"])["problems"].take();
+        let kinds = problems.as_array()?.iter().filter_map(|problem| problem["kind"].as_str());
+        kinds.eq(expected.iter().copied()).then(|| problems.clone())
+    })
+}
+
 pub fn sentence(output: Output) -> String {
     assert!(!output.status.success(), "the command unexpectedly succeeded");
     let stderr = String::from_utf8(output.stderr).expect("text");

@@ -16,6 +16,7 @@ pub mod codec;
 pub mod copy;
 pub mod fetch;
 pub mod guard;
+pub mod health;
 pub mod link;
 pub mod matrix;
 pub mod messages;

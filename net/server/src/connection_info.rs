@@ -46,6 +46,8 @@ pub struct ConnectionInfo {
     pub accepted: Instant,
     /// The software name and version from the client's first ApiVersions request that has them.
     pub client_software: std::cell::OnceCell<(String, String)>,
+    /// Since when the service has responded with metadata that may be stale.
+    pub stale_since: Cell<Option<Instant>>,
     /// `None` until the client has authenticated.
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
@@ -82,6 +84,7 @@ impl ConnectionInfo {
             entrance,
             accepted: Instant::now(),
             client_software: Default::default(),
+            stale_since: Cell::new(None),
             identity: RefCell::default(),
             converted: RefCell::default(),
             slow_write: Cell::new(None),
@@ -112,6 +115,7 @@ impl ConnectionInfo {
             entrance: Entrance::SharedPort,
             accepted: sent.accepted,
             client_software: sent.client_software,
+            stale_since: Cell::new(None),
             identity: RefCell::new(sent.identity.map(Rc::new)),
             converted: RefCell::default(),
             slow_write: Cell::new(sent.slow_write),

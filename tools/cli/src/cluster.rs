@@ -50,8 +50,9 @@ pub enum Command {
     },
     /// Check the cluster; exit with 1 and list the problems if it is not healthy
     ///
-    /// Problems are: no metadata majority, fenced or unreachable nodes, offline or under-replicated
-    /// partitions, and offline replicas.
+    /// Problems are: no metadata majority; fenced, unreachable or cut-off nodes; offline or
+    /// under-replicated partitions; offline replicas; fewer voters or replicas than intended; and
+    /// what the nodes report themselves.
     #[command(after_help = examples!("millrace cluster health --wait 60"))]
     Health(health::Args),
     /// Read and change the dynamic configuration of the nodes
@@ -78,7 +79,7 @@ pub enum Command {
     ///
     /// Stop the node when the command asks you to. The command can be interrupted and repeated at
     /// any time. To replace a dead node, start a new one with a different node.id, then remove the
-    /// dead one.
+    /// dead one. A node with the controller role takes the place of a removed voter.
     #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
     /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be

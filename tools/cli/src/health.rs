@@ -1,16 +1,18 @@
 //! `millrace cluster health`: reports the problems of a cluster, and fails if there are any.
 //!
-//! Uses the Kafka protocol only. One node's metadata can be stale, so the command also confirms the
-//! metadata majority and connects to every node that is listed as alive.
+//! One node's metadata can be stale, so the command moves to a node that is current, confirms the
+//! metadata majority, and connects to every node that is listed as alive. It adds what the nodes
+//! report themselves.
 
 use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
+use crate::health_report::{HealthReport, Problem};
 use crate::output::{json, lines, note};
 use crate::progress;
 use anyhow::{Result, bail};
 use client::{
-    Client, ClientError, Connection, DiskSpace, ErrorCode, Node, PartitionStatus, Partitions,
-    Registered, Security,
+    Client, ClientError, Connection, DiskSpace, ErrorCode, Health, Node, PartitionStatus,
+    Partitions, Registered, Security,
 };
 use serde_json::{Value, json};
 use std::thread;
@@ -40,15 +42,7 @@ struct Observation {
     diagnosis: Option<String>,
     low_on_space: Vec<i32>,
     partitions: Vec<PartitionStatus>,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Problem {
-    /// A stable name for scripts.
-    kind: &'static str,
-    message: String,
-    /// The nodes, partitions or replicas concerned.
-    affected: Vec<String>,
+    reported: HealthReport,
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -64,7 +58,7 @@ pub fn run(args: &Args) -> Result<()> {
             }
             Err(error @ ClientError::Address { .. }) => return Err(error.into()),
             Err(error) => {
-                let (kind, message) = ("unreachable-bootstrap", error.to_string());
+                let (kind, message) = ("unreachable-bootstrap".to_owned(), error.to_string());
                 (Observation::default(), vec![Problem { kind, message, affected: Vec::new() }])
             }
         };
@@ -86,10 +80,12 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn observe(client: &mut Client) -> Result<Observation, ClientError> {
+    Health::of(client).use_current_node()?;
     let (has_majority, controllers) = match client.dedicated_controllers() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => (false, Vec::new()),
         controllers => (true, controllers?),
     };
+    let reported = HealthReport::fetch(client)?;
     let registered = client.registered_nodes()?;
     let mut partitions = client.partition_statuses()?;
     // As in Kafka, a replica that a reassignment is still adding does not make its partition
@@ -125,6 +121,7 @@ fn observe(client: &mut Client) -> Result<Observation, ClientError> {
         unreachable: [unreachable, not_alive(&controllers)].concat(),
         low_on_space,
         partitions,
+        reported,
     })
 }
 
@@ -160,7 +157,7 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
     let mut problems = Vec::new();
     if !seen.has_majority {
         let message = "no majority of the metadata voters responds; other findings may be stale";
-        let (kind, message) = ("no-metadata-majority", message.to_owned());
+        let (kind, message) = ("no-metadata-majority".to_owned(), message.to_owned());
         problems.push(Problem { kind, message, affected: Vec::new() });
     }
     let ids = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<_>>();
@@ -178,9 +175,13 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
         .partitions
         .iter()
         .flat_map(|it| it.offline.iter().map(move |node| format!("{} on node {node}", name(it))));
+    // Without a majority every node is stale, and a node that is down is named as such.
+    let mut stale = seen.reported.stale_nodes.clone();
+    stale.retain(|node| seen.has_majority && is_up(node) && !seen.fenced.contains(node));
     for (kind, what, affected) in [
         ("fenced-nodes", "fenced nodes", ids(&seen.fenced)),
         ("unreachable-nodes", "nodes that do not respond", ids(&seen.unreachable)),
+        ("stale-nodes", "nodes that are cut off from other nodes", ids(&stale)),
         ("full-disks", "nodes whose disk is nearly full", ids(&seen.low_on_space)),
         (
             "offline-partitions",
@@ -198,9 +199,10 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
             let examples = affected[..affected.len().min(EXAMPLES_MAX)].join(", ");
             let more = if affected.len() > EXAMPLES_MAX { ", ..." } else { "" };
             let message = format!("{what} ({}): {examples}{more}", affected.len());
-            problems.push(Problem { kind, message, affected });
+            problems.push(Problem { kind: kind.to_owned(), message, affected });
         }
     }
+    problems.extend(seen.reported.problems.iter().cloned());
     problems
 }
 
@@ -266,6 +268,15 @@ mod tests {
             "partitions without a working leader (1): t-1",
             "under-replicated partitions (2): t-0, t-2",
         ];
+        assert_eq!(messages(&seen), expected);
+    }
+
+    #[test]
+    fn a_node_that_clients_reach_and_its_peers_do_not_is_named_as_cut_off() {
+        let mut seen = healthy(0);
+        (seen.reported.stale_nodes, seen.unreachable) = (vec![2, 3], vec![3]);
+        let expected =
+            ["nodes that do not respond (1): 3", "nodes that are cut off from other nodes (1): 2"];
         assert_eq!(messages(&seen), expected);
     }
 

@@ -23,6 +23,7 @@ mod escape;
 mod examples;
 mod group;
 mod health;
+mod health_report;
 mod import;
 mod interrupt;
 mod link;

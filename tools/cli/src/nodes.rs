@@ -3,7 +3,7 @@
 use crate::command::{Connect, Output};
 use crate::output::{json, note, table};
 use anyhow::Result;
-use client::ErrorCode;
+use client::{ErrorCode, Health};
 use serde_json::{Value, json};
 
 struct Row {
@@ -30,6 +30,7 @@ impl Row {
 
 pub fn run(connect: &Connect) -> Result<()> {
     let mut client = connect.client()?;
+    Health::of(&mut client).use_current_node()?;
     let mut registered = client.registered_nodes()?;
     let voters = match client.voters() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => {

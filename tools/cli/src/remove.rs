@@ -1,9 +1,10 @@
 //! `millrace cluster remove`: removes a node from the cluster permanently.
 //!
 //! The order keeps data safe throughout: the node is drained, removed from the metadata voters,
-//! stopped (by the operator) and unregistered. Each step checks the current state and does only
-//! what remains, so the command can be interrupted and repeated. A removal that would leave a
-//! partition or the metadata quorum without a majority is rejected before anything changes.
+//! replaced there by another controller, stopped (by the operator) and unregistered. Each step
+//! checks the current state and does only what remains, so the command can be interrupted and
+//! repeated. A removal that would leave a partition or the metadata quorum without a majority is
+//! rejected before anything changes.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use serde_json::json;
 
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::Connect;
+use crate::health_report::{HealthReport, use_current_node};
 use crate::output::{done, list, note};
 use crate::{plan, progress};
 
@@ -33,12 +35,16 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let (node, output) = (args.node, args.connect.output);
     let mut client = connect_excluding(&mut args.connect.client()?, node)?;
+    use_current_node(&mut client)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
     let voters = client.voters()?;
     // A controller that is not a voter appears in no list; only unregistering it reveals it.
     if !is_known(&mut client, node, &nodes, &voters)?
         && (args.options.dry_run || unregister_if_stopped(&mut client, node)?)
     {
+        if !args.options.dry_run {
+            replace_voters(&mut client, node)?;
+        }
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
         let sentence =
             format!("node {node} is not part of the cluster; its nodes are {}", list(&known));
@@ -56,6 +62,7 @@ pub fn run(args: &Args) -> Result<()> {
         drain_node(&mut client, args)?;
         if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
             client.remove_voter(voter)?;
+            replace_voters(&mut client, node)?;
         }
         if unregister_if_stopped(&mut client, node)? {
             // A topic may have been created on the node since it was drained.
@@ -76,8 +83,14 @@ pub fn run(args: &Args) -> Result<()> {
         }
         sleep(POLL_INTERVAL);
     }
-    let voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
-    if voters.len().is_multiple_of(2) {
+    let (voters, intended) = replace_voters(&mut client, node)?;
+    if voters.len() < intended {
+        note(&format!(
+            "the metadata voters are now nodes {}, which tolerate fewer failures than {intended} \
+             did; start a node with the controller role and repeat this command",
+            list(&voters)
+        ));
+    } else if voters.len().is_multiple_of(2) {
         note(&format!(
             "the metadata voters are now nodes {}; one voter fewer tolerates as many failures, \
              and one more tolerates more (kafka-metadata-quorum add-controller)",
@@ -85,6 +98,30 @@ pub fn run(args: &Args) -> Result<()> {
         ));
     }
     done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
+}
+
+/// Makes other controllers voters until the quorum has its intended size. Returns the voters, and
+/// that size.
+fn replace_voters(client: &mut Client, removed: i32) -> Result<(Vec<i32>, usize)> {
+    let report = HealthReport::fetch(client)?;
+    let mut voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
+    let mut candidates = client.observers()?;
+    candidates.retain(|it| it.id != removed && report.voter_candidates.contains(&it.id));
+    let missing = report.voters_intended.saturating_sub(voters.len());
+    // One more must not turn an odd number into an even one, which fails more easily.
+    let mut added = missing.min(candidates.len());
+    added -= usize::from(added > 0 && (voters.len() + added).is_multiple_of(2));
+    for candidate in candidates.into_iter().take(added) {
+        client.add_voter(candidate)?;
+        voters.push(candidate.id);
+        note(&format!(
+            "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \
+             there instead of node {removed}",
+            candidate.id
+        ));
+    }
+    voters.sort_unstable();
+    Ok((voters, report.voters_intended))
 }
 
 /// Returns false while the node is still alive.

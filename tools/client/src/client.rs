@@ -25,11 +25,11 @@ const TRANSACTION_KEY: i8 = 1;
 
 pub struct Client {
     /// The addresses that the caller gave; nodes may advertise different ones.
-    bootstrap: Vec<String>,
+    pub(crate) bootstrap: Vec<String>,
     /// The address used for requests that any node can serve.
-    home: String,
+    pub(crate) home: String,
     /// Connections by address; a broken one is replaced on its next use.
-    connections: BTreeMap<String, Connection>,
+    pub(crate) connections: BTreeMap<String, Connection>,
     /// Node id to address, from the last metadata.
     addresses: BTreeMap<i32, String>,
     security: Security,

@@ -1,12 +1,17 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
-//! KIP-919, KIP-1073).
+//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`].
 
-use metadata::Broker;
+use cluster::collect_health;
+use context::Sharded;
+use metadata::{Broker, METADATA_SHARD};
+use protocol::health::{Query, set_result};
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::compute;
 
-use crate::request_context::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -29,6 +34,17 @@ pub async fn handle(
             return reject(ErrorCode::UnsupportedEndpointType, message);
         }
     }
+    let result = match Query::of(&request) {
+        None => None,
+        Some(Query::Freshness) => Some(Vec::new()),
+        Some(Query::Report) => match ctx.cluster(Operation::Describe) {
+            Ok(cluster) => {
+                let report = cluster.shard().cluster.on(METADATA_SHARD, collect_health).await;
+                Some(compute(move || serde_json::to_vec(&report).expect("it has only lists")).await)
+            }
+            Err(denied) => return reject(denied.code(), denied.message().to_owned()),
+        },
+    };
     let view = ctx.metadata();
     let brokers = view.brokers().filter(|it| !it.node.fenced || request.include_fenced_brokers);
     let brokers = brokers.map(|Broker { id, node, host, port }| {
@@ -46,6 +62,9 @@ pub async fn handle(
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = ctx.cluster_operations();
+    }
+    if let Some(result) = result {
+        set_result(&mut response, view.freshness(), &result);
     }
     response
 }

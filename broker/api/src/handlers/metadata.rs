@@ -39,6 +39,11 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
             .await;
     }
     ctx.wait_leaders_confirmed().await;
+    let named = request.topics.as_deref().unwrap_or_default().iter();
+    let named = named.map(|it| (it.name.as_deref().map(|name| &**name), it.topic_id));
+    if let Some(reply) = ctx.metadata().dismissal(named) {
+        return reply;
+    }
     let mut topics = TopicList::new(&ctx, request.include_topic_authorized_operations);
     let view = match wanted(&request, ctx.version()).await {
         Wanted::All => topics.push_all().await,

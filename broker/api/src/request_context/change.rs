@@ -133,6 +133,7 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         | MetadataRecord::Copy(_)
         | MetadataRecord::Capacity(_)
         | MetadataRecord::Balancer(_)
+        | MetadataRecord::Redundancy(_)
         | MetadataRecord::Link(_)
         | MetadataRecord::Drive(_)
         | MetadataRecord::Remote(_) => 0,
@@ -203,6 +204,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::Copy(CopyRecord::Begin { .. })
         | MetadataRecord::Capacity(_)
         | MetadataRecord::Balancer(_)
+        | MetadataRecord::Redundancy(_)
         | MetadataRecord::Drive(_)
         | MetadataRecord::Remote(_) => return None,
     })

@@ -5,13 +5,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use metadata::staleness::{has_leaders_in_doubt, is_leader_in_doubt, lacks_metadata_leader};
 use metadata::{Broker, FormatVersion, Image, NodeId, RaftGroupId, Topic, TopicId};
 use protocol::Uuid;
+use protocol::health::Freshness;
 use security::{Operation, Resource};
+use server::Reply;
 
 use super::topic::TopicRef;
 use super::{Authorized, AuthorizedTopic, Denied, RequestContext, Routing};
 use crate::handlers::topics::partition_limit::auto_creation_error;
+use crate::stale_clients;
 
 /// Why a client does not get a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -162,6 +166,36 @@ impl MetadataView<'_> {
 
     pub fn protected_topics(&self) -> metadata::ProtectedTopics {
         metadata::ProtectedTopics::of(&self.image)
+    }
+
+    /// The reply that sends the client to another node, if it has asked this one in vain for too
+    /// long (`stale_clients.rs`). `topics` are names or ids; none stands for the whole cluster.
+    pub fn dismissal<'t>(
+        &self,
+        topics: impl ExactSizeIterator<Item = (Option<&'t str>, Uuid)>,
+    ) -> Option<Reply> {
+        let image = &*self.image;
+        let is_known = |(name, id): (Option<&str>, Uuid)| {
+            let by_id = || image.topic_by_id(TopicId(id.into_bytes()));
+            name.and_then(|name| image.topic(name)).or_else(by_id).is_some_and(|topic| {
+                // A topic that the client may not see counts as missing here too.
+                self.ctx.allows(Operation::Describe, Resource::topic(&topic.name))
+                    && !topic.partitions.iter().any(|it| is_leader_in_doubt(image, it.group))
+            })
+        };
+        let is_affected = || topics.len() == 0 || !{ topics }.all(is_known);
+        stale_clients::dismissal(&self.ctx.connection, image, is_affected)
+    }
+
+    /// How far this view can be trusted.
+    pub fn freshness(&self) -> Freshness {
+        if lacks_metadata_leader(&self.image) {
+            Freshness::NoMetadataLeader
+        } else if has_leaders_in_doubt(&self.image) {
+            Freshness::LeadersInDoubt
+        } else {
+            Freshness::Current
+        }
     }
 
     /// The index of the last metadata entry in the image. Access can change only when this does.

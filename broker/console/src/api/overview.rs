@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use client::Health as HealthRequests;
 use metadata::NodeId;
+use metadata::staleness::{lacks_metadata_leader, may_be_stale, working_leader};
 use security::{Operation, Resource};
 use serde_json::{Value, json};
 
@@ -12,6 +14,8 @@ use crate::error::Result;
 
 pub fn get(call: &Call<'_>) -> Result<Value> {
     call.authorize(Operation::Describe, Resource::CLUSTER)?;
+    let report = HealthRequests::of(&mut call.client()?).report()?.unwrap_or_default();
+    let report: Value = serde_json::from_slice(&report).unwrap_or_default();
     let (recent, image) = (call.console.load.recent(), call.image()?);
     let (mut health, mut partitions) = (Health::default(), 0);
     let (mut replicas, mut led) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::<NodeId, u64>::new());
@@ -19,8 +23,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
         partitions += 1;
         health.count(&image, &placement);
         placement.replicas.iter().for_each(|node| *replicas.entry(*node).or_default() += 1);
-        image
-            .serving_leader(&placement)
+        working_leader(&image, &placement)
             .into_iter()
             .for_each(|it| *led.entry(it).or_default() += 1);
     }
@@ -28,12 +31,14 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
     let controller = if is_alone { Some(image.node) } else { image.controller };
     let nodes = image.nodes.iter().map(|(id, node)| {
         let (address, load) = (node.endpoint(call.console.broker.listener()), recent.nodes.get(id));
+        // Without a metadata leader no node is fenced, so only a response shows that it is online.
+        let is_heard = *id == image.node || load.is_some() || !lacks_metadata_leader(&image);
         json!({
             "id": id.0,
             "address": address.map(|(host, port)| format!("{host}:{port}")),
             "rack": node.rack.as_deref(),
             "broker": node.is_broker,
-            "online": !node.fenced,
+            "online": !node.fenced && is_heard,
             "replicas": replicas.get(id).unwrap_or(&0),
             "offlineReplicas": image.offline.count_on(*id),
             "leaders": led.get(id).unwrap_or(&0),
@@ -45,6 +50,9 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
     });
     Ok(json!({
         "controller": controller.map(|id| id.0),
+        "stale": may_be_stale(&image),
+        "staleNodes": report["stale_nodes"].as_array().unwrap_or(&Vec::new()),
+        "problems": report["problems"].as_array().unwrap_or(&Vec::new()),
         "topics": image.topics().filter(|topic| !topic.internal).count(),
         "partitions": partitions,
         "underReplicated": health.under_replicated,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use client::{ConfigResource, Configs, NewTopic, Partitions};
 use context::node_stats::{LedPartition, Query};
+use metadata::staleness::{may_be_stale, working_leader};
 use metadata::{Image, NodeId, PartitionPlacement, Topic};
 use security::{Operation, Resource};
 use serde::Deserialize;
@@ -21,7 +22,7 @@ pub struct Health {
 
 impl Health {
     pub fn count(&mut self, image: &Image, placement: &PartitionPlacement) {
-        match image.serving_leader(placement) {
+        match working_leader(image, placement) {
             None => self.leaderless += 1,
             Some(_) if placement.in_sync.len() < placement.replicas.len() => {
                 self.under_replicated += 1
@@ -71,6 +72,7 @@ fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
         "replication": replication,
         "underReplicated": health.under_replicated,
         "leaderless": health.leaderless,
+        "intendedReplication": image.redundancy.factor(topic.id),
         "bytes": logs.map(|logs| logs.values().map(|log| log.bytes).sum::<u64>()),
         "records": logs.map(|logs| logs.values().map(records).sum::<i64>()),
     })
@@ -99,7 +101,7 @@ pub fn describe(call: &Call<'_>) -> Result<Value> {
         let log = logs.as_ref().and_then(|logs| logs.get(&placement.id.index));
         json!({
             "partition": placement.id.index,
-            "leader": image.serving_leader(&placement).map(|node| node.0),
+            "leader": working_leader(&image, &placement).map(|node| node.0),
             "replicas": ids(&placement.replicas),
             "inSync": ids(&placement.in_sync),
             "startOffset": log.map(|log| log.start_offset),
@@ -108,7 +110,8 @@ pub fn describe(call: &Call<'_>) -> Result<Value> {
         })
     });
     let partitions: Value = partitions.collect();
-    Ok(json!({ "topic": summary(&image, topic, logs.as_ref()), "partitions": partitions }))
+    let summary = summary(&image, topic, logs.as_ref());
+    Ok(json!({ "topic": summary, "partitions": partitions, "stale": may_be_stale(&image) }))
 }
 
 pub fn create(call: &Call<'_>) -> Result<Value> {

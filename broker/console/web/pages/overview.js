@@ -53,10 +53,11 @@ export function overviewPage(view) {
  * The worst problem comes first.
  * @param {Overview} cluster
  */
-function findProblems({ controller, leaderless, underReplicated, nodes }) {
+function findProblems({ controller, stale, staleNodes, problems, leaderless, underReplicated, nodes }) {
   /** @type {[text: string, tone: Tone][]} */
   const found = [];
-  if (controller === null) found.push(['This node knows no metadata leader, so this page may be outdated. Start a majority of the voters.', 'bad']);
+  if (controller === null) found.push(['This node knows no metadata leader, so this page may be outdated. Open the console of another node, or start a majority of the voters.', 'bad']);
+  else if (stale) found.push(['This node does not hear from all partition leaders, so this page may be outdated.', 'bad']);
   if (leaderless) found.push([`${plural(leaderless, 'partition')} without a leader cannot be read or written.`, 'bad']);
   for (const node of nodes) {
     if (node.diskFull) found.push([`The disk of node ${node.id} is full, and it rejects produce requests.`, 'bad']);
@@ -65,6 +66,8 @@ function findProblems({ controller, leaderless, underReplicated, nodes }) {
     if (!node.online) found.push([`Node ${node.id} is offline.`, 'warn']);
     if (node.offlineReplicas) found.push([`Node ${node.id} has ${plural(node.offlineReplicas, 'offline replica')}.`, 'warn']);
   }
+  if (!stale) for (const id of staleNodes) found.push([`Node ${id} is cut off from other nodes.`, 'warn']);
+  for (const { message } of problems) found.push([`${message.charAt(0).toUpperCase()}${message.slice(1)}.`, 'warn']);
   if (underReplicated) found.push([`Replicas are out of sync in ${plural(underReplicated, 'partition')}.`, 'warn']);
   return found;
 }

@@ -46,12 +46,12 @@ export function topicPage(view) {
     const { topic } = details;
     partitionCount = topic.partitions;
     actions.hidden = false;
-    fill(badges, ...topicBadges(topic));
+    fill(badges, ...topicBadges(topic), ...(details.stale ? [badge('May be outdated', 'bad')] : []));
     summary.set([
       ['Records', count(topic.records)],
       ['Size', bytes(topic.bytes)],
       ['Partitions', count(topic.partitions)],
-      ['Replication factor', count(topic.replication)],
+      ['Replication factor', count(topic.replication) + (topic.intendedReplication ? ` of ${topic.intendedReplication}` : ''), topic.intendedReplication ? 'warn' : ''],
     ]);
     updateTab ??= openTab();
     updateTab(details);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster::Change;
 use context::LogRateLimiter;
-use metadata::{Image, MetadataRecord, PartitionId, Placer, place_partitions};
+use metadata::{Image, MetadataRecord, PartitionId, place_partitions, raise_replication};
 use runtime::time::sleep;
 
 use crate::{Coordinator, CoordinatorRuntime};
@@ -107,35 +107,11 @@ fn can_place(image: &Image, wanted: usize) -> bool {
     image.live_nodes().count() >= wanted && place_partitions(image, 1, wanted).is_some()
 }
 
-/// Reassigns the short partitions to the nodes that a new topic would get, which takes racks and
-/// the balance of leaders into account. A reassignment in progress is left alone.
+/// Reassigns the short partitions. A reassignment in progress is left alone.
 fn reassignments(image: &Image, name: &str, wanted: usize) -> Option<Vec<MetadataRecord>> {
     let mut short = short_partitions(image, name, wanted);
     short.retain(|id| image.reassignment_of(*id).is_none());
-    if short.is_empty() {
-        return None;
-    }
-    let (mut records, targets) = place_partitions(image, short.len(), wanted)?;
-    let mut planned = image.clone();
-    records.iter().try_for_each(|record| planned.apply(record)).ok()?;
-    let mut placer = Placer::new(&planned);
-    let mut moves = Vec::new();
-    for (id, target) in short.into_iter().zip(targets) {
-        let replicas = planned.voters(target.group);
-        if !replicas.iter().all(|node| image.is_live(*node)) {
-            return None;
-        }
-        let to = placer.place_reassignment(image.group_of(id)?, replicas)?;
-        moves.push(MetadataRecord::BeginReassignment {
-            topic: id.topic,
-            index: id.index,
-            to,
-            id: 0,
-        });
-    }
-    records.extend(placer.take_created());
-    records.extend(moves);
-    Some(records)
+    raise_replication(image, &short, wanted, |_| true)
 }
 
 #[cfg(test)]

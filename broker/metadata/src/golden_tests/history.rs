@@ -16,6 +16,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     let mut history: Vec<_> = versions_1_and_2().into_iter().map(owned).collect();
     history.extend(security_history());
     history.extend(version_5().into_iter().map(owned));
+    history.extend(redundancy().into_iter().map(owned));
     history
 }
 
@@ -85,6 +86,17 @@ fn versions_1_and_2() -> Vec<Golden> {
         (RegisterController(broker()), b"\x02\x01\x14\x06\x01\x01r\x01\x01L\x01P\x01h\xac\x02TTTTTTTTTTTTTTTT\x01p\x09\x04\x05\x01"),
         (ExpelNode { node }, b"\x01\x01\x11\x06"),
         (FinalizeFormat { version: FormatVersion::V3 }, b"\x03\x01\x13\x03"),
+    ]
+}
+
+#[rustfmt::skip]
+fn redundancy() -> Vec<Golden> {
+    let replicas = |factor| MetadataRecord::Redundancy(RedundancyRecord::Replicas { topic: TOPIC, factor });
+    vec![
+        (FinalizeFormat { version: FormatVersion::V7 }, b"\x07\x01\x13\x07"),
+        (MetadataRecord::Redundancy(RedundancyRecord::Voters { count: 3 }), b"\x07\x01\x1c\x00\x03"),
+        (replicas(3), b"\x07\x01\x1c\x01TTTTTTTTTTTTTTTT\x03"),
+        (replicas(1), b"\x07\x01\x1c\x01TTTTTTTTTTTTTTTT\x01"),
     ]
 }
 

@@ -8,6 +8,7 @@
 //! assignment adds groups for its list as it needs them.
 
 mod placer;
+mod raise;
 mod replica_lists;
 mod shard_counts;
 mod shard_plan;
@@ -15,5 +16,6 @@ mod shard_plan;
 mod tests;
 
 pub use placer::{Placer, left_over_groups, place_partitions};
+pub use raise::raise_replication;
 pub use replica_lists::replica_lists;
 pub use shard_plan::{ShardMove, plan_shard_moves};

@@ -9,12 +9,13 @@
 
 use super::requests::REQUESTS;
 
-/// Requests with a tagged field of Millrace's own ([`crate::balancing`]). These rows take
-/// precedence over Kafka's.
+/// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::health`]). These
+/// rows take precedence over Kafka's.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (45, 1, 1, "4b<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (46, 0, 0, "4?<80;c<4;4>{}>{10000:1}"),
+    (60, 2, 2, "b1b{10000:1}"),
 ];
 
 /// Fields in the notation above: a whole request, an element, or the rest of either.

@@ -48,6 +48,9 @@ pub fn run(args: &Args) -> Result<()> {
         }
     }
     if let Some(steps) = steps {
+        if steps.is_empty() && !args.dry_run {
+            confirm_replication(&mut client, &args.topic)?;
+        }
         let options = PlanOptions { dry_run: args.dry_run };
         if !cluster::execute(&mut client, &steps, options, output)? && output == Output::Json {
             return Ok(());
@@ -90,6 +93,13 @@ fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan
     let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
     let steps = plan::replicate(&nodes, &assigned, &args.topic, replication.into());
     Ok(Some(steps.map_err(cluster::sentence)?))
+}
+
+/// Assigns a partition the replicas that it has. That ends the cluster's attempts to give the topic
+/// the higher replication factor that it had before a recovery.
+fn confirm_replication(client: &mut Client, topic: &str) -> Result<()> {
+    let first = client.assignments()?.into_iter().find(|it| it.topic == topic);
+    Ok(client.reassign(first.as_slice())?)
 }
 
 fn report(args: &Args) -> Result<()> {

@@ -82,7 +82,9 @@ pub fn run(command: Command) -> Result<()> {
             done(connect.output, &format!("created topic {topic}"), &json!({"created": topic}))
         }
         Command::List { internal, connect } => {
-            let mut topics = connect.client()?.topics()?;
+            let mut client = connect.client()?;
+            crate::health_report::use_current_node(&mut client)?;
+            let mut topics = client.topics()?;
             topics.retain(|topic| internal || !topic.internal);
             describe::print_list(&topics, connect.output)
         }

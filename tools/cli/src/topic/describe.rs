@@ -1,6 +1,7 @@
 //! The output of `millrace topic list|describe`.
 
 use crate::connect::{Connect, Output};
+use crate::health_report::use_current_node;
 use crate::output::{json, lines, list, note, number_or_dash, size_or_dash, table};
 use anyhow::Result;
 use base64::Engine;
@@ -24,11 +25,16 @@ impl Sizes {
 
 pub fn run(topic: &str, connect: &Connect) -> Result<()> {
     let mut client = connect.client()?;
-    let description = client.describe_topic(topic)?;
+    let is_stale = !use_current_node(&mut client)?;
+    let mut description = client.describe_topic(topic)?;
     let unreached = description.partitions.iter().filter(|it| it.leader >= 0 && it.end_offset < 0);
     for leader in unreached.map(|it| it.leader).collect::<BTreeSet<_>>() {
         if let Err(error) = Partitions::of(&mut client).reach(leader) {
             note(&format!("millrace: node {leader}: {error}"));
+            // A node that is stale names the last leader it knew, however long that has been gone.
+            let led =
+                description.partitions.iter_mut().filter(|it| is_stale && it.leader == leader);
+            led.for_each(|partition| partition.leader = -1);
         }
     }
     let leaders: BTreeSet<_> =
@@ -41,7 +47,12 @@ pub fn run(topic: &str, connect: &Connect) -> Result<()> {
             sizes.of_leaders.insert(replica.partition, replica.bytes);
         }
     }
-    print_description(&description, &sizes, connect.output)
+    if connect.output == Output::Json {
+        let mut value = as_json(&description, &sizes);
+        value["stale"] = is_stale.into();
+        return json(&value);
+    }
+    print_description(&description, &sizes)
 }
 
 /// An id as Kafka's tools and logs show it.
@@ -75,10 +86,7 @@ fn known(number: impl Into<i64>) -> Option<i64> {
     Some(number.into()).filter(|number| *number >= 0)
 }
 
-fn print_description(description: &TopicDescription, sizes: &Sizes, output: Output) -> Result<()> {
-    if output == Output::Json {
-        return json(&as_json(description, sizes));
-    }
+fn print_description(description: &TopicDescription, sizes: &Sizes) -> Result<()> {
     let topic = &description.topic;
     let configs = description.configs.iter().map(|c| format!("  {} = {}", c.name, c.value));
     let (id, size) = (kafka_id(topic.id.as_bytes()), size_or_dash(sizes.total()));

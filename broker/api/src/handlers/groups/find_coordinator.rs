@@ -3,13 +3,16 @@
 //! The first request creates the coordinators' internal topic and responds once every shard knows
 //! it, so clients need not retry.
 
+use bytes::Bytes;
 use metadata::NodeId;
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use runtime::task::collect_sliced;
+use server::{MemoryPermit, Reply};
 
 use super::convert::wire;
+use crate::codec::serve;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Denied, Operation, RequestContext, Resource};
 
@@ -21,11 +24,15 @@ const BATCHED_FROM: i16 = 4;
 /// The coordinator's node, host and port, or an error code and message.
 type Found = Result<(NodeId, String, u16), (ErrorCode, &'static str)>;
 
-/// Handles a FindCoordinator request.
-pub async fn handle(
-    ctx: RequestContext,
-    request: FindCoordinatorRequest,
-) -> FindCoordinatorResponse {
+/// Handles a FindCoordinator request, unless the client should ask another node.
+pub async fn handle(ctx: RequestContext, body: Bytes, permit: MemoryPermit) -> Reply {
+    if let Some(reply) = ctx.metadata().dismissal(std::iter::empty()) {
+        return reply;
+    }
+    serve(ctx, body, permit, find_all, |response| Some(&mut response.throttle_time_ms)).await
+}
+
+async fn find_all(ctx: RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let keys = match ctx.version() >= BATCHED_FROM {
         true => &request.coordinator_keys[..],
         false => std::slice::from_ref(&request.key),

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::{Change, operator_holds};
 use metadata::{
     FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId,
+    RedundancyRecord,
 };
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use protocol::messages::alter_partition_reassignments_response::{
@@ -101,6 +102,7 @@ pub(super) fn decide(
     // The request guard has validated the field.
     let mut shards = protocol::balancing::shards(request).unwrap_or_default().into_iter();
     let mut plans: BTreeMap<PartitionId, Plan> = BTreeMap::new();
+    let mut factors = Vec::new();
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -113,6 +115,10 @@ pub(super) fn decide(
             partitions.push(match outcome {
                 Ok((id, plan)) => {
                     plans.insert(id, plan);
+                    if let (Some(list), None) = (&requested.replicas, shard) {
+                        let list: Vec<NodeId> = list.iter().map(|node| NodeId(node.0)).collect();
+                        factors.extend(RedundancyRecord::for_assignment(image, id, &list));
+                    }
                     response
                 }
                 Err(api_error) => response
@@ -133,7 +139,8 @@ pub(super) fn decide(
             .with_error_message(None)
             .with_responses(responses),
     };
-    Change { records: records(image, &mut placer, &plans), response }
+    factors.dedup();
+    Change { records: [records(image, &mut placer, &plans), factors].concat(), response }
 }
 
 /// The error message to send. Kafka sends none with NO_REASSIGNMENT_IN_PROGRESS.

@@ -1,0 +1,164 @@
+//! Collects the problems that only the nodes know, for `millrace cluster health` and the console.
+//!
+//! Lives on: the metadata shard of the node that is asked. It calls every node that is not fenced,
+//! so the report is the same through any node that is not cut off itself.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Problem;
+use futures_util::future::join_all;
+use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, staleness};
+use rpc::PeerId;
+use serde::{Deserialize, Serialize};
+
+use crate::methods::RegisteredMethod;
+use crate::peer_calls::PeerCall;
+use crate::redundancy::QuorumSize;
+use crate::shard::ClusterShard;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Topics that a message names; the problem lists all partitions.
+const EXAMPLES_MAX: usize = 10;
+
+/// The result of `protocol::health::Query::Report`.
+#[derive(Debug, Serialize)]
+pub struct HealthReport {
+    problems: Vec<Problem>,
+    /// Nodes that are not fenced, but did not respond or may have an outdated view.
+    stale_nodes: Vec<i32>,
+    voters_intended: usize,
+    /// Nodes with the controller role that could replace a voter, if they are not voters already.
+    voter_candidates: Vec<i32>,
+}
+
+/// Asks a node for its own state.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeHealth;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeReport {
+    problems: Vec<Problem>,
+    may_be_stale: bool,
+    is_controller: bool,
+    voters_intended: usize,
+}
+
+impl PeerCall for NodeHealth {
+    const METHOD: RegisteredMethod = RegisteredMethod::NodeHealth;
+    type Response = Option<NodeReport>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Option<NodeReport> {
+        (shard.id == METADATA_SHARD).then(|| NodeReport {
+            problems: shard.node.problems.list(),
+            may_be_stale: staleness::may_be_stale(&shard.image()),
+            is_controller: shard.node.config.quorum.is_controller,
+            voters_intended: QuorumSize::of(&shard).intended,
+        })
+    }
+}
+
+/// The problems of the cluster; on the metadata shard. Below format version 7, and without a
+/// metadata leader, it asks no other node.
+pub async fn collect_health(shard: Rc<ClusterShard>) -> HealthReport {
+    let image = shard.image();
+    let asks_others =
+        image.format_version() >= FormatVersion::V7 && !staleness::lacks_metadata_leader(&image);
+    let is_asked = |node: &NodeId| *node == image.node || asks_others && image.is_live(*node);
+    let calls = image.nodes.keys().copied().filter(is_asked).map(async |node| {
+        let peer = PeerId { node: node.0, shard: METADATA_SHARD };
+        (node, shard.calls().call(peer, NodeHealth, CALL_TIMEOUT).await.flatten())
+    });
+    let reports = join_all(calls).await;
+    combine(&shard.image(), QuorumSize::of(&shard), reports)
+}
+
+fn combine(
+    image: &Image,
+    mut size: QuorumSize,
+    reports: Vec<(NodeId, Option<NodeReport>)>,
+) -> HealthReport {
+    let (mut of_nodes, mut stale_nodes, mut voter_candidates) = (vec![], vec![], vec![]);
+    for (node, report) in reports {
+        if report.as_ref().is_none_or(|report| report.may_be_stale) {
+            stale_nodes.push(node.0);
+        }
+        let Some(report) = report else { continue };
+        if report.is_controller && !report.may_be_stale && !image.is_drained(node) {
+            voter_candidates.push(node.0);
+        }
+        size.intended = size.intended.max(report.voters_intended);
+        let name =
+            |it: Problem| Problem { message: format!("node {}: {}", node.0, it.message), ..it };
+        of_nodes.extend(report.problems.into_iter().map(name));
+    }
+    let problems = too_few_voters(size).into_iter().chain(too_few_replicas(image)).chain(of_nodes);
+    let voters_intended = size.intended;
+    HealthReport { problems: problems.collect(), stale_nodes, voters_intended, voter_candidates }
+}
+
+fn too_few_voters(size: QuorumSize) -> Option<Problem> {
+    let QuorumSize { voters, intended } = size;
+    let message = format!(
+        "the metadata quorum has {voters} of {intended} voters, and tolerates {} failed voters \
+         instead of {}; add a voter, or shorten controller.quorum.voters if fewer are intended",
+        voters.saturating_sub(1) / 2,
+        intended / 2
+    );
+    let (kind, affected) = ("too-few-voters".to_owned(), Vec::new());
+    (size.missing() > 0).then_some(Problem { kind, message, affected })
+}
+
+fn too_few_replicas(image: &Image) -> Option<Problem> {
+    let (mut topics, mut affected) = (BTreeMap::new(), Vec::new());
+    for id in Redundancy::all_lacking(image) {
+        let name = &*image.topic_by_id(id.topic)?.name;
+        topics.insert(name, image.redundancy.factor(id.topic)?);
+        affected.push(format!("{name}-{}", id.index));
+    }
+    affected.sort();
+    let examples = topics.iter().take(EXAMPLES_MAX).map(|(name, it)| format!("{name} needs {it}"));
+    let message = format!(
+        "partitions with fewer replicas than before the recovery ({}): {}{}; they regain them once \
+         there are enough nodes, or set a lower factor with `millrace topic alter --replication`",
+        affected.len(),
+        examples.collect::<Vec<_>>().join(", "),
+        if topics.len() > EXAMPLES_MAX { ", ..." } else { "" }
+    );
+    let kind = "too-few-replicas".to_owned();
+    (!affected.is_empty()).then_some(Problem { kind, message, affected })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::messages::encode;
+
+    fn report(voters_intended: usize, may_be_stale: bool) -> NodeReport {
+        let (kind, message) = ("k".to_owned(), "m".to_owned());
+        let problems = vec![Problem { kind, message, affected: vec!["a".to_owned()] }];
+        NodeReport { problems, may_be_stale, is_controller: true, voters_intended }
+    }
+
+    #[test]
+    fn the_call_and_its_response_keep_their_bytes() {
+        assert!(encode(&NodeHealth).is_empty());
+        assert_eq!(encode(&Some(report(3, false)))[..], *b"\x01\x01\x01k\x01m\x01\x01a\0\x01\x03");
+    }
+
+    #[test]
+    fn the_largest_intent_counts_and_a_silent_or_stale_node_is_named_and_is_no_candidate() {
+        let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
+        let image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
+        let reports = [Some(report(1, false)), Some(report(3, true)), None];
+        let reports = (1..).map(NodeId).zip(reports).collect();
+        let health = combine(&image, QuorumSize { voters: 2, intended: 1 }, reports);
+        assert_eq!((health.stale_nodes, health.voter_candidates), (vec![2, 3], vec![1]));
+        let messages = Vec::from_iter(health.problems.iter().map(|it| it.message.as_str()));
+        assert!(messages[0].contains("has 2 of 3 voters, and tolerates 0"), "{messages:?}");
+        assert_eq!(messages[1..], ["node 1: m", "node 2: m"]);
+    }
+}

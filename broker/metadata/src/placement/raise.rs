@@ -1,0 +1,40 @@
+//! Plans the reassignments that raise the replication factor of partitions.
+
+use super::placer::{Placer, place_partitions};
+use crate::ids::{NodeId, PartitionId};
+use crate::image::Image;
+use crate::record::MetadataRecord;
+
+/// Reassigns `partitions` to the nodes that a new topic of `factor` replicas would get, which takes
+/// racks and the balance of leaders into account. A partition is left out unless `has_room` accepts
+/// the nodes that would get a new replica of it. `None` if there are too few live nodes.
+pub fn raise_replication(
+    image: &Image,
+    partitions: &[PartitionId],
+    factor: usize,
+    mut has_room: impl FnMut(Vec<NodeId>) -> bool,
+) -> Option<Vec<MetadataRecord>> {
+    let (mut records, targets) = place_partitions(image, partitions.len(), factor)?;
+    let mut planned = image.clone();
+    planned.apply_all(&records).ok()?;
+    let mut placer = Placer::new(&planned);
+    let mut moves = Vec::new();
+    for (&id, target) in partitions.iter().zip(targets) {
+        let (from, replicas) = (image.group_of(id)?, planned.voters(target.group));
+        if !replicas.iter().all(|node| image.is_live(*node)) {
+            return None;
+        }
+        let added = replicas.iter().copied().filter(|node| !image.voters(from).contains(node));
+        if has_room(added.collect()) {
+            let (PartitionId { topic, index }, to) =
+                (id, placer.place_reassignment(from, replicas)?);
+            moves.push(MetadataRecord::BeginReassignment { topic, index, to, id: 0 });
+        }
+    }
+    if moves.is_empty() {
+        return Some(moves);
+    }
+    records.extend(placer.take_created());
+    records.extend(moves);
+    Some(records)
+}
