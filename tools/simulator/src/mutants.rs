@@ -67,6 +67,14 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::DeletionForgotten, "DeleteRecords is undone by a restart"),
     mutant(Mutant::IndexPointsTooFar, "entries of the offset index point past their batch"),
     mutant(Mutant::DeletedTopicKeepsFiles, "the files of a deleted topic stay"),
+    in_cluster(Mutant::LeaderlessReplicaServes, "a replica that is cut off keeps serving fetches")
+        .with(&[Feature::Isolation]),
+    in_cluster(Mutant::StaleNodeKeepsClients, "a node that is cut off is asked for ever")
+        .with(&[Feature::Isolation]),
+    in_cluster(Mutant::RecoveryForgetsFactor, "topics keep one replica after a recovery")
+        .with(&[Feature::Recovery]),
+    in_cluster(Mutant::ReadyBeforeFinalized, "a new cluster serves at format version 1")
+        .with(&[Feature::Tiered]),
     in_cluster(Mutant::MoveDropsReceivedBytes, "a connection moves without its buffered requests")
         .with(&[Feature::ConnectionMoves]),
     in_cluster(

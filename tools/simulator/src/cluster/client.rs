@@ -142,12 +142,6 @@ impl Client {
                 Err(Some(ErrorCode::TopicAlreadyExists)) => return Ok(()),
                 // Not all nodes are registered yet.
                 Err(Some(ErrorCode::InvalidReplicationFactor)) => sleep(RETRY_PAUSE).await,
-                // The format version is not finalized yet.
-                Err(Some(ErrorCode::InvalidConfig))
-                    if super::tiered::is_tiered(&self.cluster.plan, name) =>
-                {
-                    sleep(RETRY_PAUSE).await
-                }
                 Err(error) => return Err(format!("topic {name} was not created: {error:?}")),
             }
         }

@@ -63,6 +63,10 @@ pub enum Feature {
     ShardDirect,
     /// A topic with one replica, and small batches that bypass the WAL
     Extents,
+    /// A replica is cut off from its peers only, and its consumers must move on
+    Isolation,
+    /// One node recovers from the loss of all others, and new nodes join
+    Recovery,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -85,6 +89,7 @@ impl Feature {
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
+            Feature::Isolation | Feature::Recovery => 30,
             Feature::Drives => 25,
             Feature::Registry => 25,
             Feature::SmallBudget => 20,

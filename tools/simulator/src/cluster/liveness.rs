@@ -27,9 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits until every node is ready and all report the same leader for every partition.
 ///
-/// A node that was isolated reports the old leader until it learns of the new one, and serves
-/// consumers up to its stale high watermark, as a Kafka broker does. Reads during that time prove
-/// nothing about acknowledged records.
+/// A node that was isolated reports the old leader until it learns of the new one, and may briefly
+/// serve consumers up to its stale high watermark. Reads during that time prove nothing about
+/// acknowledged records.
 pub async fn wait_for_leaders(cluster: &Rc<Cluster>) -> Result<(), String> {
     let ready = async {
         while !(0..cluster.nodes.len()).all(|index| cluster.is_ready(index)) {

@@ -265,7 +265,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     drop(watermark_monitors);
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
-    Ok(())
+    super::recovery::run(&cluster).await
 }
 
 /// Scenarios that need a cluster without other clients.
@@ -273,6 +273,7 @@ async fn run_idle_scenarios(cluster: &Rc<Cluster>) -> Result<(), String> {
     let next_value = cluster.next_value.get();
     super::drives::replace_a_drive(cluster).await?;
     wal_tail::run(cluster).await?;
+    super::isolation::run(cluster).await?;
     full_disks::fill_from_outside(cluster).await?;
     full_disks::fill_by_producing(cluster).await?;
     if cluster.next_value.get() > next_value {
@@ -387,9 +388,14 @@ impl Cluster {
 
     /// Starts a node with a random number of shards.
     pub(super) fn start(&self, index: usize) {
+        self.start_with(index, |properties| properties);
+    }
+
+    /// Like [`Cluster::start`], with an edited config file.
+    pub(super) fn start_with(&self, index: usize, edit: impl FnOnce(String) -> String) {
         let shards = 1 + self.below(SHARDS_MAX) as usize;
         let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
-        let text = self.plan.properties(index, &ips, shards);
+        let text = edit(self.plan.properties(index, &ips, shards));
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
         self.check_last_exit(index);
         let context = NodeContext::new(config, shards, |_| ());
