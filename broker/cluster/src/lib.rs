@@ -77,6 +77,7 @@ mod remote_copy;
 mod repair;
 mod replica_events;
 mod replica_reads;
+mod resume_points;
 mod schema_lookup;
 mod services;
 mod shard;

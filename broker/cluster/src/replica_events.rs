@@ -16,11 +16,12 @@ use replica::{
     ReadError, SchemaQuery, node_of,
 };
 use runtime::task::Class;
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
+use storage::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 
 use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
+use crate::resume_points;
 use crate::schema_lookup;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
@@ -155,6 +156,14 @@ impl OtherReplicas for ClusterShard {
     ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>> {
         async move { self.replica_reader().read_from_other_replicas(id, request, failed).await }
             .boxed_local()
+    }
+
+    fn resume_points_elsewhere(
+        self: Rc<Self>,
+        id: PartitionId,
+        offset: i64,
+    ) -> LocalBoxFuture<'static, Result<Vec<ResumePoint>, ReadError>> {
+        async move { resume_points::of_other_replicas(&self, id, offset).await }.boxed_local()
     }
 
     fn aborted_elsewhere(

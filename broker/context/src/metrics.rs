@@ -238,6 +238,10 @@ shard_metrics! {
         remote_slow_requests,
         /// Reads of remote segments that found an object corrupt or missing.
         remote_corrupt_objects,
+        /// Indexes of remote segments that were rebuilt from the segments' records.
+        remote_indexes_rebuilt,
+        /// Offsets that an upload recorded as lost because no replica could read them.
+        remote_lost_offsets,
         /// Checkpoints written.
         checkpoints,
         /// Segments removed by retention.

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
+use storage::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 
 use crate::aborted::AbortQuery;
 use crate::checkpoint_update::MetadataChanges;
@@ -69,6 +69,12 @@ pub trait OtherReplicas {
         request: ReadRequest,
         failed: ReadError,
     ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>>;
+    /// Where each other replica can read at or after `offset`; fails unless all respond.
+    fn resume_points_elsewhere(
+        self: Rc<Self>,
+        id: PartitionId,
+        offset: i64,
+    ) -> LocalBoxFuture<'static, Result<Vec<ResumePoint>, ReadError>>;
     /// The aborted transactions according to another replica; returns `failed` if none knows them.
     fn aborted_elsewhere(
         self: Rc<Self>,

@@ -1,5 +1,6 @@
 //! Tiered storage on the built binary.
 
+mod bad_items;
 mod lifecycle;
 mod restore;
 #[cfg(feature = "s3-tests")]

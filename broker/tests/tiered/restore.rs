@@ -1,12 +1,14 @@
 //! `millrace restore` into a cluster that shares the lost one's bucket.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use client::{ConfigResource, Configs};
 
 use super::tiers::*;
 use crate::node::records::create;
 use crate::node::requests::{batch, delete_records, produce};
+use crate::node::segments::headers;
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
 
@@ -29,8 +31,8 @@ fn lost_objects_stop_a_restore_unless_data_loss_is_allowed() {
     assert!(lost.stop().success());
     let bucket = dir.path().join("lost/.remote");
     let parts = logs(&bucket);
-    std::fs::remove_file(&parts[1]).unwrap();
-    std::fs::write(parts[2].with_file_name("index"), "corrupt").unwrap();
+    fs::remove_file(&parts[1]).unwrap();
+    fs::write(parts[2].with_file_name("index"), "corrupt").unwrap();
     let base = |nth: usize| -> i64 {
         parts[nth].parent().unwrap().file_name().unwrap().to_str().unwrap()[..20].parse().unwrap()
     };
@@ -41,13 +43,51 @@ fn lost_objects_stop_a_restore_unless_data_loss_is_allowed() {
     assert!(!is_ok && output.contains("--allow-data-loss"), "{output}");
     let (is_ok, output) = millrace(&new, &["restore", &url, "--allow-data-loss"]);
     assert!(is_ok, "{output}");
-    for nth in [1, 2] {
-        let line = format!("skipped offsets {} to {} of t-0", base(nth), base(nth + 1) - 1);
-        assert!(output.contains(&line), "{output}");
-    }
-    assert_eq!(read(&new.address), Vec::from_iter((0..base(1)).chain(base(3)..12)));
+    let line = format!("skipped offsets {} to {} of t-0", base(1), base(2) - 1);
+    assert!(output.contains(&line), "{output}");
+    assert_eq!(read(&new.address), Vec::from_iter((0..base(1)).chain(base(2)..12)));
     let (_, output) = millrace(&new, &["topic", "describe", "t"]);
     assert!(output.contains("(local;"), "{output}");
+}
+
+#[test]
+fn an_aborted_record_stays_hidden_whichever_objects_of_its_marker_are_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let lost = Node::start(&dir.path().join("lost"), 1, &PROMPT);
+    create(&lost, "t", 1, &COLD);
+    let mut aborted = Producer::new(&lost, "x");
+    assert_eq!(aborted.send(), 0);
+    write(&mut lost.connect(), 2..12);
+    aborted.end(false);
+    wait_until_cold(&mut lost.connect(), 13);
+    let mut committed = Producer::new(&lost, "x");
+    assert_eq!(committed.send(), 13);
+    committed.end(true);
+    wait_until_cold(&mut lost.connect(), 16);
+    assert!(lost.stop().success());
+    let bucket = dir.path().join("lost/.remote");
+    let (parts, url) = (logs(&bucket), format!("file://{}", bucket.display()));
+    let offsets =
+        |part: &PathBuf| headers(&fs::read(part).unwrap()).into_iter().map(|it| it.base_offset);
+    let of_marker = parts.iter().find(|part| offsets(part).any(|it| it == 12)).unwrap();
+    let (mut expected, with_marker) =
+        (Vec::from_iter((2..12).chain(13..15)), Vec::from_iter(offsets(of_marker)));
+    let restore = |name: &str, flags: &[&str]| {
+        let new = Node::start(&dir.path().join(name), 1, &PROMPT);
+        let (is_ok, output) = millrace(&new, &[&["restore", &url, "--no-tiering"], flags].concat());
+        if is_ok { Ok(read(&new.address)) } else { Err(output) }
+    };
+
+    fs::remove_file(of_marker.with_file_name("index")).unwrap();
+    assert_eq!(restore("rebuilt", &[]).as_ref(), Ok(&expected));
+
+    fs::remove_dir_all(of_marker.parent().unwrap()).unwrap();
+    expected.retain(|offset| !with_marker.contains(offset));
+    assert!(restore("stopped", &[]).unwrap_err().contains("--allow-data-loss"));
+    assert_eq!(restore("replaced", &["--allow-data-loss"]).as_ref(), Ok(&expected));
+
+    fs::remove_file(parts[0].with_file_name("index")).unwrap();
+    assert_eq!(restore("undecided", &["--allow-data-loss"]), Ok(expected));
 }
 
 /// `store` is the settings of the object store.
@@ -77,7 +117,7 @@ pub(super) fn lose_and_restore(dir: &Path, store: &[String]) {
 
     let new = Node::start(&dir.join("new"), 1, &settings);
     let file = dir.join("store.properties");
-    std::fs::write(&file, format!("node.id=1\n{}", store.join("\n"))).unwrap();
+    fs::write(&file, format!("node.id=1\n{}", store.join("\n"))).unwrap();
     let restore = || millrace(&new, &["restore", "--server-config", file.to_str().unwrap()]);
     let (is_ok, output) = restore();
     assert!(is_ok, "{output}");

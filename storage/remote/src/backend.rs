@@ -13,6 +13,9 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 /// The callers retry too, and report what is wrong meanwhile.
 const RETRIES_MAX: usize = 3;
+/// The library's limit on a whole request ignores progress, and cannot be turned off by its key.
+/// `timeouts.rs` ends requests long before this.
+const CLIENT_TIMEOUT: &str = "7days";
 
 /// Where a store is and how to log in. It has secrets, so it is not `Debug`.
 #[derive(Clone, Default)]
@@ -29,7 +32,7 @@ pub struct StoreOptions {
     pub secret_key: Option<String>,
     /// Further `key=value` pairs of the `object_store` crate, separated by commas.
     pub options: Option<String>,
-    /// The time limit of a request, including its retries.
+    /// How long a request may go without progress, including its retries.
     pub timeout: Duration,
 }
 
@@ -157,7 +160,7 @@ impl StoreOptions {
         &'a self,
         settings: &[(&'a str, &Option<String>)],
     ) -> Result<Vec<(usize, &'a str, String)>, OpenError> {
-        let mut pairs = vec![(0, "timeout", format!("{}ms", self.timeout.as_millis()))];
+        let mut pairs = vec![(0, "timeout", CLIENT_TIMEOUT.to_owned())];
         match self.endpoint.as_deref().map(|endpoint| endpoint.split_once("://")) {
             None => {}
             Some(Some((scheme @ ("http" | "https"), rest)))

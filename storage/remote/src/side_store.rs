@@ -8,25 +8,32 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use object_store::{GetOptions, GetRange, ObjectStore as _, ObjectStoreExt, PutPayload};
+use object_store::{
+    GetOptions, GetRange, GetResult, GetResultPayload, ObjectStore as _, ObjectStoreExt, PutPayload,
+};
 use remote_log::{ObjectStore, Response, StoreError};
 use tokio::runtime::{Builder, Handle};
 
 use crate::backend::{Backend, OpenError, StoreOptions};
+use crate::timeouts::{Progress, WriteSpeed};
 
 /// The nice value of the threads: signing and copying uploads must not delay a shard.
 const NICE: i32 = 10;
 /// File operations and name lookups in progress per side thread.
 const BLOCKING_THREADS_MAX: usize = 32;
+/// The most memory that the declared size of a response reserves.
+const RESERVED_BYTES_MAX: u64 = 16 << 20;
 
 /// An object store on side threads.
 pub struct SideStore {
     options: Arc<StoreOptions>,
     workers: Vec<(Handle, Arc<Backend>)>,
     next: AtomicUsize,
+    write_speed: Arc<WriteSpeed>,
 }
 
 impl SideStore {
@@ -47,7 +54,8 @@ impl SideStore {
                 runtime.block_on(std::future::pending::<()>());
             })?;
         }
-        Ok(SideStore { options: Arc::new(options), workers, next: AtomicUsize::new(0) })
+        let (next, write_speed) = Default::default();
+        Ok(SideStore { options: Arc::new(options), workers, next, write_speed })
     }
 
     /// Checks the options as [`SideStore::start`] does.
@@ -61,23 +69,53 @@ impl SideStore {
     }
 
     /// Starts a request at once; it continues if the response is dropped.
-    fn run<T, F>(&self, request: impl FnOnce(Arc<Backend>) -> F) -> Response<T>
+    fn run<T, F>(&self, request: impl FnOnce(Arc<Backend>, Progress) -> F) -> Response<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    {
+        self.run_within(self.options.timeout, request, |_| ())
+    }
+
+    /// Fails the request after `limit` without progress, and calls `timed_out` with that limit.
+    fn run_within<T, F>(
+        &self,
+        limit: Duration,
+        request: impl FnOnce(Arc<Backend>, Progress) -> F,
+        timed_out: impl FnOnce(Duration) + Send + 'static,
+    ) -> Response<T>
     where
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
         let nth = self.next.fetch_add(1, Ordering::Relaxed) % self.workers.len();
-        let (handle, backend) = &self.workers[nth];
-        let (request, options) = (request(backend.clone()), self.options.clone());
+        let ((handle, backend), progress) = (&self.workers[nth], Progress::default());
+        let (request, options) = (request(backend.clone(), progress.clone()), self.options.clone());
         let task = handle.spawn(async move {
-            match tokio::time::timeout(options.timeout, request).await {
-                Ok(Ok(value)) => Ok(value),
-                Ok(Err(error)) => Err(store_error(&error, &options)),
-                Err(_) => Err(StoreError::Failed(format!("timed out after {:?}", options.timeout))),
-            }
+            let Some(outcome) = progress.watch(limit, request).await else {
+                timed_out(limit);
+                return Err(StoreError::Failed(format!("timed out after {limit:?}")));
+            };
+            outcome.map_err(|error| store_error(&error, &options))
         });
         Box::pin(async { task.await.unwrap_or_else(|e| Err(StoreError::Failed(e.to_string()))) })
     }
+}
+
+/// Receives the body of a response. Every piece counts as progress.
+async fn receive(object: GetResult, progress: &Progress) -> object_store::Result<Bytes> {
+    progress.note();
+    if !matches!(object.payload, GetResultPayload::Stream(_)) {
+        return object.bytes().await;
+    }
+    let size = object.range.end - object.range.start;
+    let mut bytes = Vec::with_capacity(size.min(RESERVED_BYTES_MAX) as usize);
+    let mut pieces = object.into_stream();
+    while let Some(piece) = pieces.try_next().await? {
+        bytes.extend_from_slice(&piece);
+        progress.note();
+    }
+    Ok(bytes.into())
 }
 
 fn store_error(error: &object_store::Error, options: &StoreOptions) -> StoreError {
@@ -98,19 +136,29 @@ impl fmt::Debug for SideStore {
 
 impl ObjectStore for SideStore {
     fn put(&self, key: &str, chunks: Vec<Bytes>) -> Response<()> {
-        let key = key.to_owned();
-        self.run(|backend| async move {
-            backend.store.put(&backend.path(&key), PutPayload::from_iter(chunks)).await.map(drop)
-        })
+        let (key, payload) = (key.to_owned(), PutPayload::from_iter(chunks));
+        let (bytes, speed) = (payload.content_length(), self.write_speed.clone());
+        let timed_out = {
+            let speed = speed.clone();
+            move |limit| speed.note_timeout(bytes, limit)
+        };
+        let limit = speed.time_limit(bytes).max(self.options.timeout);
+        let write = |backend: Arc<Backend>, _| async move {
+            let began = Instant::now();
+            backend.store.put(&backend.path(&key), payload).await?;
+            speed.note_success(bytes, began.elapsed());
+            Ok(())
+        };
+        self.run_within(limit, write, timed_out)
     }
 
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Bytes> {
         let key = key.to_owned();
-        self.run(|backend| async move {
+        self.run(|backend, progress| async move {
             let (path, start) = (backend.path(&key), range.as_ref().map(|range| range.start));
             let options = GetOptions { range: range.map(GetRange::Bounded), ..Default::default() };
             match (backend.store.get_opts(&path, options).await, start) {
-                (Ok(object), _) => object.bytes().await,
+                (Ok(object), _) => receive(object, &progress).await,
                 // Stores reject a range that begins after the end of a truncated object.
                 (Err(error @ object_store::Error::Generic { .. }), Some(start)) => {
                     match backend.store.head(&path).await {
@@ -125,7 +173,7 @@ impl ObjectStore for SideStore {
 
     fn list(&self, dir: &str) -> Response<Vec<String>> {
         let dir = dir.to_owned();
-        self.run(|backend| async move {
+        self.run(|backend, _| async move {
             let listed = backend.store.list_with_delimiter(Some(&backend.path(&dir))).await?;
             let objects = listed.objects.into_iter().map(|object| object.location);
             let paths = listed.common_prefixes.into_iter().chain(objects);
@@ -135,7 +183,7 @@ impl ObjectStore for SideStore {
 
     fn delete_dir(&self, dir: &str) -> Response<()> {
         let dir = dir.to_owned();
-        self.run(|backend| async move {
+        self.run(|backend, progress| async move {
             if let Some(root) = &backend.directory {
                 return remove_directory(root.join(dir)).await;
             }
@@ -143,7 +191,7 @@ impl ObjectStore for SideStore {
             let mut deleted = backend.store.delete_stream(objects.map_ok(|it| it.location).boxed());
             while let Some(outcome) = deleted.next().await {
                 match outcome {
-                    Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => progress.note(),
                     Err(error) => return Err(error),
                 }
             }
@@ -164,8 +212,6 @@ async fn remove_directory(dir: std::path::PathBuf) -> object_store::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

@@ -20,9 +20,13 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Entries are charged at least this fraction of the capacity, which bounds an eviction's scan.
 const ENTRIES_MAX: usize = 1024;
+/// An entry that may be wrong is kept for this long, and for this many times its load's duration.
+const DOUBTED_KEPT_MIN: Duration = Duration::from_secs(5);
+const DOUBTED_KEPT_FACTOR: u32 = 10;
 
-/// A partition, the id of one of its segments, and the number of a block.
-pub(super) type Key = (PartitionId, u64, usize);
+/// A partition, the id of one of its segments, and the end offset and size of a block. Its number
+/// would not do: a rebuilt index may divide the segment differently.
+pub(super) type Key = (PartitionId, u64, i64, u32);
 
 /// Why an object is not at hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +61,8 @@ struct Entry<T> {
     used_at: Instant,
     /// The number of blocks to load ahead of a reader that gets here.
     depth: usize,
+    /// When its load began, and once that has ended, from when on [`Cache::doubt`] drops it.
+    dated: Instant,
 }
 
 impl<T> Entry<T> {
@@ -128,7 +134,7 @@ impl<T: Clone> Cache<T> {
         if must_load {
             self.bytes += bytes;
             let value = Err(Miss::Pending);
-            self.entries.insert(key, Entry { value, bytes, need, used_at: now, depth });
+            self.entries.insert(key, Entry { value, bytes, need, used_at: now, depth, dated: now });
         }
         Lookup { value: Err(Miss::Pending), must_load, depth }
     }
@@ -137,7 +143,16 @@ impl<T: Clone> Cache<T> {
     pub fn finish(&mut self, key: Key, value: Result<T, Miss>, now: Instant) -> bool {
         let Some(entry) = self.entries.get_mut(&key) else { return false };
         (entry.value, entry.used_at) = (value, now);
+        entry.dated = now + DOUBTED_KEPT_MIN.max((now - entry.dated) * DOUBTED_KEPT_FACTOR);
         entry.need == Need::Awaited
+    }
+
+    /// Drops an entry that has led a reader to an error, unless it was loaded recently. A reader
+    /// that keeps retrying would otherwise keep it for ever.
+    pub fn doubt(&mut self, key: Key, now: Instant) {
+        if self.entries.get(&key).is_some_and(|entry| !entry.is_loading() && entry.dated <= now) {
+            self.remove(key);
+        }
     }
 
     /// Makes an entry the first to be evicted.
@@ -187,7 +202,7 @@ mod tests {
     const NOW: Instant = Instant::from_nanos(0);
 
     fn key(block: usize) -> Key {
-        (PartitionId { topic: TopicId([1; 16]), index: 0 }, 0, block)
+        (PartitionId { topic: TopicId([1; 16]), index: 0 }, 0, block as i64, 10)
     }
 
     /// Asks for a block of 10 bytes, and loads it if asked to.
@@ -222,6 +237,17 @@ mod tests {
         assert_eq!(poll(&mut cache, 1, Need::Awaited, NOW), Ok(1));
         cache.expire(NOW + IDLE_MAX);
         assert_eq!(cache.bytes(), 0);
+    }
+
+    #[test]
+    fn a_doubted_entry_is_loaded_again_once_it_has_paid_for_its_load() {
+        let (mut cache, took) = (Cache::new(40), Duration::from_secs(2));
+        assert!(cache.get(key(0), 10, Need::Awaited, 1, NOW).must_load);
+        cache.finish(key(0), Ok(7), NOW + took);
+        for (after, expected) in [(10, Ok(7)), (11, Err(Miss::Pending))] {
+            cache.doubt(key(0), NOW + took * after);
+            assert_eq!(poll(&mut cache, 0, Need::Awaited, NOW + took * after), expected);
+        }
     }
 
     #[test]

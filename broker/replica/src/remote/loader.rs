@@ -3,33 +3,68 @@
 //! No call here waits. A load that a reader waits for wakes the partition's fetches.
 
 use std::cell::RefCell;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{MemoryReservation, MemoryShare, Sharded};
 use metadata::PartitionId;
-use remote_log::{CorruptObject, RemoteLog, RemoteSegment, SegmentIndex, SegmentName, StoreError};
+use remote_log::{Block, RemoteLog, RemoteSegment, SegmentIndex, SegmentName, StoreError};
 use runtime::Mutant;
-use runtime::sync::Notify;
+use runtime::sync::{Notify, Semaphore};
 use runtime::task::Class;
 use runtime::time::Instant;
 
 use super::cache::{Cache, Key, Lookup, Miss, Need};
+use super::reindex::Reindex;
 use super::tiering::{BLOCK_BYTES, Tiering};
+use super::window::Transfer;
+use crate::shard::Partition;
 
 /// Read-ahead doubles with each block that is read in sequence, up to this many blocks.
 const DEPTH_MAX: usize = 16;
 /// A decoded index is at most about this many times as large as its object.
 const INDEX_EXPANSION: usize = 3;
 
+/// The index of a segment, from its object or from its records.
+pub(super) struct LoadedIndex {
+    index: SegmentIndex,
+    pub is_rebuilt: bool,
+}
+
+impl LoadedIndex {
+    /// The error for a lost block or an undecided transaction. The parts that a rebuild lacked may
+    /// return, or the leader may have deleted the segment.
+    pub fn loss(&self) -> Miss {
+        if self.is_rebuilt { Miss::Missing } else { Miss::Corrupt }
+    }
+}
+
+impl Deref for LoadedIndex {
+    type Target = SegmentIndex;
+
+    fn deref(&self) -> &SegmentIndex {
+        &self.index
+    }
+}
+
+fn index_key(id: PartitionId, name: SegmentName) -> Key {
+    (id, name.id, 0, 0)
+}
+
+fn block_key(id: PartitionId, index: &SegmentIndex, nth: usize) -> Key {
+    (id, index.name.id, index.blocks[nth].end_offset, index.blocks[nth].bytes)
+}
+
 /// Indexes have a cache of their own: a block is useless to a reader that cannot load its index.
 pub(super) struct Caches {
-    indexes: RefCell<Cache<Rc<SegmentIndex>>>,
+    indexes: RefCell<Cache<Rc<LoadedIndex>>>,
     blocks: RefCell<Cache<Bytes>>,
     memory: RefCell<Option<MemoryReservation>>,
     /// Notified when a load ends.
     pub loaded: Notify,
+    /// Held while an index is rebuilt.
+    pub rebuilding: Semaphore,
 }
 
 impl Caches {
@@ -39,6 +74,7 @@ impl Caches {
             blocks: RefCell::new(Cache::new(bytes - bytes / 8)),
             memory: RefCell::default(),
             loaded: Notify::new(),
+            rebuilding: Semaphore::new(1),
         }
     }
 }
@@ -50,14 +86,13 @@ impl Tiering<'_> {
         id: PartitionId,
         segment: &RemoteSegment,
         need: Need,
-    ) -> Result<Rc<SegmentIndex>, Miss> {
+    ) -> Result<Rc<LoadedIndex>, Miss> {
         let (name, bytes) = (segment.name, segment.index_bytes as usize * INDEX_EXPANSION);
-        let key = (id, name.id, 0);
-        let indexes = &self.shard.tiering.caches.indexes;
+        let (key, indexes) = (index_key(id, name), &self.shard.tiering.caches.indexes);
         let found = indexes.borrow_mut().get(key, bytes, need, 0, Instant::now());
         if found.must_load {
-            let decode = move |bytes: Bytes| SegmentIndex::decode(&bytes, name).map(Rc::new);
-            self.load(key, name, None, decode, |caches| &caches.indexes);
+            let fetch = async move |tiering: Tiering<'_>| tiering.fetch_index(id, name).await;
+            self.load(key, fetch, |caches| &caches.indexes);
         }
         found.value
     }
@@ -66,35 +101,46 @@ impl Tiering<'_> {
     pub(super) fn block(
         self,
         id: PartitionId,
-        index: &SegmentIndex,
+        index: &LoadedIndex,
         nth: usize,
         need: Need,
         depth: usize,
     ) -> Lookup<Bytes> {
-        let (key, block) = ((id, index.name.id, nth), index.blocks[nth]);
+        let (key, name, block) = (block_key(id, index, nth), index.name, index.blocks[nth]);
+        if block.is_lost() {
+            return Lookup { value: Err(index.loss()), must_load: false, depth };
+        }
         let blocks = &self.shard.tiering.caches.blocks;
         let found = blocks.borrow_mut().get(key, block.bytes as usize, need, depth, Instant::now());
         if found.must_load {
-            let verify = move |bytes: Bytes| match Mutant::RemoteChecksumIgnored.is_on() {
-                true => Ok(bytes),
-                false => block.verify(&bytes).map(|()| bytes),
+            let transfer = self.shard.tiering.downloads.begin(block.bytes as usize);
+            let fetch = async move |tiering: Tiering<'_>| {
+                tiering.fetch_block(id, name, block, transfer).await
             };
-            let part = Some((block.part, block.range()));
-            self.load(key, index.name, part, verify, |caches| &caches.blocks);
+            self.load(key, fetch, |caches| &caches.blocks);
         }
         found
+    }
+
+    /// Notes that a reader has failed in a segment. A rebuilt index is then loaded again in a while.
+    pub(super) fn doubt(self, id: PartitionId, index: &LoadedIndex) {
+        if index.is_rebuilt {
+            let indexes = &self.shard.tiering.caches.indexes;
+            indexes.borrow_mut().doubt(index_key(id, index.name), Instant::now());
+        }
     }
 
     /// Notes that a reader has reached the end of a block.
     pub(super) fn mark_consumed(self, id: PartitionId, index: &SegmentIndex, nth: usize) {
         let caches = &self.shard.tiering.caches;
-        caches.blocks.borrow_mut().mark_consumed((id, index.name.id, nth));
+        caches.blocks.borrow_mut().mark_consumed(block_key(id, index, nth));
         if nth + 1 == index.blocks.len() {
-            caches.indexes.borrow_mut().mark_consumed((id, index.name.id, 0));
+            caches.indexes.borrow_mut().mark_consumed(index_key(id, index.name));
         }
     }
 
-    /// Loads `depth` blocks from the first offset of `offsets` on, across segments.
+    /// Loads `depth` blocks from the first offset of `offsets` on, across segments, as far as the
+    /// store's speed allows.
     pub(super) fn read_ahead(
         self,
         id: PartitionId,
@@ -112,26 +158,27 @@ impl Tiering<'_> {
                 continue;
             };
             for nth in (index.block_of(offsets.start)..index.blocks.len()).take(left) {
+                if self.shard.tiering.downloads.room() == 0 {
+                    return;
+                }
                 self.block(id, &index, nth, Need::Ahead, next_depth);
                 left -= 1;
             }
         }
     }
 
-    /// Starts loading an index, or a range of a part.
+    /// Starts loading an entry.
     fn load<T: Clone + 'static>(
         self,
         key: Key,
-        name: SegmentName,
-        part: Option<(u32, Range<u64>)>,
-        decode: impl FnOnce(Bytes) -> Result<T, CorruptObject> + 'static,
+        fetch: impl AsyncFnOnce(Tiering<'_>) -> Result<T, Miss> + 'static,
         cache: fn(&Caches) -> &RefCell<Cache<T>>,
     ) {
         self.account_cached();
         // Consumers wait for it.
         self.shard.spawn(Class::Latency, |shard| async move {
             let (id, caches) = (key.0, &shard.tiering.caches);
-            let value = shard.tiering().fetch(id, name, part, decode).await;
+            let value = fetch(shard.tiering()).await;
             let is_awaited = cache(caches).borrow_mut().finish(key, value, Instant::now());
             if let Some(partition) = shard.partition(id).filter(|_| is_awaited) {
                 partition.state.borrow_mut().waiters.wake_fetches();
@@ -140,38 +187,68 @@ impl Tiering<'_> {
         });
     }
 
-    async fn fetch<T>(
+    async fn fetch_index(
         self,
         id: PartitionId,
         name: SegmentName,
-        part: Option<(u32, Range<u64>)>,
-        decode: impl FnOnce(Bytes) -> Result<T, CorruptObject>,
-    ) -> Result<T, Miss> {
+    ) -> Result<Rc<LoadedIndex>, Miss> {
         let (bucket, dir) = self.locate(id).ok_or(Miss::Failed)?;
-        let (key, range) = match part {
-            Some((part, range)) => (name.part_key(&dir, part), Some(range)),
-            None => (name.index_key(&dir), None),
-        };
-        let bytes = range.as_ref().map_or(0, |range| range.end - range.start);
-        let rate = || self.shard.settings().remote.fetch_bytes_per_second / self.shard.count as u64;
-        self.shard.tiering.read_throttle.admit(bytes as usize, rate).await;
-        let report = |error: &dyn std::error::Error| {
-            // Otherwise the leader may have deleted the segment.
-            if let Some(partition) = self.shard.partition(id) {
-                let state = partition.state.borrow();
-                if state.remote.as_ref().is_some_and(|remote| remote.contains(name)) {
-                    bucket.report_unreadable(&partition.name(), &key, error);
+        let key = name.index_key(&dir);
+        let (miss, error): (_, Box<dyn std::error::Error>) = match bucket.get(&key, None).await {
+            Ok(bytes) => match SegmentIndex::decode(&bytes, name) {
+                Ok(index) => return Ok(Rc::new(LoadedIndex { index, is_rebuilt: false })),
+                // A rebuild reads the whole segment, which one bad response does not justify.
+                Err(_) if bucket.get(&key, None).await.ok() != Some(bytes) => {
+                    return Err(Miss::Failed);
                 }
-            }
+                Err(error) => (Miss::Corrupt, error.into()),
+            },
+            Err(error @ StoreError::NotFound) => (Miss::Missing, error.into()),
+            Err(StoreError::Failed(_)) => return Err(Miss::Failed),
         };
-        match bucket.get(&key, range).await {
-            Ok(bytes) => decode(bytes).inspect_err(|error| report(error)).or(Err(Miss::Corrupt)),
-            Err(error @ StoreError::NotFound) => {
-                report(&error);
-                Err(Miss::Missing)
+        let partition = self.listing(id, name).ok_or(miss)?;
+        bucket.report_unreadable(&partition.name(), &key, &*error);
+        if Mutant::RemoteIndexNotRebuilt.is_on() {
+            return Err(miss);
+        }
+        // Boxed to keep the future of every load small.
+        let index = Box::pin(Reindex::new(self.shard, &bucket, &dir, name).run(&partition)).await?;
+        Ok(Rc::new(LoadedIndex { index, is_rebuilt: true }))
+    }
+
+    async fn fetch_block(
+        self,
+        id: PartitionId,
+        name: SegmentName,
+        block: Block,
+        transfer: Transfer,
+    ) -> Result<Bytes, Miss> {
+        let (bucket, dir) = self.locate(id).ok_or(Miss::Failed)?;
+        let key = name.part_key(&dir, block.part);
+        let rate = || self.shard.settings().remote.fetch_bytes_per_second / self.shard.count as u64;
+        self.shard.tiering.read_throttle.admit(block.bytes as usize, rate).await;
+        let report = |error: &dyn std::error::Error, miss| {
+            if let Some(partition) = self.listing(id, name) {
+                bucket.report_unreadable(&partition.name(), &key, error);
             }
+            miss
+        };
+        match transfer.run(bucket.get(&key, Some(block.range()))).await {
+            Ok(bytes) if Mutant::RemoteChecksumIgnored.is_on() => Ok(bytes),
+            Ok(bytes) => {
+                block.verify(&bytes).map(|()| bytes).map_err(|e| report(&e, Miss::Corrupt))
+            }
+            Err(error @ StoreError::NotFound) => Err(report(&error, Miss::Missing)),
             Err(StoreError::Failed(_)) => Err(Miss::Failed),
         }
+    }
+
+    /// The partition, if it still lists the segment. Otherwise the leader may have deleted that.
+    fn listing(self, id: PartitionId, name: SegmentName) -> Option<Rc<Partition>> {
+        let lists = |it: &Rc<Partition>| {
+            it.state.borrow().remote.as_ref().is_some_and(|it| it.contains(name))
+        };
+        self.shard.partition(id).filter(lists)
     }
 
     /// Frees the entries that have no reader.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use remote_log::RemoteSegment;
+use remote_log::{Block, RemoteSegment};
 use runtime::task;
 use runtime::time::timeout;
 use storage::log::first_record;
@@ -78,9 +78,12 @@ impl Tiering<'_> {
         let index = self.wait_for(|| self.index(id, segment, Need::Awaited)).await?;
         let fits = move |timestamp, offset| timestamp >= at_least && offset >= start;
         let blocks = index.block_of(start)..index.blocks.len();
-        for nth in blocks.filter(|nth| index.blocks[*nth].max_timestamp >= at_least) {
-            let block =
-                self.wait_for(|| self.block(id, &index, nth, Need::Awaited, 1).value).await?;
+        // What a rebuild could not read may match. What the upload has recorded as lost is passed.
+        let may_match =
+            |it: &Block| it.max_timestamp >= at_least || it.is_lost() && index.is_rebuilt;
+        for nth in blocks.filter(|nth| may_match(&index.blocks[*nth])) {
+            let block = self.wait_for(|| self.block(id, &index, nth, Need::Awaited, 1).value).await;
+            let block = block.inspect_err(|_| self.doubt(id, &index))?;
             let batches = record::batches(&block).map_while(Result::ok);
             for batch in batches.filter(|batch| batch.header.max_timestamp >= at_least) {
                 if let Ok(Some(hit)) = first_record(block.slice_ref(batch.bytes()), fits).await {

@@ -17,7 +17,10 @@
 //! | `changes.rs` | proposes and applies changes of it |
 //! | `scheduler.rs` | checks the tiered partitions and runs their jobs |
 //! | `retention.rs` | local and overall retention |
-//! | `upload.rs` | uploads one segment |
+//! | `upload.rs`, `object_writer.rs` | upload one segment, and retry its parts |
+//! | `salvage.rs` | reads local records from any replica, and finds those that are lost |
+//! | `window.rs` | adapts the bytes in flight to the store's speed |
+//! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs` | deletes expired segments and orphans from the bucket |
 //! | `bucket.rs` | requests to the store, with their metrics and log lines |
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
@@ -29,11 +32,15 @@ mod changes;
 mod collect;
 mod loader;
 mod lookup;
+mod object_writer;
 mod read;
+mod reindex;
 mod retention;
+mod salvage;
 mod scheduler;
 mod tiering;
 mod upload;
+mod window;
 
 pub use bucket::Bucket;
 pub use tiering::Tiering;

@@ -3,6 +3,9 @@
 //! A read never waits for the store. It returns what is cached and starts loading the rest, so a
 //! slow store cannot delay the other partitions of a fetch. A store that fails is treated like a
 //! slow one: the consumer gets no records and no error.
+//!
+//! A read stops before lost records and, with `read_committed`, before the batches of a transaction
+//! whose marker is lost. Only a read that begins at them fails.
 
 use bytes::Bytes;
 use metadata::{LeaderEpoch, Offset, PartitionId};
@@ -10,6 +13,7 @@ use remote_log::{Aborted, RemoteLog};
 use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
 use super::cache::{Miss, Need};
+use super::loader::LoadedIndex;
 use super::tiering::Tiering;
 use crate::read::{Read, ReadError, ReadLimits, ReadPart, diverging, empty_read};
 use crate::read_budget::ReadBudget;
@@ -88,8 +92,9 @@ impl Tiering<'_> {
         }
         let mut aborted = cold.aborted.unwrap_or_default();
         aborted.retain(|it| it.first_offset < request.offset && it.last_offset >= offset);
-        aborted.sort_unstable_by_key(|it| it.last_offset);
-        aborted.dedup();
+        // A rebuilt index may know a later first offset, and librdkafka expects one entry per marker.
+        aborted.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));
+        aborted.dedup_by_key(|it| it.last_offset);
         read.aborted = aborted.into_iter().map(to_local).collect();
         if read.bytes > bytes_max {
             self.shard.node.memory.note_batch(read.bytes);
@@ -128,19 +133,47 @@ impl ColdRead<'_> {
         let (tiering, id) = (self.tiering, self.id);
         let segment = self.remote.find(request.offset).ok_or(Miss::Missing)?;
         let index = tiering.index(id, segment, Need::Awaited)?;
-        let nth = index.block_of(request.offset);
-        let (found, end) =
-            (tiering.block(id, &index, nth, Need::Awaited, 1), index.blocks[nth].end_offset);
-        tiering.read_ahead(id, self.remote, end..self.ahead_end, found.depth);
-        let read = select(&found.value?, request);
-        if read.next_offset >= end {
-            tiering.mark_consumed(id, &index, nth);
+        let read = self.read_indexed(&index, request);
+        if matches!(read, Err(Miss::Corrupt | Miss::Missing)) {
+            tiering.doubt(id, &index);
         }
+        read
+    }
+
+    fn read_indexed(
+        &mut self,
+        index: &LoadedIndex,
+        mut request: ReadRequest,
+    ) -> Result<ReadBatches, Miss> {
+        let (tiering, id, nth) = (self.tiering, self.id, index.block_of(request.offset));
+        let (found, end) =
+            (tiering.block(id, index, nth, Need::Awaited, 1), index.blocks[nth].end_offset);
+        tiering.read_ahead(id, self.remote, end..self.ahead_end, found.depth);
+        let block = found.value?;
         if let Some(aborted) = &mut self.aborted {
-            aborted.extend(index.aborted_in(request.offset..read.next_offset));
+            let (undecided, known): (Vec<_>, Vec<_>) =
+                index.aborted_in(request.offset..end).into_iter().partition(Aborted::is_undecided);
+            aborted.extend(known);
+            match first_batch_of(&undecided, &block, request.offset) {
+                Some(offset) if offset <= request.offset => return Err(index.loss()),
+                Some(offset) => request.offset_end = request.offset_end.min(offset),
+                None => {}
+            }
+        }
+        let read = select(&block, request);
+        if read.next_offset >= end {
+            tiering.mark_consumed(id, index, nth);
         }
         Ok(read)
     }
+}
+
+/// The base offset of the first batch from `offset` on that belongs to one of `transactions`.
+fn first_batch_of(transactions: &[Aborted], block: &[u8], offset: i64) -> Option<i64> {
+    transactions.first()?;
+    let headers = record::batches(block).map_while(Result::ok).map(|batch| batch.header);
+    let mut headers = headers.filter(|header| header.last_offset() >= offset);
+    headers.find(|header| transactions.iter().any(|it| it.has(header))).map(|it| it.base_offset)
 }
 
 fn select(block: &Bytes, request: ReadRequest) -> ReadBatches {

@@ -18,6 +18,16 @@ use crate::shard::Partition;
 struct Limits {
     ms: i64,
     bytes: i64,
+    tier: Tier,
+}
+
+/// What a pair of limits deletes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tier {
+    /// The records themselves, never before their timestamps allow it.
+    Both,
+    /// Only the local copy, which a timestamp in the future must not keep (KAFKA-20609).
+    Local,
 }
 
 impl Limits {
@@ -29,12 +39,23 @@ impl Limits {
         mut bytes: u64,
         now_ms: i64,
     ) -> Option<i64> {
-        let is_expired = |segment: &&RemoteSegment| {
+        let mut until = None;
+        for segment in segments {
             bytes = bytes.saturating_sub(segment.bytes.into());
-            u64::try_from(self.bytes).is_ok_and(|limit| bytes >= limit)
-                || (self.ms >= 0 && now_ms.saturating_sub(segment.largest_ms) > self.ms)
-        };
-        segments.take_while(is_expired).last().map(|last| last.name.end_offset)
+            let since_ms = match self.tier {
+                Tier::Both => segment.largest_ms.max(segment.max_timestamp),
+                Tier::Local => segment.largest_ms,
+            };
+            if u64::try_from(self.bytes).is_ok_and(|limit| bytes >= limit)
+                || (self.ms >= 0 && now_ms.saturating_sub(since_ms) > self.ms)
+            {
+                until = Some(segment.name.end_offset);
+            } else if self.tier == Tier::Both || since_ms <= now_ms {
+                // One whose upload time is unknown leaves the drive with the next that expires.
+                break;
+            }
+        }
+        until
     }
 }
 
@@ -43,12 +64,17 @@ impl Tiering<'_> {
     pub(super) fn apply_retention(self, partition: &Rc<Partition>, backlog: &Backlog) {
         let (now_ms, state) = (self.shard.clock_ms(), partition.state.borrow());
         let (Some(remote), config) = (state.remote_segments(), &state.config) else { return };
-        let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes };
+        let total =
+            Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
         let expired = total
             .expired_until(remote.segments().iter(), remote.bytes() + backlog.later_bytes, now_ms)
             .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start);
         let tiering = config.tiering;
-        let local = Limits { ms: tiering.local_retention_ms, bytes: tiering.local_retention_bytes };
+        let local = Limits {
+            ms: tiering.local_retention_ms,
+            bytes: tiering.local_retention_bytes,
+            tier: Tier::Local,
+        };
         let in_both = remote.segments_from(state.log_start_offset());
         let bytes = in_both.clone().map(|it| u64::from(it.bytes)).sum::<u64>();
         let released = local.expired_until(in_both, bytes + backlog.later_bytes, now_ms);
@@ -76,6 +102,8 @@ pub(super) fn is_roll_due(
 ) -> bool {
     let has_passed = |limit_ms: i64, timestamp: i64| {
         let since = if timestamp >= 0 { timestamp } else { active.created_ms };
+        // No record is younger than the last append, whatever its timestamp claims.
+        let since = since.min(now_ms.saturating_sub(idle.as_millis() as i64));
         u64::try_from(limit_ms)
             .is_ok_and(|ms| idle >= check_interval.min(Duration::from_millis(ms)))
             && now_ms.saturating_sub(since) > limit_ms
@@ -104,9 +132,29 @@ mod tests {
             largest_ms,
         };
         let segments = [(0, 10), (1, 50), (2, 20)].map(segment);
-        let until = |ms, bytes| Limits { ms, bytes }.expired_until(segments.iter(), 350, 100);
+        let until = |ms, bytes| {
+            Limits { ms, bytes, tier: Tier::Both }.expired_until(segments.iter(), 350, 100)
+        };
         assert_eq!([until(-1, -1), until(90, -1), until(-1, 251)], [None; 3]);
         assert_eq!([until(-1, 250), until(-1, 150), until(-1, 0)], [1, 2, 3].map(Some));
         assert_eq!([until(60, -1), until(60, 150)], [1, 3].map(Some), "a young segment blocks");
+    }
+
+    #[test]
+    fn a_timestamp_in_the_future_keeps_the_records_but_not_their_local_copy() {
+        let segment = |(nth, max_timestamp, largest_ms): (i64, i64, i64)| RemoteSegment {
+            name: SegmentName { base_offset: nth, end_offset: nth + 1, leader_epoch: 0, id: 0 },
+            bytes: 100,
+            index_bytes: 0,
+            max_timestamp,
+            largest_ms,
+        };
+        let until = |segments: &[RemoteSegment]| {
+            let limits = |tier| Limits { ms: 50, bytes: -1, tier };
+            [Tier::Both, Tier::Local].map(|it| limits(it).expired_until(segments.iter(), 0, 100))
+        };
+        assert_eq!(until(&[(0, 900, 10), (1, 900, 60)].map(segment)), [None, Some(1)]);
+        let before_version_7 = [(0, 900, 900), (1, 20, 20), (2, 900, 900)].map(segment);
+        assert_eq!(until(&before_version_7), [None, Some(2)]);
     }
 }

@@ -12,6 +12,7 @@ use runtime::time::{Instant, sleep};
 use super::bucket::{Bucket, Health};
 use super::loader::Caches;
 use super::scheduler::Schedule;
+use super::window::Window;
 use crate::shard::ReplicaShard;
 
 /// A block ends at the first batch boundary after this size. The simulator's segments are tiny.
@@ -27,8 +28,10 @@ pub(crate) struct TieringState {
     pub(super) health: Health,
     /// One permit per part in memory.
     pub(super) parts: Semaphore,
-    /// A part ends at the first block boundary after this size.
+    /// A part ends at the first block boundary after this size, or earlier if the store is slow.
     pub(super) part_bytes: usize,
+    pub(super) uploads: Rc<Window>,
+    pub(super) downloads: Rc<Window>,
     pub(super) upload_throttle: Throttle,
     pub(super) read_throttle: Throttle,
 }
@@ -47,6 +50,8 @@ impl TieringState {
             health: Health::default(),
             parts: Semaphore::new(parts),
             part_bytes,
+            uploads: Window::new(node.config.remote.request_timeout),
+            downloads: Window::new(node.config.remote.request_timeout),
             upload_throttle: Throttle::default(),
             read_throttle: Throttle::default(),
         }

@@ -2,6 +2,10 @@
 //!
 //! An upload is a range of offsets, not a file, because replicas roll their segments at different
 //! offsets. A new leader first uploads the rest of the segment in which its predecessor stopped.
+//!
+//! Records that no replica can read (`salvage.rs`) become lost blocks of the index, so that they do
+//! not keep all later segments on the drive. The local copy may be deleted afterwards, so they must
+//! be unreadable when they are found, after a delay, and again before the index is written.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,25 +14,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::MemoryShare;
+use metadata::FormatVersion;
 use remote_log::{
-    Aborted, Block, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
+    Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
     encode_object,
 };
 use runtime::Mutant;
 use runtime::task::{self, Class, Task};
 use runtime::time::{Instant, sleep};
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
+use storage::log::AbortedTransaction;
 
-use super::bucket::Bucket;
+use super::object_writer::ObjectWriter;
+use super::salvage::{self, Salvaged};
 use super::tiering::{BLOCK_BYTES, Tiering};
 use crate::aborted::AbortQuery;
 use crate::read::ReadError;
 use crate::shard::Partition;
 
-/// The size of one read of the log; a synced write may queue behind it.
-const READ_BYTES: usize = BLOCK_BYTES / 4;
 /// Unless uploads lag, each read is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 2;
+/// How long an upload waits for the first corruption that it meets to go away.
+const LOSS_DELAY: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -43,13 +49,17 @@ enum UploadError {
 struct Upload<'a> {
     tiering: Tiering<'a>,
     partition: &'a Rc<Partition>,
-    bucket: Bucket,
+    writer: Rc<ObjectWriter>,
     dir: String,
     is_lagging: bool,
     index: SegmentIndex,
     /// The next offset to read.
     offset: i64,
+    /// The number of the next part.
+    part: u32,
     has_transactions: bool,
+    /// [`LOSS_DELAY`] has passed.
+    accepts_loss: bool,
     /// The parts on their way to the store, oldest first.
     writes: VecDeque<Task<Result<(), StoreError>>>,
 }
@@ -67,21 +77,32 @@ impl Tiering<'_> {
         let Some((bucket, dir)) = self.locate(partition.id) else { return false };
         let (base_offset, end_offset, id) = (offsets.start, offsets.end, runtime::random::u64());
         let name = SegmentName { base_offset, end_offset, leader_epoch, id };
-        let (blocks, aborted, epochs) = Default::default();
+        let (shard, uploaded) = (self.shard.clone(), partition.clone());
+        let is_wanted = move || {
+            let state = uploaded.state.borrow();
+            let tiering = state.config.tiering;
+            shard.tiering().leads_in(&uploaded, leader_epoch)
+                && tiering.is_enabled
+                && !tiering.is_copy_disabled
+                && state.earliest_offset() < end_offset
+        };
         let mut upload = Upload {
             tiering: self,
             partition,
-            bucket,
+            writer: ObjectWriter::new(bucket, self.shard.tiering.uploads.clone(), is_wanted),
             dir,
             is_lagging,
-            index: SegmentIndex { name, blocks, aborted, epochs },
+            index: SegmentIndex::new(name),
             offset: base_offset,
+            part: 0,
             has_transactions: false,
+            accepts_loss: false,
             writes: VecDeque::new(),
         };
         let written = upload.write_objects().await;
+        upload.writer.abandon();
         // The collection that follows a failure must see these parts.
-        for write in upload.writes {
+        while let Some(write) = upload.writes.pop_front() {
             let _ = write.await;
         }
         if Mutant::DeleteBeforeUploadCommits.is_on() {
@@ -105,6 +126,7 @@ impl Tiering<'_> {
             self.shard.metrics.remote_uploaded_segments.add(1);
             self.shard.metrics.remote_uploaded_bytes.add(segment.bytes.into());
             tracing::debug!(partition = partition.name(), %name, "uploaded a segment");
+            upload.report_losses();
         }
         is_committed
     }
@@ -113,10 +135,13 @@ impl Tiering<'_> {
 impl Upload<'_> {
     async fn write_objects(&mut self) -> Result<RemoteSegment, UploadError> {
         let name = self.index.name;
-        let mut part = 0;
         while self.offset < name.end_offset {
-            self.start_part(part).await?;
-            part += 1;
+            if let Some(lost_until) = self.start_part().await?
+                && self.may_accept_loss().await?
+            {
+                self.index.push_lost(lost_until);
+                self.offset = lost_until;
+            }
         }
         while let Some(write) = self.writes.pop_front() {
             write.await?;
@@ -124,98 +149,139 @@ impl Upload<'_> {
         if self.has_transactions && !Mutant::AbortsNotUploaded.is_on() {
             self.index.aborted = self.aborted().await?;
         }
+        for lost in self.index.lost() {
+            if let Salvaged::Batches(_) = self.read(lost.start).await? {
+                return Err(ReadError::Storage.into());
+            }
+        }
         let index = encode_object(&self.index);
         let index_bytes = u32::try_from(index.len()).unwrap_or(u32::MAX);
-        self.bucket.put(&name.index_key(&self.dir), vec![index]).await?;
-        self.bucket.verify_identity().await?;
+        self.writer.put_index(&self.dir, &self.index, index).await?;
         let blocks = self.index.blocks.iter();
         let bytes = blocks.clone().fold(0, |sum: u32, block| sum.saturating_add(block.bytes));
         let max_timestamp = blocks.map(|block| block.max_timestamp).fold(-1, i64::max);
         let now_ms = self.tiering.shard.clock_ms();
-        let largest_ms = if max_timestamp >= 0 { max_timestamp } else { now_ms };
+        let largest_ms = match max_timestamp {
+            ..0 => now_ms,
+            // Older nodes count overall retention from it too.
+            _ if !self.has_format_7() || Mutant::FutureTimestampPinsDisk.is_on() => max_timestamp,
+            _ => max_timestamp.min(now_ms),
+        };
         Ok(RemoteSegment { name, bytes, index_bytes, max_timestamp, largest_ms })
     }
 
-    /// Reads the next part and starts writing it.
-    async fn start_part(&mut self, part: u32) -> Result<(), UploadError> {
+    fn has_format_7(&self) -> bool {
+        self.tiering.shard.image().format_version() >= FormatVersion::V7
+    }
+
+    /// False the first time, after the delay: the caller reads again.
+    async fn may_accept_loss(&mut self) -> Result<bool, ReadError> {
+        if !self.has_format_7() || Mutant::CorruptBatchStopsUploads.is_on() {
+            return Err(ReadError::Corrupt);
+        }
+        if !self.accepts_loss {
+            sleep(LOSS_DELAY).await;
+        }
+        Ok(std::mem::replace(&mut self.accepts_loss, true))
+    }
+
+    /// Reads the next part and starts writing it. If lost records end the part, or there is none
+    /// before them, returns the offset after them.
+    async fn start_part(&mut self) -> Result<Option<i64>, UploadError> {
         const WRITES_MAX: usize = 4;
         if self.writes.len() >= WRITES_MAX
             && let Some(oldest) = self.writes.pop_front()
         {
             oldest.await?;
         }
-        let shard = self.tiering.shard;
-        let permit = shard.tiering.parts.acquire(1).await;
-        let memory = shard.node.memory.reserve(MemoryShare::Remote, shard.tiering.part_bytes);
-        let (mut chunks, mut bytes) = (Vec::new(), 0);
-        while bytes < shard.tiering.part_bytes && self.offset < self.index.name.end_offset {
-            let block = self.read_block(part, bytes as u32, &mut chunks).await?;
+        let (shard, state) = (self.tiering.shard, &self.tiering.shard.tiering);
+        let permit = state.parts.acquire(1).await;
+        let bytes_min = state.uploads.wait_for_room().await.min(state.part_bytes);
+        let planned = state.uploads.begin(bytes_min);
+        let memory = shard.node.memory.reserve(MemoryShare::Remote, state.part_bytes);
+        let (mut chunks, mut bytes, mut lost_until) = (Vec::new(), 0, None);
+        while bytes < bytes_min && self.offset < self.index.name.end_offset && lost_until.is_none()
+        {
+            let mut block = Block::at(self.part, bytes as u32);
+            lost_until = self.fill_block(&mut block, &mut chunks).await?;
             bytes += block.bytes as usize;
-            self.index.blocks.push(block);
+            self.index.blocks.extend(Some(block).filter(|block| block.bytes > 0));
         }
+        if bytes == 0 {
+            return Ok(lost_until);
+        }
+        drop(planned);
+        let transfer = state.uploads.begin(bytes);
         let rate = || shard.settings().remote.copy_bytes_per_second / shard.count as u64;
-        shard.tiering.upload_throttle.admit(bytes, rate).await;
-        let (bucket, key) = (self.bucket.clone(), self.index.name.part_key(&self.dir, part));
+        state.upload_throttle.admit(bytes, rate).await;
+        let (writer, key) = (self.writer.clone(), self.index.name.part_key(&self.dir, self.part));
+        self.part += 1;
         self.writes.push_back(task::spawn(Class::Background, async move {
             let _held = (permit, memory);
-            bucket.put(&key, chunks).await
+            writer.put_part(&key, chunks, transfer).await
         }));
-        Ok(())
+        Ok(lost_until)
     }
 
-    /// Adds the batches of the next block to `chunks`.
-    async fn read_block(
+    /// Adds the next batches to `block` and `chunks`. If it stops at lost records, returns the
+    /// offset after them.
+    async fn fill_block(
         &mut self,
-        part: u32,
-        position: u32,
+        block: &mut Block,
         chunks: &mut Vec<Bytes>,
-    ) -> Result<Block, ReadError> {
+    ) -> Result<Option<i64>, ReadError> {
         let end = self.index.name.end_offset;
-        let mut block =
-            Block { end_offset: end, max_timestamp: -1, part, position, bytes: 0, crc: 0 };
         while (block.bytes as usize) < BLOCK_BYTES && self.offset < end {
             let began = Instant::now();
-            let read = self.read().await?;
+            let read = match self.read(self.offset).await? {
+                Salvaged::Batches(read) => read,
+                Salvaged::LostUntil(lost_until) => return Ok(Some(lost_until)),
+            };
             for header in record::batches(&read.bytes).map_while(Result::ok).map(|it| it.header) {
                 block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
                 self.has_transactions |= header.is_transactional();
-                let (epoch, epochs) = (header.partition_leader_epoch, &mut self.index.epochs);
-                if epochs.last().is_none_or(|(last, _)| *last < epoch) {
-                    epochs.push((epoch, header.base_offset.max(self.offset)));
-                }
+                self.index.note_epoch(&header, self.offset);
             }
             block.crc = record::crc32c_append(block.crc, &read.bytes);
             block.bytes += read.bytes.len() as u32;
             self.offset = read.next_offset.min(end);
+            block.end_offset = self.offset;
             chunks.push(read.bytes);
             match self.is_lagging {
                 true => task::yield_now().await,
                 false => sleep(began.elapsed() * PAUSE_FACTOR).await,
             }
         }
-        Ok(Block { end_offset: self.offset, ..block })
+        Ok(None)
     }
 
-    /// The next verified batches, from another replica if the local ones are corrupt.
-    async fn read(&self) -> Result<ReadBatches, ReadError> {
-        let (shard, partition, name) = (self.tiering.shard, self.partition, self.index.name);
-        if !self.tiering.leads_in(partition, name.leader_epoch) {
+    async fn read(&self, offset: i64) -> Result<Salvaged, ReadError> {
+        let name = self.index.name;
+        if !self.tiering.leads_in(self.partition, name.leader_epoch) {
             return Err(ReadError::NotLeader);
         }
-        let (offset, offset_end) = (self.offset, name.end_offset);
-        let request =
-            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
-        let read = match shard.reader().read_segments(partition, request).await {
-            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                shard.events().read_elsewhere(partition.id, request, failed).await?
-            }
-            read => read?,
-        };
-        // An empty read is never a gap here: skipping it would drop records from both tiers.
-        if read.next_offset > offset { Ok(read) } else { Err(ReadError::Storage) }
+        salvage::read(self.tiering.shard, self.partition, offset..name.end_offset).await
     }
 
-    async fn aborted(&self) -> Result<Vec<Aborted>, ReadError> {
+    /// The transactions that were not committed: from the transaction indexes, or from the batches
+    /// if no replica has valid ones.
+    async fn aborted(&mut self) -> Result<Vec<Aborted>, ReadError> {
+        let name = self.index.name;
+        loop {
+            match self.indexed_aborts().await {
+                Err(ReadError::Corrupt) if self.may_accept_loss().await? => break,
+                Err(ReadError::Corrupt) => {}
+                found => return found,
+            }
+        }
+        let mut outcomes = Outcomes::until(name.end_offset);
+        salvage::scan(self.tiering.shard, self.partition, name.base_offset, &mut outcomes).await?;
+        let mut aborted = outcomes.finish();
+        aborted.retain(|it| !(it.is_undecided() && Mutant::UndecidedCountsAsCommitted.is_on()));
+        Ok(aborted)
+    }
+
+    async fn indexed_aborts(&self) -> Result<Vec<Aborted>, ReadError> {
         let (shard, id, name) = (self.tiering.shard, self.partition.id, self.index.name);
         let query = AbortQuery { offsets: name.base_offset..name.end_offset, must_be_stable: true };
         let found = match shard.aborts().for_peer(id, &query).await {
@@ -231,5 +297,27 @@ impl Upload<'_> {
             last_stable_offset: it.last_stable_offset,
         };
         Ok(found.into_iter().map(convert).collect())
+    }
+
+    fn report_losses(&self) {
+        for lost in self.index.lost() {
+            self.tiering.shard.metrics.remote_lost_offsets.add((lost.end - lost.start) as u64);
+            tracing::error!(
+                partition = self.partition.name(),
+                first_offset = lost.start,
+                last_offset = lost.end - 1,
+                "uploaded a segment without records that no replica can read; consumers get an \
+                 error for them and must seek past them"
+            );
+        }
+        for undecided in self.index.aborted.iter().filter(|it| it.is_undecided()) {
+            tracing::error!(
+                partition = self.partition.name(),
+                producer_id = undecided.producer_id,
+                first_offset = undecided.first_offset,
+                "the marker of a transaction may be lost; read_committed consumers get an error \
+                 for its records and must seek past them"
+            );
+        }
     }
 }

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use remote_store::{Archive, ArchiveError, SideStore, StoreOptions};
+use remote_archive::{Archive, ArchiveError};
+use remote_store::{SideStore, StoreOptions};
 
 use super::source::{BucketSource, Selection, age};
 use crate::cli::{config_file, object_store};
@@ -70,7 +71,7 @@ fn store_options(args: &RestoreArgs) -> Result<StoreOptions, String> {
 fn choose_cluster(store: &Arc<SideStore>, args: &RestoreArgs) -> Result<Archive, Box<dyn Error>> {
     let (mut archives, mut unreadable) = (Vec::new(), None);
     let is_wanted = |name: &str| args.cluster.as_deref() == Some(name);
-    for directory in Archive::clusters(store)? {
+    for directory in Archive::clusters(&**store)? {
         match Archive::open(store.clone(), &directory) {
             Ok(archive) if is_wanted(&directory) => return Ok(archive),
             Ok(archive) => archives.push(archive),

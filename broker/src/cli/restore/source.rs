@@ -9,8 +9,8 @@ use bytes::Bytes;
 use importer::{
     BatchReader, CopiedOffset, ImportError, Inventory, Source, SourcePartition, SourceTopic,
 };
+use remote_archive::{Archive, ArchiveError, ArchivedPartition, PartitionReader};
 use remote_log::{CatalogTopic, TopicCatalog};
-use remote_store::{Archive, ArchiveError, ArchivedPartition, PartitionReader};
 
 /// The schema registry creates this topic itself, and a compacted topic has no remote segments.
 const SCHEMAS_TOPIC: &str = "_schemas";
@@ -41,7 +41,7 @@ pub(super) struct Selection {
     /// Turn tiering off in the restored topics, for a cluster without an object store.
     #[arg(long)]
     no_tiering: bool,
-    /// Skip corrupt and missing objects, and report the offsets that are lost with them.
+    /// Skip lost records and transactions whose outcome is lost, and report their offsets.
     #[arg(long)]
     allow_data_loss: bool,
 }
@@ -78,10 +78,11 @@ impl BucketSource {
             }
             let archived = archive.partitions(topic, &offsets).map_err(explain)?;
             inventory.warnings.extend(losses(topic, &archived));
+            inventory.warnings.extend(rebuilds(topic, &archived));
             positions.insert(topic.id, partitions.len());
             inventory.topics.push(SourceTopic {
                 name: topic.name.clone(),
-                identity: format!("{}/{:032x}", archive.directory(), u128::from_be_bytes(topic.id)),
+                identity: identity(&archive, topic, &archived),
                 replication: topic.replication_factor,
                 configs: configs(catalog, topic, selection.no_tiering),
                 partitions: archived.iter().map(bounds).collect(),
@@ -148,6 +149,23 @@ impl Selection {
 fn explain(error: ArchiveError) -> String {
     let hint = if error.is_data_loss() { "; pass --allow-data-loss to skip it" } else { "" };
     format!("{error}{hint}")
+}
+
+/// A restore resumes only into a topic from which the same transactions are left out.
+fn identity(archive: &Archive, topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> String {
+    let identity = format!("{}/{:032x}", archive.directory(), u128::from_be_bytes(topic.id));
+    let omissions = partitions.iter().filter_map(ArchivedPartition::omissions);
+    match omissions.reduce(|all, next| all.rotate_left(1) ^ next) {
+        Some(omissions) => format!("{identity}/{omissions:08x}"),
+        None => identity,
+    }
+}
+
+fn rebuilds(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Option<String> {
+    let (name, count) =
+        (&topic.name, partitions.iter().map(|it| it.rebuilt_indexes()).sum::<usize>());
+    let line = format!("{name}: {count} upload(s) have no valid index; their records are used");
+    (count > 0).then_some(line)
 }
 
 fn bounds(partition: &ArchivedPartition) -> SourcePartition {

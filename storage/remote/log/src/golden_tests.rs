@@ -66,6 +66,14 @@ fn objects_have_the_bytes_of_version_5() {
 }
 
 #[test]
+fn lost_offsets_and_undecided_transactions_have_the_bytes_of_version_7() {
+    let mut index = SegmentIndex::new(NAME);
+    index.push_lost(2);
+    index.aborted.push(Aborted::undecided(5, 0, 1));
+    assert_eq!(body(&index), [2, 4, 6, 4, 1, 4, 1, 0, 0, 0, 0, 1, 10, 0, 2, 1, 0]);
+}
+
+#[test]
 fn keys_have_the_form_of_version_5() {
     let directory = Layout::new_directory("a/../b", 255);
     assert_eq!(directory, "cluster-a____b-00000000000000ff");

@@ -6,12 +6,16 @@
 
 use std::ops::Range;
 
+use record::BatchHeader;
 use serde::{Deserialize, Serialize};
 
 use crate::envelope::{CorruptObject, decode_object};
 use crate::segment::SegmentName;
 
-/// Whole batches at consecutive offsets.
+/// The last stable offset that marks an [`Aborted`] as undecided.
+const UNDECIDED: i64 = -1;
+
+/// Whole batches at consecutive offsets or, if it has no bytes, offsets whose records are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Block {
     /// The offset after its last batch.
@@ -29,6 +33,24 @@ pub struct Block {
 }
 
 impl Block {
+    /// A block that begins at `position` of a part, before its first batch is added.
+    pub fn at(part: u32, position: u32) -> Block {
+        Block { end_offset: 0, max_timestamp: -1, part, position, bytes: 0, crc: 0 }
+    }
+
+    /// Adds the next batch.
+    pub fn extend(&mut self, header: &BatchHeader, batch: &[u8]) {
+        self.end_offset = header.next_offset();
+        self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
+        self.bytes += batch.len() as u32;
+        self.crc = record::crc32c_append(self.crc, batch);
+    }
+
+    /// Whether it stands for lost records. No object holds such a block.
+    pub fn is_lost(&self) -> bool {
+        self.bytes == 0
+    }
+
     /// Its bytes within its part.
     pub fn range(&self) -> Range<u64> {
         u64::from(self.position)..u64::from(self.position) + u64::from(self.bytes)
@@ -56,6 +78,31 @@ pub struct Aborted {
     pub last_stable_offset: i64,
 }
 
+impl Aborted {
+    /// A transaction that was open at `lost_offset`, so that its marker may be lost. Its batches
+    /// must count neither as committed nor as aborted.
+    pub fn undecided(producer_id: i64, first_offset: i64, lost_offset: i64) -> Aborted {
+        Aborted {
+            producer_id,
+            first_offset,
+            last_offset: lost_offset,
+            last_stable_offset: UNDECIDED,
+        }
+    }
+
+    /// Whether it is unknown how the transaction ended.
+    pub fn is_undecided(&self) -> bool {
+        self.last_stable_offset == UNDECIDED
+    }
+
+    /// Whether this batch belongs to the transaction.
+    pub fn has(&self, header: &BatchHeader) -> bool {
+        header.is_transactional()
+            && header.producer_id == self.producer_id
+            && (self.first_offset..=self.last_offset).contains(&header.base_offset)
+    }
+}
+
 /// Everything needed to read a segment without consulting another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentIndex {
@@ -63,14 +110,33 @@ pub struct SegmentIndex {
     pub name: SegmentName,
     /// The offset and time index, by offset.
     pub blocks: Vec<Block>,
-    /// Every aborted transaction that overlaps the segment, by marker offset. The marker may be in
-    /// a later segment.
+    /// Every aborted or undecided transaction that has a batch in the segment, by marker offset.
+    /// The marker may be in a later segment.
     pub aborted: Vec<Aborted>,
     /// `(leader epoch, first offset)` for the segment's batches.
     pub epochs: Vec<(i32, i64)>,
 }
 
 impl SegmentIndex {
+    /// An index without blocks.
+    pub fn new(name: SegmentName) -> SegmentIndex {
+        SegmentIndex { name, blocks: Vec::new(), aborted: Vec::new(), epochs: Vec::new() }
+    }
+
+    /// Records the leader epoch of the next batch, which is taken from `offset` on.
+    pub fn note_epoch(&mut self, header: &BatchHeader, offset: i64) {
+        let epoch = header.partition_leader_epoch;
+        if self.epochs.last().is_none_or(|(last, _)| *last < epoch) {
+            self.epochs.push((epoch, header.base_offset.max(offset)));
+        }
+    }
+
+    /// Records the offsets from the last block up to `end_offset` as lost.
+    pub fn push_lost(&mut self, end_offset: i64) {
+        self.blocks.pop_if(|last| last.is_lost());
+        self.blocks.push(Block { end_offset, ..Block::at(0, 0) });
+    }
+
     /// Decodes the index object of the segment `name`.
     pub fn decode(bytes: &[u8], name: SegmentName) -> Result<SegmentIndex, CorruptObject> {
         let index: SegmentIndex = decode_object(bytes)?;
@@ -86,7 +152,25 @@ impl SegmentIndex {
         self.blocks.partition_point(|block| block.end_offset <= offset)
     }
 
-    /// The aborted transactions that overlap `offsets`.
+    /// The offsets of a block.
+    pub fn offsets_of(&self, nth: usize) -> Range<i64> {
+        let previous = self.blocks[..nth].last();
+        previous.map_or(self.name.base_offset, |it| it.end_offset)..self.blocks[nth].end_offset
+    }
+
+    /// The offsets whose records are lost, in order.
+    pub fn lost(&self) -> impl Iterator<Item = Range<i64>> + '_ {
+        let numbers = (0..self.blocks.len()).filter(|nth| self.blocks[*nth].is_lost());
+        numbers.map(|nth| self.offsets_of(nth))
+    }
+
+    /// The transaction of one of the segment's batches, unless that was committed.
+    pub fn abort_of(&self, header: &BatchHeader) -> Option<Aborted> {
+        let overlapping = self.aborted_in(header.base_offset..header.next_offset());
+        overlapping.into_iter().find(|it| it.has(header))
+    }
+
+    /// The aborted and undecided transactions that overlap `offsets`.
     pub fn aborted_in(&self, offsets: Range<i64>) -> Vec<Aborted> {
         let first = self.aborted.partition_point(|it| it.last_offset < offsets.start);
         let rest = &self.aborted[first..];

@@ -10,6 +10,8 @@ mod envelope;
 mod golden_tests;
 mod index;
 mod layout;
+mod outcomes;
+mod rebuild;
 mod segment;
 mod state;
 mod store;
@@ -21,6 +23,8 @@ pub use catalog::{
 pub use envelope::{CorruptObject, decode_object, encode_object};
 pub use index::{Aborted, Block, SegmentIndex};
 pub use layout::{Layout, TopicId};
+pub use outcomes::Outcomes;
+pub use rebuild::{IndexRebuild, Part, part_numbers};
 pub use segment::{RemoteSegment, SegmentName};
 pub use state::{RemoteChange, RemoteLog, RemoteUpdate};
 pub use store::{ObjectStore, Response, StoreError};

@@ -50,7 +50,8 @@ pub struct RemoteSegment {
     pub index_bytes: u32,
     /// The largest record timestamp, or -1.
     pub max_timestamp: i64,
-    /// The time from which retention counts: `max_timestamp`, or else the time of the upload.
+    /// The time from which local retention counts: `max_timestamp`, or the time of the upload if
+    /// there is none or, from format version 7 on, if it is later than that.
     pub largest_ms: i64,
 }
 

@@ -95,7 +95,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("authentication", &["config", "server", "rpc", "sasl", "tls"]),
     ("storage", &["record", "runtime"]),
     ("remote_log", &["record"]),
-    ("remote_store", &["remote_log", "record"]),
+    ("remote_store", &["remote_log"]),
+    // `runtime` only for its mutants.
+    ("remote_archive", &["remote_log", "record", "runtime"]),
     (
         "remote_catalog",
         &[
@@ -248,6 +250,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "millrace",
         &[
             "importer",
+            "remote_archive",
             "remote_catalog",
             "remote_log",
             "remote_store",
@@ -275,6 +278,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "simulator",
         &[
+            "remote_archive",
             "remote_log",
             "registry_log",
             "security",

@@ -1,0 +1,233 @@
+//! The objects of one cluster.
+//!
+//! The catalogs give the topics, offsets and groups. The segments come from a listing, because the
+//! catalogs may be older than the last uploads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use remote_log::{
+    Aborted, CatalogGroup, CatalogTopic, CorruptObject, GroupCatalog, Layout, ObjectStore,
+    OffsetCatalog, SegmentName, TopicCatalog, TopicId, decode_object, encode_object,
+};
+use runtime::Mutant;
+
+use crate::chain::Chain;
+use crate::objects::{ArchiveError, decode, get_all, list};
+use crate::partition_reader::PartitionReader;
+use crate::pieces::Pieces;
+use crate::uploads::Uploads;
+
+const CLUSTER_PREFIX: &str = "cluster-";
+
+type ReportedOffsets = BTreeMap<(TopicId, i32), Range<i64>>;
+
+/// The objects of one cluster.
+pub struct Archive {
+    store: Arc<dyn ObjectStore>,
+    directory: String,
+    /// What was skipped and not yet reported; `None` if nothing may be skipped.
+    skipped: Option<Mutex<Vec<String>>>,
+    /// The cluster's topics and configs.
+    pub catalog: TopicCatalog,
+}
+
+/// What the bucket has of one partition.
+#[derive(Debug)]
+pub struct ArchivedPartition {
+    /// The topic and index, for messages.
+    name: String,
+    /// The partition's directory.
+    dir: String,
+    chain: Chain,
+    /// The transactions that are left out, because their markers may be lost.
+    pub(crate) undecided: Vec<Aborted>,
+    /// The first offset that the bucket has, or the log start offset if it has none.
+    pub start_offset: i64,
+    /// The offset after the last uploaded record.
+    pub end_offset: i64,
+    /// The ranges before and after those that the partition held at its last report.
+    pub missing: Vec<Range<i64>>,
+    /// The approximate size of the uploaded records.
+    pub bytes: u64,
+    /// The largest timestamp in the first block.
+    pub first_timestamp_ms: Option<i64>,
+}
+
+impl ArchivedPartition {
+    /// A checksum of the transactions that are left out, if any are. A restore must not continue
+    /// one with another value, which may have copied their batches.
+    pub fn omissions(&self) -> Option<u32> {
+        (!self.undecided.is_empty()).then(|| record::crc32c(&encode_object(&self.undecided)))
+    }
+
+    /// The number of uploads whose index was rebuilt from their records.
+    pub fn rebuilt_indexes(&self) -> usize {
+        let rebuilt = self.chain.runs.iter().filter(|run| run.rebuilt.is_some());
+        rebuilt.map(|run| run.name).collect::<BTreeSet<_>>().len()
+    }
+
+    pub(crate) fn describe(&self, offsets: &Range<i64>) -> String {
+        format!("offsets {} to {} of {}", offsets.start, offsets.end - 1, self.name)
+    }
+}
+
+impl Archive {
+    /// The directories of the clusters that have used the bucket.
+    pub fn clusters(store: &dyn ObjectStore) -> Result<Vec<String>, ArchiveError> {
+        let mut names = list(store, "")?;
+        names.retain(|name| name.starts_with(CLUSTER_PREFIX));
+        Ok(names)
+    }
+
+    /// Opens one of [`Archive::clusters`].
+    pub fn open(store: Arc<dyn ObjectStore>, directory: &str) -> Result<Archive, ArchiveError> {
+        let key = Layout(directory).topic_catalog();
+        let catalog = decode(&key, store.get(&key, None), |bytes| decode_object(&bytes))?;
+        Ok(Archive { store, directory: directory.to_owned(), skipped: None, catalog })
+    }
+
+    /// Skips what is lost from now on.
+    pub fn allow_data_loss(&mut self) {
+        self.skipped = Some(Mutex::default());
+    }
+
+    pub(crate) fn allows_data_loss(&self) -> bool {
+        self.skipped.is_some()
+    }
+
+    /// One line for each thing that was skipped since the last call.
+    pub fn take_skipped(&self) -> Vec<String> {
+        let lines =
+            self.skipped.as_ref().map(|it| it.lock().unwrap_or_else(PoisonError::into_inner));
+        let (mut lines, mut seen) =
+            (lines.map(|mut it| std::mem::take(&mut *it)).unwrap_or_default(), BTreeSet::new());
+        // A partition may be read more than once.
+        lines.retain(|line| seen.insert(line.clone()));
+        lines
+    }
+
+    /// Notes that `what` is lost, or returns an error if it may not be skipped.
+    pub(crate) fn skip(&self, what: String, error: ArchiveError) -> Result<(), ArchiveError> {
+        if !error.is_data_loss() {
+            return Err(error);
+        }
+        let Some(lines) = &self.skipped else {
+            return Err(ArchiveError::DataLoss { what, source: error.into() });
+        };
+        let line = format!("skipped {what}: {error}");
+        lines.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        Ok(())
+    }
+
+    /// The cluster's directory in the bucket.
+    pub fn directory(&self) -> &str {
+        &self.directory
+    }
+
+    /// Reads a partition from the batch that holds `offset`.
+    pub fn read<'a>(
+        &'a self,
+        partition: &'a ArchivedPartition,
+        offset: i64,
+    ) -> PartitionReader<'a> {
+        PartitionReader::new(self, partition, offset)
+    }
+
+    pub(crate) fn pieces<'a>(
+        &'a self,
+        partition: &'a ArchivedPartition,
+        offset: i64,
+    ) -> Pieces<'a> {
+        Pieces::new(&*self.store, &partition.dir, &partition.chain, offset)
+    }
+
+    /// The groups with their committed offsets.
+    pub fn groups(&self) -> Result<Vec<CatalogGroup>, ArchiveError> {
+        let dir = Layout(&self.directory).group_catalogs();
+        let catalogs = self.read_all(&dir, decode_object::<GroupCatalog>)?;
+        Ok(catalogs.into_iter().flat_map(|catalog| catalog.groups).collect())
+    }
+
+    /// The last reported range of each partition that has ever held records, and the time of the
+    /// latest report.
+    pub fn offsets(&self) -> Result<(ReportedOffsets, i64), ArchiveError> {
+        let dir = Layout(&self.directory).offset_catalogs();
+        let (mut ranges, mut written_ms) = (BTreeMap::new(), 0);
+        for catalog in self.read_all(&dir, decode_object::<OffsetCatalog>)? {
+            written_ms = catalog.written_ms.max(written_ms);
+            for it in catalog.partitions {
+                let range = ranges.entry((it.topic, it.index)).or_insert(0..0);
+                *range = it.start_offset.max(range.start)..it.end_offset.max(range.end);
+            }
+        }
+        Ok((ranges, written_ms))
+    }
+
+    /// The partitions of a topic, given the result of [`Archive::offsets`].
+    pub fn partitions(
+        &self,
+        topic: &CatalogTopic,
+        offsets: &ReportedOffsets,
+    ) -> Result<Vec<ArchivedPartition>, ArchiveError> {
+        let (store, layout) = (&*self.store, Layout(&self.directory));
+        let present = list(store, &layout.topic(topic.id))?;
+        let has_dir: BTreeSet<i32> = present.iter().filter_map(|name| name.parse().ok()).collect();
+        let partition = |index| {
+            let dir = layout.partition(topic.id, index);
+            let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
+            let reported = offsets.get(&(topic.id, index)).cloned().unwrap_or_default();
+            let names = names.iter().filter_map(|name| SegmentName::parse(name));
+            let names: Vec<_> = names.filter(|name| name.end_offset > reported.start).collect();
+            let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } =
+                Uploads::examine(store, &dir, &names, reported.start)?;
+            let missing = [reported.start..start_offset, chain.end_offset..reported.end];
+            let partition = ArchivedPartition {
+                name: format!("{}-{index}", topic.name),
+                dir,
+                undecided,
+                start_offset,
+                end_offset: chain.end_offset,
+                chain,
+                missing: missing.into_iter().filter(|range| !range.is_empty()).collect(),
+                bytes,
+                first_timestamp_ms,
+            };
+            self.skip_known_losses(&partition).map(|()| partition)
+        };
+        (0..topic.partitions).map(partition).collect()
+    }
+
+    /// Covers what shows without reading the records, so that a restore stops before it begins.
+    fn skip_known_losses(&self, partition: &ArchivedPartition) -> Result<(), ArchiveError> {
+        let ArchivedPartition { name, dir, chain, undecided, .. } = partition;
+        for offsets in chain.lost.iter().filter(|_| !Mutant::RestoreSkipsMissingIndex.is_on()) {
+            self.skip(partition.describe(offsets), ArchiveError::Lost { dir: dir.clone() })?;
+        }
+        undecided.iter().try_for_each(
+            |&Aborted { producer_id, first_offset, last_offset, .. }| {
+                let what = format!(
+                    "the transaction of producer {producer_id} from offset {first_offset} of {name}"
+                );
+                self.skip(what, ArchiveError::Undecided { offset: last_offset })
+            },
+        )
+    }
+
+    fn read_all<T>(
+        &self,
+        dir: &str,
+        parse: fn(&[u8]) -> Result<T, CorruptObject>,
+    ) -> Result<Vec<T>, ArchiveError> {
+        let keys = list(&*self.store, dir)?.into_iter().map(|name| format!("{dir}/{name}"));
+        let mut objects = Vec::new();
+        for (key, response) in get_all(&*self.store, &keys.collect::<Vec<_>>()) {
+            match decode(key, response, |bytes| parse(&bytes)) {
+                Ok(object) => objects.push(object),
+                Err(error) => self.skip("a catalog of offsets".to_owned(), error)?,
+            }
+        }
+        Ok(objects)
+    }
+}

@@ -1,0 +1,183 @@
+//! Examines the uploads of one partition, and rebuilds the indexes that it needs and lacks.
+//!
+//! An upload that was never committed is as good as any other: it holds committed records. So is
+//! the beginning of an interrupted one, which cannot be told from one whose index object is lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use remote_log::{
+    Aborted, IndexRebuild, ObjectStore, Outcomes, Part, SegmentIndex, SegmentName, StoreError,
+    part_numbers,
+};
+use runtime::Mutant;
+
+use crate::chain::{Chain, Run};
+use crate::objects::{ArchiveError, decode, get_all, list, wait};
+use crate::pieces::{Piece, Pieces};
+
+/// The size of the blocks of a rebuilt index.
+const BLOCK_BYTES: usize = 1 << 20;
+
+/// What the bucket holds of a partition.
+pub(crate) struct Uploads {
+    pub start_offset: i64,
+    pub chain: Chain,
+    /// The transactions whose batches are in the chain and whose markers may be lost from it.
+    pub undecided: Vec<Aborted>,
+    /// The approximate size of the chain.
+    pub bytes: u64,
+    /// The largest timestamp in its first block.
+    pub first_timestamp_ms: Option<i64>,
+}
+
+/// What is kept of an index, so that memory does not grow with the blocks of a partition.
+struct Summary {
+    bytes: u64,
+    first_timestamp_ms: Option<i64>,
+    undecided: Vec<Aborted>,
+}
+
+impl Summary {
+    fn of(index: &SegmentIndex) -> Summary {
+        Summary {
+            bytes: index.blocks.iter().map(|it| u64::from(it.bytes)).sum(),
+            first_timestamp_ms: index
+                .blocks
+                .iter()
+                .find(|it| !it.is_lost())
+                .map(|it| it.max_timestamp),
+            undecided: index.aborted.iter().copied().filter(Aborted::is_undecided).collect(),
+        }
+    }
+}
+
+impl Uploads {
+    /// Examines the uploads `names` in `dir`, from the reported log start offset on.
+    pub fn examine(
+        store: &dyn ObjectStore,
+        dir: &str,
+        names: &[SegmentName],
+        log_start: i64,
+    ) -> Result<Uploads, ArchiveError> {
+        let bases = || names.iter().map(|name| name.base_offset.max(log_start));
+        let mut uploaded = bases().min().unwrap_or(log_start)..bases().max().unwrap_or(log_start);
+        let (mut runs, mut unindexed, mut summaries) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let overlapping = overlapping(names);
+        let keys: Vec<_> = names.iter().map(|name| name.index_key(dir)).collect();
+        for (&name, (key, response)) in names.iter().zip(get_all(store, &keys)) {
+            let index = decode(key, response, |bytes| SegmentIndex::decode(&bytes, name));
+            if !matches!(index, Err(ArchiveError::Store { source: StoreError::NotFound, .. })) {
+                uploaded.end = uploaded.end.max(name.end_offset);
+            }
+            match index {
+                Ok(mut index) => {
+                    if overlapping.contains(&name) {
+                        lose_deleted_parts(store, dir, &mut index)?;
+                    }
+                    runs.extend(Run::all_of(&index, None));
+                    summaries.insert(name, Summary::of(&index));
+                }
+                Err(error) if error.is_data_loss() => unindexed.push(name),
+                Err(error) => return Err(error),
+            }
+        }
+        let indexed = Chain::of(runs.clone(), uploaded.clone());
+        unindexed.retain(|name| indexed.lacks_any(name.base_offset..name.end_offset));
+        for name in unindexed.into_iter().filter(|_| !Mutant::RestoreSkipsMissingIndex.is_on()) {
+            let index = Arc::new(rebuild(store, dir, name)?);
+            runs.extend(Run::all_of(&index, Some(&index)));
+            summaries.insert(name, Summary::of(&index));
+        }
+        let mut chain = Chain::of(runs, uploaded.clone());
+        let undecided = decide(store, dir, &mut chain, &summaries)?;
+        let mut used: Vec<_> = chain.runs.iter().map(|run| run.name).collect();
+        used.dedup();
+        Ok(Uploads {
+            start_offset: uploaded.start,
+            undecided,
+            bytes: used.iter().map(|name| summaries[name].bytes).sum(),
+            first_timestamp_ms: used.first().and_then(|name| summaries[name].first_timestamp_ms),
+            chain,
+        })
+    }
+}
+
+/// The uploads that share offsets with another.
+fn overlapping(names: &[SegmentName]) -> BTreeSet<SegmentName> {
+    let (mut found, mut furthest) = (BTreeSet::new(), None::<SegmentName>);
+    for name in BTreeSet::from_iter(names.iter().copied()) {
+        if let Some(earlier) = furthest.filter(|it| it.end_offset > name.base_offset) {
+            found.extend([earlier, name]);
+        }
+        furthest = furthest.filter(|it| it.end_offset > name.end_offset).or(Some(name));
+    }
+    found
+}
+
+/// Keeps an orphan that was being deleted from taking the place of the upload that was committed.
+fn lose_deleted_parts(
+    store: &dyn ObjectStore,
+    dir: &str,
+    index: &mut SegmentIndex,
+) -> Result<(), ArchiveError> {
+    let present = part_numbers(&list(store, &index.name.dir(dir))?);
+    for block in index.blocks.iter_mut().filter(|it| present.binary_search(&it.part).is_err()) {
+        block.bytes = 0;
+    }
+    Ok(())
+}
+
+/// The index according to the segment's own parts. Transactions that go on are undecided.
+fn rebuild(
+    store: &dyn ObjectStore,
+    dir: &str,
+    name: SegmentName,
+) -> Result<SegmentIndex, ArchiveError> {
+    let mut rebuild = IndexRebuild::new(name, BLOCK_BYTES);
+    let mut outcomes = Outcomes::until(name.end_offset);
+    for number in part_numbers(&list(store, &name.dir(dir))?) {
+        let key = name.part_key(dir, number);
+        let mut part = Part::new(number, wait(&key, store.get(&key, None))?);
+        while rebuild.step(&mut part, &mut outcomes) {}
+    }
+    let index = rebuild.finish(&mut outcomes);
+    Ok(SegmentIndex { aborted: outcomes.finish(), ..index })
+}
+
+/// Looks in the chain for the markers that rebuilt segments lack. Returns the transactions that
+/// remain undecided, except those that are open at the end, which the promotion aborts.
+fn decide(
+    store: &dyn ObjectStore,
+    dir: &str,
+    chain: &mut Chain,
+    summaries: &BTreeMap<SegmentName, Summary>,
+) -> Result<Vec<Aborted>, ArchiveError> {
+    let mut undecided = Vec::new();
+    for nth in 0..chain.runs.len() {
+        let Run { name, offsets, rebuilt } = chain.runs[nth].clone();
+        let mut own = summaries[&name].undecided.clone();
+        if let Some(index) = rebuilt.filter(|_| !own.is_empty()) {
+            let aborted = scan(Pieces::new(store, dir, chain, offsets.start), offsets.clone())?;
+            own = aborted.iter().copied().filter(Aborted::is_undecided).collect();
+            chain.runs[nth].rebuilt = Some(Arc::new(SegmentIndex { aborted, ..(*index).clone() }));
+        }
+        own.retain(|it| it.first_offset < offsets.end && it.last_offset > offsets.start);
+        undecided.extend(own.into_iter().filter(|it| it.last_offset < chain.end_offset));
+    }
+    Ok(undecided)
+}
+
+/// The transactions with a batch at `offsets` that are not known to be committed.
+fn scan(mut pieces: Pieces<'_>, offsets: Range<i64>) -> Result<Vec<Aborted>, ArchiveError> {
+    let mut outcomes = Outcomes::until(offsets.end);
+    while !outcomes.is_settled_at(pieces.offset()) {
+        match pieces.next_piece()? {
+            Some(Piece::Batch(batch)) => outcomes.apply(&batch.header, &batch.bytes),
+            Some(Piece::Lost { offsets, .. }) => outcomes.lose(offsets.start),
+            None => break,
+        }
+    }
+    Ok(outcomes.finish())
+}
