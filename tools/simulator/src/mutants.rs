@@ -246,6 +246,22 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Tiered]),
     in_cluster(Mutant::RemoteOrphansStay, "the objects of interrupted uploads are not deleted")
         .with(&[Feature::Tiered]),
+    in_cluster(Mutant::CorruptBatchStopsUploads, "an upload fails at a batch that no replica has")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::UploadsIgnoreStoreSpeed, "a slow store gets as many bytes as a fast one")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::FinishedPartsDropped, "one failed part fails its whole upload")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::FutureTimestampPinsDisk, "local retention waits for a future timestamp")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::RemoteIndexNotRebuilt, "a segment without its index object is not served")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::UndecidedCountsAsCommitted, "a lost marker commits its transaction")
+        .with(&[Feature::Tiered, Feature::Transactions]),
+    in_cluster(Mutant::RestoreSkipsMissingIndex, "a restore omits a segment without an index")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::RestoreIgnoresLostMarkers, "a restore does not replace lost markers")
+        .with(&[Feature::Tiered, Feature::Transactions]),
 ];
 
 /// The result of hunting a mutant.

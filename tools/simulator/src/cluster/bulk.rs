@@ -39,7 +39,8 @@ pub async fn write(
     true
 }
 
-async fn write_batch(client: &mut Client, at: &TopicPartition, batch: &Bytes) {
+/// Retries until the batch is acknowledged.
+pub async fn write_batch(client: &mut Client, at: &TopicPartition, batch: &Bytes) {
     loop {
         let leader = client.leader(at).await;
         if let Ok(connection) = client.connection(leader).await

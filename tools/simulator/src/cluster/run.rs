@@ -263,6 +263,10 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     super::topic_copy::check(&cluster).await?;
     super::tiered::check(&cluster).await?;
     drop(watermark_monitors);
+    if cluster.has(Feature::Tiered) {
+        super::tiered::restore::check_tiered_topic(&cluster).await?;
+        super::tiered::sole_replica::run(&cluster).await?;
+    }
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
     super::recovery::run(&cluster).await

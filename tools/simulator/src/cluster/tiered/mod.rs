@@ -3,6 +3,11 @@
 //! The run's producers, consumers, transactions and share groups use these topics like any other,
 //! so the history checks cover cold reads.
 
+mod contents;
+mod damage;
+mod narrow_link;
+pub mod restore;
+pub mod sole_replica;
 mod store;
 mod workload;
 

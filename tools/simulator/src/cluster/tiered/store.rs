@@ -11,6 +11,8 @@ use remote_log::{ObjectStore, Response, StoreError};
 use runtime::random::below;
 use runtime::time::sleep;
 
+use super::narrow_link::NarrowLink;
+
 /// How the store behaves at the moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Weather {
@@ -36,6 +38,10 @@ pub struct State {
     pub weather: Weather,
     /// Writes that were reported as failed and are still on their way.
     pub late: Vec<(String, Bytes)>,
+    /// The objects at some time during the faults, for a restore.
+    pub earlier: BTreeMap<String, Bytes>,
+    /// What the writes of parts have to pass first.
+    pub link: Option<NarrowLink>,
 }
 
 impl State {
@@ -85,13 +91,19 @@ impl Store {
 impl ObjectStore for Store {
     fn put(&self, key: &str, chunks: Vec<Bytes>) -> Response<()> {
         let (key, bytes) = (key.to_owned(), Bytes::from(chunks.concat()));
-        self.request(move |state| {
+        let link = self.state().link.clone().filter(|_| key.ends_with(".log"));
+        let size = bytes.len();
+        let request = self.request(move |state| {
             if state.weather == Weather::Flaky && below(10) == 0 {
                 state.late.push((key, bytes));
                 return failed("the request timed out");
             }
             state.objects.insert(key, bytes);
             Ok(())
+        });
+        let Some(link) = link else { return request };
+        Box::pin(async move {
+            if link.carry(size).await { request.await } else { failed("the request timed out") }
         })
     }
 

@@ -21,10 +21,11 @@ use crate::shared::topic_name;
 /// The ListOffsets timestamp of the first local offset.
 pub const EARLIEST_LOCAL: i64 = -4;
 /// The ListOffsets timestamp of the last uploaded offset.
-const LATEST_TIERED: i64 = -5;
+pub const LATEST_TIERED: i64 = -5;
 /// The URL only passes validation; the nodes get the simulated store.
 pub const PROPERTIES: &str = "remote.log.storage.system.enable=true\n\
                               millrace.remote.url=file:///unused\n\
+                              millrace.remote.request.timeout.ms=6000\n\
                               remote.log.manager.task.interval.ms=2000\n";
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +78,9 @@ pub async fn disturb(cluster: Rc<Cluster>) {
             cluster.mark("a failed write reached the object store later");
         }
         state.objects.extend(state.late.drain(..));
+        if cluster.below(4) == 0 {
+            state.earlier = state.objects.clone();
+        }
     }
     cluster.store.state().weather = Weather::Healthy;
 }

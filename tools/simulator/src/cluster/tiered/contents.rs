@@ -1,0 +1,130 @@
+//! What a consumer gets from a partition if it seeks past every offset at which a fetch fails.
+//!
+//! These reads are not part of the history, which would report the losses that a scenario causes.
+
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use record::{AbortFilter, BatchView};
+use runtime::time::{sleep, timeout};
+
+use crate::cluster::client::Client;
+use crate::cluster::partition_view::{EARLIEST, LATEST, PartitionView};
+use crate::cluster::{Cluster, TopicPartition};
+use crate::shared::{RETRY_PAUSE, topic_name};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(180);
+/// From its checksum on, a batch is protected without an index.
+const CHECKSUM_AT: usize = 17;
+
+/// The isolation level of a fetch.
+#[derive(Clone, Copy)]
+pub enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
+}
+
+/// The batches that an application gets, by base offset.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Contents(BTreeMap<i64, Bytes>);
+
+impl Contents {
+    /// Reads the partition from its start to its end.
+    pub async fn fetch(
+        cluster: &Rc<Cluster>,
+        at: &TopicPartition,
+        isolation: Isolation,
+    ) -> Result<Contents, String> {
+        let (mut client, mut contents) = (Client::new(cluster), Contents::default());
+        let mut offset = offset_of(&mut client, at, EARLIEST).await;
+        let end = offset_of(&mut client, at, LATEST).await;
+        let read = async {
+            while offset < end {
+                let response = fetch(&mut client, at, offset, isolation).await;
+                match response.as_ref().and_then(|it| ErrorCode::from_code(it.error_code)) {
+                    Some(ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError) => offset += 1,
+                    _ => match response.and_then(|response| contents.add_response(&response)) {
+                        Some(next) => offset = next,
+                        None => {
+                            client.forget_leaders();
+                            sleep(RETRY_PAUSE).await;
+                        }
+                    },
+                }
+            }
+        };
+        let finished = timeout(READ_TIMEOUT, read).await;
+        finished.map_err(|_| format!("a consumer of {at:?} is stuck at offset {offset}"))?;
+        Ok(contents)
+    }
+
+    /// Returns the offset after the response's batches, if it has any.
+    fn add_response(&mut self, response: &PartitionData) -> Option<i64> {
+        let aborted = response.aborted_transactions.iter().flatten();
+        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
+        let mut next = None;
+        for batch in record::batches(response.records.as_deref()?).map_while(Result::ok) {
+            if filter.is_visible(&batch) {
+                self.add(&batch);
+            }
+            next = Some(batch.header.next_offset());
+        }
+        next
+    }
+
+    pub fn add(&mut self, batch: &BatchView<'_>) {
+        let checked = Bytes::copy_from_slice(&batch.bytes()[CHECKSUM_AT..]);
+        self.0.insert(batch.header.base_offset, checked);
+    }
+
+    /// The first base offset among `offsets` whose batch `other` does not have.
+    pub fn first_missing_from(
+        &self,
+        other: &Contents,
+        offsets: impl RangeBounds<i64>,
+    ) -> Option<i64> {
+        let mut own = self.0.iter().filter(|(offset, _)| offsets.contains(offset));
+        own.find(|(offset, batch)| other.0.get(offset) != Some(batch)).map(|(offset, _)| *offset)
+    }
+}
+
+/// Retries ListOffsets until the leader responds.
+pub async fn offset_of(client: &mut Client, at: &TopicPartition, timestamp: i64) -> i64 {
+    loop {
+        let view = PartitionView::from_leader(client, at).await;
+        if let Some(offset) = view.offset(client, at, timestamp).await {
+            return offset;
+        }
+        client.forget_leaders();
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// One fetch from the leader.
+pub async fn fetch(
+    client: &mut Client,
+    at: &TopicPartition,
+    offset: i64,
+    isolation: Isolation,
+) -> Option<PartitionData> {
+    let partition = FetchPartition::default()
+        .with_partition(at.1)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1 << client.cluster.below(18));
+    let topic =
+        FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![partition]);
+    let request = FetchRequest::default()
+        .with_isolation_level(isolation as i8)
+        .with_min_bytes(1)
+        .with_max_wait_ms(500)
+        .with_topics(vec![topic]);
+    let leader = client.leader(at).await;
+    client.send_request(leader, &request).await.ok()?.responses.pop()?.partitions.pop()
+}
