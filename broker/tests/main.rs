@@ -64,5 +64,6 @@ mod share_groups;
 mod small_volume;
 mod surroundings;
 mod tiered;
+mod tombstones;
 mod transaction_coordinator;
 mod upgrade;

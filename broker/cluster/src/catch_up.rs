@@ -334,7 +334,13 @@ impl ReplicaCopier<'_> {
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
         self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
-        fetched?;
+        match fetched {
+            // The rebuild of an offline replica discards the stale segments.
+            Err(stale @ CopyError::Stale { .. }) => {
+                self.shard.replicas.offline().skip_offline(&partition, copy.end, &stale).await?;
+            }
+            fetched => fetched?,
+        }
         let mut state = partition.state.borrow_mut();
         if !Mutant::CopyForgetsProducers.is_on() {
             let producers = self.shard.replicas.producers().restore(&copy.producers);

@@ -101,7 +101,7 @@ fn messages_and_calls_keep_their_numbers() {
          7=ReadBatches 8=LogStart 9=ResumePoint 20=ReassignmentProgress 21=SealPartitions \
          22=CompleteCopies 23=DescribePartition 30=TransferLeadership 31=Quorum 32=ChangeVoters \
          45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds 90=FormatSupport \
-         150=AbortedTransactions 151=CleanedOffset 270=LeaderChanges"
+         150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 270=LeaderChanges"
     );
     assert_eq!(
         numbered(RegisteredMethod::from_number),

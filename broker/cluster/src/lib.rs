@@ -42,6 +42,7 @@ pub mod capacity;
 mod catch_up;
 mod change;
 mod cluster_state;
+mod compaction_peers;
 pub mod configured_voters;
 mod corrupt_source;
 mod entry_admission;

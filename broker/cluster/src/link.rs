@@ -26,6 +26,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use crate::cluster_state::Cluster;
+use crate::compaction_peers::{handle_cleaned_offset, handle_copy_batches};
 use crate::corrupt_source::find_resume_point;
 use crate::entry_admission::admit_entries;
 use crate::formation::cluster_bytes;
@@ -156,9 +157,8 @@ impl Handler for Receiver {
                 BuiltInMethod::AbortedTransactions => {
                     transaction_peers::handle_aborted(&shard, body).await
                 }
-                BuiltInMethod::CleanedOffset => {
-                    transaction_peers::handle_cleaned_offset(&shard, &body)
-                }
+                BuiltInMethod::CleanedOffset => handle_cleaned_offset(&shard, &body),
+                BuiltInMethod::CopyBatches => handle_copy_batches(&shard, body).await,
                 BuiltInMethod::TransferLeadership => {
                     shard.leaders().handle_transfer_leadership(&body)
                 }

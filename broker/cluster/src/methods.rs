@@ -93,8 +93,11 @@ method_enum! {
         FormatSupport = 90,
         /// The aborted transactions in a range of offsets (`transaction_peers.rs`).
         AbortedTransactions = 150,
-        /// How far a replica has compacted a partition: its id; responds with the offset (i64).
+        /// How far a replica has compacted a partition: its id; responds with the offset (i64),
+        /// extended by whether the replica is absent (bool).
         CleanedOffset = 151,
+        /// Like `ReadBatches`, with `replica::SourceOffsets` before the batches of the response.
+        CopyBatches = 158,
         /// Waits briefly for changes of group leaders, in large clusters (`leader_relay.rs`).
         LeaderChanges = 270,
     }

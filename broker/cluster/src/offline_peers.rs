@@ -104,6 +104,7 @@ pub(crate) async fn fetch_from_peers(
                     .await
                     .map(|_| None);
             }
+            Err(stale @ CopyError::Stale { .. }) => return Err(stale),
             Err(error) => failure = error,
         }
     }
@@ -147,7 +148,8 @@ pub(crate) async fn skip_unavailable(
         matches!(error, CopyError::Call(CallError::Failed(failure)) if failure.code == UNAVAILABLE);
     match shard.replicas.partition(id) {
         Some(partition) if unavailable && shard.image().offline.contains(leader, id) => {
-            shard.replicas.offline().skip_offline(&partition, end).await?;
+            let cause = "it lags, and the replicas that are ahead are offline";
+            shard.replicas.offline().skip_offline(&partition, end, &cause).await?;
             Ok(true)
         }
         _ => Ok(false),

@@ -21,6 +21,7 @@ use runtime::time::{Instant, sleep, timeout};
 use storage::log::{ReadRequest, RepairChunk};
 
 use crate::cluster_state::Cluster;
+use crate::compaction_peers::Destination;
 use crate::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::shard::ClusterShard;
 
@@ -187,7 +188,9 @@ impl Repairer<'_> {
         let epoch = partition.state.borrow().epochs.epoch_of(offsets.start).unwrap_or(0);
         let mut copied = CopyBuffer::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
-        let bytes = match self.shard.replica_reader().fetch_chunk(source, &ask, &mut copied).await {
+        let (reader, destination) =
+            (self.shard.replica_reader(), Destination::repairing(partition));
+        let bytes = match reader.fetch_chunk_for(&destination, source, &ask, &mut copied).await {
             Err(error @ CopyError::Corrupt { .. }) => {
                 read_local_chunk(partition, &offsets, &mut copied).await.ok_or(error)?
             }

@@ -13,11 +13,12 @@ use metadata::{
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
     AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    ReadError, SchemaQuery, node_of,
+    PeerCompaction, ReadError, SchemaQuery, node_of,
 };
 use runtime::task::Class;
 use storage::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 
+use crate::compaction_peers::compaction_of_peers;
 use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
@@ -176,8 +177,11 @@ impl OtherReplicas for ClusterShard {
             .boxed_local()
     }
 
-    fn cleaned_by_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, i64> {
-        async move { transaction_peers::cleaned_by_peers(&self, id).await }.boxed_local()
+    fn compaction_of_peers(
+        self: Rc<Self>,
+        id: PartitionId,
+    ) -> LocalBoxFuture<'static, PeerCompaction> {
+        async move { compaction_of_peers(&self, id).await }.boxed_local()
     }
 
     fn adopt_leaders_log_starts(

@@ -15,6 +15,7 @@ use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
 use storage::log::{self, ReadRequest};
 
+use crate::compaction_peers::{Destination, read_chunk};
 use crate::messages::{CORRUPT, THROTTLED, UNAVAILABLE, decode_call, encode};
 use crate::methods::BuiltInMethod;
 use crate::reassignment::Side;
@@ -159,14 +160,28 @@ impl ReplicaReader<'_> {
     ///
     /// # Errors
     /// [`CopyError::Corrupt`] if `peer` reports corruption and no other replica supplies the
-    /// batches.
+    /// batches. [`CopyError::Stale`] if the local log must be rebuilt instead of continued.
     pub(crate) async fn fetch_chunk(
         self,
         peer: PeerId,
         ask: &ReadBatches,
         copied: &mut CopyBuffer,
     ) -> Result<usize, CopyError> {
-        let before = copied.end;
+        let id = PartitionId { topic: ask.topic, index: ask.index };
+        let partition = self.shard.replicas.partition(id).ok_or(CopyError::NotNeeded)?;
+        self.fetch_chunk_for(&Destination::extending(&partition, copied.end), peer, ask, copied)
+            .await
+    }
+
+    /// Like [`ReplicaReader::fetch_chunk`], for any destination.
+    pub(crate) async fn fetch_chunk_for(
+        self,
+        destination: &Destination<'_>,
+        peer: PeerId,
+        ask: &ReadBatches,
+        copied: &mut CopyBuffer,
+    ) -> Result<usize, CopyError> {
+        let (before, format) = (copied.end, self.shard.image().format_version());
         let mut failed: Option<CopyError> = None;
         let id = PartitionId { topic: ask.topic, index: ask.index };
         let is_tiered =
@@ -175,25 +190,28 @@ impl ReplicaReader<'_> {
         others.retain(|other| *other != peer);
         let mut is_confirmed = true;
         for source in std::iter::once(peer).chain(others) {
-            let error = match self
-                .shard
-                .copier()
-                .call_peer(source, BuiltInMethod::ReadBatches, encode(ask))
-                .await
-            {
-                Ok(bytes) => match copied.take(&bytes, ask.end) {
-                    _ if copied.end > before => return Ok(bytes.len()),
-                    // The records may be in the object store, and a gap would hide them for good.
-                    Ok(()) if bytes.is_empty() && is_tiered => {
-                        CopyError::Invalid(format!("received no batch at offset {}", ask.offset))
-                    }
-                    Ok(()) => {
-                        // Compaction has removed everything up to the end.
-                        copied.fill_gap(ask.end);
-                        return Ok(bytes.len());
-                    }
-                    Err(error) => CopyError::Invalid(format!("invalid copied batch: {error}")),
-                },
+            let error = match read_chunk(self.shard, source, ask).await {
+                Ok(chunk) => {
+                    destination.check(&chunk, NodeId(source.node))?;
+                    let error = match copied.take(&chunk.batches, ask.end) {
+                        _ if copied.end > before => None,
+                        // The records may be in the object store, and a gap would hide them for good.
+                        Ok(()) if chunk.batches.is_empty() && is_tiered => {
+                            Some(format!("received no batch at offset {}", ask.offset))
+                        }
+                        Ok(()) => {
+                            // Compaction has removed everything up to the end.
+                            copied.fill_gap(ask.end);
+                            None
+                        }
+                        Err(error) => Some(format!("invalid copied batch: {error}")),
+                    };
+                    let Some(error) = error else {
+                        destination.accept(&chunk, copied.end, format);
+                        return Ok(chunk.batches.len());
+                    };
+                    CopyError::Invalid(error)
+                }
                 Err(CallError::Failed(failure)) if failure.code == CORRUPT => {
                     failed.get_or_insert(CopyError::Corrupt { offset: ask.offset, is_confirmed });
                     continue;
@@ -209,7 +227,10 @@ impl ReplicaReader<'_> {
             failed.get_or_insert(error);
         }
         Err(match failed.expect("at least one replica was tried") {
-            CopyError::Corrupt { offset, .. } => CopyError::Corrupt { offset, is_confirmed },
+            CopyError::Corrupt { offset, .. } => {
+                destination.skip(ask.end, format);
+                CopyError::Corrupt { offset, is_confirmed }
+            }
             error => error,
         })
     }

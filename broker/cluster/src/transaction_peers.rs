@@ -1,12 +1,11 @@
-//! What a replica needs from the others for transactions: their aborted transactions, and how far
-//! they have compacted.
+//! What a replica needs from the others for transactions: their aborted transactions.
 //!
 //! Lives on: the shards that own the partition.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
-use metadata::{NodeId, PartitionId};
+use metadata::PartitionId;
 use replica::{AbortQuery, ReadError};
 use rpc::{CallError, CallFailure};
 use runtime::time::timeout;
@@ -64,34 +63,6 @@ pub(crate) async fn aborted_elsewhere(
         }
     }
     Err(failed)
-}
-
-/// Handles [`BuiltInMethod::CleanedOffset`].
-pub(crate) fn handle_cleaned_offset(
-    shard: &ClusterShard,
-    body: &Bytes,
-) -> Result<Vec<Bytes>, CallFailure> {
-    let partition = shard.replicas.partition(decode_call(body)?).filter(|it| !it.is_offline());
-    Ok(vec![encode(&partition.map_or(0, |partition| partition.log.cleaned_offset()))])
-}
-
-/// The offset below which all other replicas have compacted the partition; 0 unless all respond.
-///
-/// A replica may hold the records of a transaction until then. If it copied this log after the
-/// marker was removed, it could not tell whether they were aborted.
-pub(crate) async fn cleaned_by_peers(shard: &Rc<ClusterShard>, id: PartitionId) -> i64 {
-    let (image, peers) = (shard.image(), shard.replica_reader().other_replicas(id));
-    let voters = image.group_of(id).map_or(0, |group| image.voters(group).len());
-    if peers.len() + 1 != voters || peers.iter().any(|peer| !image.is_live(NodeId(peer.node))) {
-        return 0;
-    }
-    let mut cleaned = i64::MAX;
-    for peer in peers {
-        let call = shard.copier().call_peer(peer, BuiltInMethod::CleanedOffset, encode(&id));
-        let Ok(Ok(body)) = timeout(REPLICA_WAIT_MAX, call).await else { return 0 };
-        cleaned = cleaned.min(decode_call(&body).unwrap_or(0));
-    }
-    cleaned
 }
 
 #[cfg(test)]

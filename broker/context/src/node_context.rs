@@ -1,6 +1,6 @@
 //! State shared by all shards of a node.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use authentication::{NodeAuthentication, SettingError};
@@ -21,6 +21,8 @@ use crate::space_plan::SpacePlan;
 
 /// See [`NodeContext::relay_nodes_min`].
 const RELAY_NODES_MIN: usize = 9;
+/// See [`NodeContext::replica_absence_ms_max`].
+const REPLICA_ABSENCE_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
 /// The node's shared state. Read-only, except for a few flags and values that are set once.
 #[derive(Debug)]
@@ -57,6 +59,9 @@ pub struct NodeContext {
     /// The cluster size from which the metadata leader relays leader announcements. It must be the
     /// same on all nodes, so only the simulator changes it.
     pub relay_nodes_min: AtomicUsize,
+    /// How long compaction keeps expired tombstones and markers for an absent replica. Only the
+    /// simulator changes it.
+    pub replica_absence_ms_max: AtomicI64,
     /// The object store of tiered storage, if it is on. Set before the shards start.
     pub remote_store: OnceLock<Arc<dyn remote_log::ObjectStore>>,
     /// The error that terminated the node.
@@ -107,6 +112,7 @@ impl NodeContext {
             registry_address: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
             relay_nodes_min: AtomicUsize::new(RELAY_NODES_MIN),
+            replica_absence_ms_max: AtomicI64::new(REPLICA_ABSENCE_MS_MAX),
             remote_store: OnceLock::new(),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),

@@ -12,13 +12,17 @@
 //! overdue record is flushed, its segment closed and a checkpoint written in the same round, even
 //! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
 //! because people use it as an erasure deadline.
+//!
+//! Tombstones and markers are removed only as far as the other replicas allow (`purge.rs`). A round
+//! first settles that for all due partitions, so that one checkpoint records their purge offsets.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::NodeConfig;
-use metadata::{Image, PartitionId};
+use metadata::{FormatVersion, Image, PartitionId};
 use record::BatchHeader;
 use runtime::task::{self, Class};
 use runtime::time::Instant;
@@ -26,6 +30,7 @@ use storage::log::{Compacted, CompactionBounds, LogError};
 
 use crate::checkpointing::CheckpointFailure;
 use crate::cleaner_buffer::with_cleaner_buffer;
+use crate::purge::{PeerCompaction, compacted_offset};
 use crate::settings::sleep_for_setting;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -35,6 +40,15 @@ const CHECKPOINT_PAUSE_MIN: Duration = Duration::from_secs(1);
 const ROUNDS_PER_LAG: i64 = 30;
 /// A short lag does not make rounds more frequent than this.
 const LAG_PAUSE_MS_MIN: i64 = 1_000;
+
+/// A pass that is due.
+pub(crate) struct Pass {
+    partition: Rc<Partition>,
+    /// An upper bound on the keys that are not compacted.
+    dirty_offsets: u64,
+    /// How far the other replicas allow it to purge.
+    purge_offset: i64,
+}
 
 /// Compacts logs.
 #[derive(Clone, Copy)]
@@ -71,24 +85,56 @@ impl Compactor<'_> {
         if let Err(error) = self.close_overdue_segments().await {
             tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
         }
-        let (continued, mut has_progressed) = (std::mem::take(unfinished), false);
+        let (continued, mut passes) = (std::mem::take(unfinished), Vec::new());
         for partition in self.shard.owned() {
-            let cleaned_offset = partition.log.cleaned_offset();
-            match self.compact_if_due(&partition, continued.contains(&partition.id)).await {
-                Ok(compacted) => {
-                    has_progressed |= compacted.cleaned_offset > cleaned_offset;
-                    unfinished.extend(compacted.is_partial.then_some(partition.id));
-                }
-                Err(_) if !self.shard.still_has(&partition) => {}
-                Err(error) => {
-                    tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
-                    self.shard.offline().suspect_files(&partition, &error);
-                }
+            match self.plan_pass(&partition, continued.contains(&partition.id)).await {
+                Ok(pass) => passes.extend(pass),
+                Err(error) => self.handle_failure(&partition, &error),
             }
             self.shard.reader().repair_if_corrupt(&partition);
             task::yield_if_needed().await;
         }
+        if let Err(error) = self.checkpoint_purge_offsets(&passes).await {
+            tracing::debug!(%error, "expired tombstones wait for the next checkpoint");
+        }
+        let mut has_progressed = false;
+        for pass in passes.into_iter().filter(|pass| self.shard.still_has(&pass.partition)) {
+            let partition = &pass.partition;
+            let cleaned_offset = partition.log.cleaned_offset();
+            match self.compact(&pass).await {
+                Ok(compacted) => {
+                    has_progressed |= compacted.cleaned_offset > cleaned_offset;
+                    unfinished.extend(compacted.is_partial.then_some(partition.id));
+                }
+                Err(error) => self.handle_failure(partition, &error),
+            }
+            self.shard.reader().repair_if_corrupt(partition);
+            task::yield_if_needed().await;
+        }
         has_progressed
+    }
+
+    fn handle_failure(self, partition: &Rc<Partition>, error: &LogError) {
+        if self.shard.still_has(partition) {
+            tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
+            self.shard.offline().suspect_files(partition, error);
+        }
+    }
+
+    /// Makes the purge offsets of `passes` durable. Without that, they purge no further than before.
+    async fn checkpoint_purge_offsets(self, passes: &[Pass]) -> Result<(), CheckpointFailure> {
+        let is_pending = |pass: &Pass| {
+            pass.partition.state.borrow().purge.durable(pass.purge_offset) < pass.purge_offset
+        };
+        if !passes.iter().any(is_pending) || !self.shard.checkpointer().is_settled() {
+            return Ok(());
+        }
+        self.shard.flusher().flush_throttled().await?;
+        self.shard.checkpointer().checkpoint_now().await?;
+        for pass in passes.iter().filter(|pass| is_pending(pass)) {
+            pass.partition.state.borrow_mut().purge.checkpointed(pass.purge_offset);
+        }
+        Ok(())
     }
 
     /// Writes a checkpoint if it makes more segments compactible. A pass without them would leave
@@ -166,36 +212,58 @@ impl Compactor<'_> {
         Ok(())
     }
 
-    /// Runs one pass if the partition is dirty enough, or if the pass `continues` a partial one.
-    pub(crate) async fn compact_if_due(
+    /// Plans a pass if the partition is dirty enough, or if the pass `continues` a partial one.
+    pub(crate) async fn plan_pass(
         self,
         partition: &Rc<Partition>,
         continues: bool,
-    ) -> Result<Compacted, LogError> {
+    ) -> Result<Option<Pass>, LogError> {
         if !is_compacted(partition) {
-            return Ok(Compacted::default());
+            return Ok(None);
         }
-        let (ratio, stable_offset) = {
-            let state = partition.state.borrow();
-            (state.config.min_cleanable_dirty_ratio, state.flushed_stable_offset())
-        };
-        let now_ms = self.shard.clock_ms();
-        let dirty = partition.log.dirty(now_ms).await?;
+        let ratio = partition.state.borrow().config.min_cleanable_dirty_ratio;
+        let dirty = partition.log.dirty(self.shard.clock_ms()).await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
-            return Ok(Compacted::default());
+            return Ok(None);
         }
-        let markers_needed_from = match self.shard.has_other_replicas(partition.id) {
-            _ if self.shard.image().reassignment_of(partition.id).is_some() => 0,
-            true => self.shard.events().cleaned_by_peers(partition.id).await,
-            false => i64::MAX,
+        let purge_offset = self.raise_purge_offset(partition).await;
+        Ok(Some(Pass { partition: partition.clone(), dirty_offsets: dirty.offsets, purge_offset }))
+    }
+
+    /// Asks the other replicas, and returns how far the next pass may purge.
+    async fn raise_purge_offset(self, partition: &Partition) -> i64 {
+        let (id, image) = (partition.id, self.shard.image());
+        let is_replicated = self.shard.has_other_replicas(id)
+            || (self.shard.cluster().is_some() && image.reassignment_of(id).is_some());
+        let peers = match is_replicated {
+            true => self.shard.events().compaction_of_peers(id).await,
+            false => PeerCompaction::NONE,
         };
-        let bounds = CompactionBounds { stable_offset, markers_needed_from };
-        let pass = async |map_bytes| match is_compacted(partition) {
-            true => partition.log.compact(now_ms, bounds, map_bytes).await,
-            false => Ok(Compacted::default()),
+        let absence_ms_max = (image.format_version() >= FormatVersion::V7)
+            .then(|| self.shard.node.replica_absence_ms_max.load(Ordering::Relaxed));
+        let (compacted, now_ms) = (compacted_offset(&partition.log), self.shard.clock_ms());
+        let purge = &mut partition.state.borrow_mut().purge;
+        if is_replicated && absence_ms_max.is_some() {
+            purge.start_storing();
+        }
+        purge.raise(compacted, peers, now_ms, absence_ms_max)
+    }
+
+    async fn compact(self, pass: &Pass) -> Result<Compacted, LogError> {
+        let Pass { partition, dirty_offsets, purge_offset } = pass;
+        let run = async |map_bytes| {
+            if !is_compacted(partition) {
+                return Ok(Compacted::default());
+            }
+            let bounds = {
+                let state = partition.state.borrow();
+                let purge_offset = state.purge.durable(*purge_offset);
+                CompactionBounds { stable_offset: state.flushed_stable_offset(), purge_offset }
+            };
+            partition.log.compact(self.shard.clock_ms(), bounds, map_bytes).await
         };
-        let compacted = with_cleaner_buffer(self.shard, dirty.offsets, pass).await?;
+        let compacted = with_cleaner_buffer(self.shard, *dirty_offsets, run).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {

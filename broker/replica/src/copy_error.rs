@@ -32,6 +32,11 @@ pub enum CopyError {
     /// `is_confirmed`: every live replica has reported corruption.
     #[error("no available replica has a valid batch at offset {offset}")]
     Corrupt { offset: i64, is_confirmed: bool },
+    /// The local log has to be rebuilt instead of continued.
+    #[error(
+        "node {node} has removed tombstones below offset {purge_offset} that this replica missed"
+    )]
+    Stale { node: i32, purge_offset: i64 },
     #[error("partition {name}: {source}")]
     Partition { name: String, source: Box<CopyError> },
     #[error(transparent)]

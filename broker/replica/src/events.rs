@@ -15,6 +15,7 @@ use crate::aborted::AbortQuery;
 use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
+use crate::purge::PeerCompaction;
 use crate::read::ReadError;
 use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
@@ -82,8 +83,11 @@ pub trait OtherReplicas {
         query: AbortQuery,
         failed: ReadError,
     ) -> LocalBoxFuture<'static, Result<Vec<AbortedTransaction>, ReadError>>;
-    /// The offset below which all other replicas are known to have compacted the partition.
-    fn cleaned_by_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, i64>;
+    /// How far the other replicas have compacted the partition.
+    fn compaction_of_peers(
+        self: Rc<Self>,
+        id: PartitionId,
+    ) -> LocalBoxFuture<'static, PeerCompaction>;
     /// Schedules the leader's log start offset for the next checkpoint of each partition.
     fn adopt_leaders_log_starts(
         self: Rc<Self>,

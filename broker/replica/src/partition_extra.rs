@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::drives::{DRIVES_TAG, ReplicaDrives};
 use crate::offline::OfflineCheckpoint;
 use crate::partition::{PartitionState, ProducerStates};
+use crate::purge::StoredPurge;
 
 const SHARD_MOVES_TAG: u16 = 6;
 const REMOTE_TAG: u16 = 1;
+const PURGE_TAG: u16 = 20;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,9 @@ pub(crate) struct PartitionExtra {
     /// The uploaded segments, in the field [`REMOTE_TAG`].
     #[serde(skip)]
     pub remote: Option<Box<RemoteLog>>,
+    /// The field [`PURGE_TAG`], from format version 7 on.
+    #[serde(skip)]
+    pub purge: Option<StoredPurge>,
 }
 
 impl PartitionExtra {
@@ -43,6 +48,7 @@ impl PartitionExtra {
             shard_moves: state.shard_moves,
             drives: None,
             remote: state.remote.clone(),
+            purge: state.purge.stored(),
         }
     }
 
@@ -57,6 +63,9 @@ impl PartitionExtra {
         if let Some(remote) = &self.remote {
             extensions = extensions.with(REMOTE_TAG, remote);
         }
+        if let Some(purge) = &self.purge {
+            extensions = extensions.with(PURGE_TAG, purge);
+        }
         extensions.encode_after(self)
     }
 
@@ -65,6 +74,7 @@ impl PartitionExtra {
         extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.remote = extensions.take(REMOTE_TAG)?;
+        extra.purge = extensions.take(PURGE_TAG)?;
         extensions.finish()?;
         Ok(extra)
     }
@@ -114,6 +124,18 @@ mod tests {
         let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0]].concat();
         let extra = PartitionExtra::decode(&blob).unwrap();
         assert_eq!(extra.remote.as_ref().map(|it| (it.version(), it.start())), Some((3, 4)));
+        assert_eq!(extra.encode(), blob);
+    }
+
+    #[test]
+    fn the_purge_state_is_field_20() {
+        let blob = [GOLDEN, &[20, 6, 2, 1, 4, 1, 6, 8]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!(
+            format!("{:?}", extra.purge.unwrap()),
+            "StoredPurge { offset: 1, absent_since_ms: Some(2), copied: Some(CopiedPrefix { end: \
+             3, compacted: 4 }) }"
+        );
         assert_eq!(extra.encode(), blob);
     }
 

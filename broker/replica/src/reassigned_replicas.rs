@@ -276,7 +276,7 @@ mod tests {
                 let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
                 let there = shard.partition(id).unwrap();
                 if !Rc::ptr_eq(&there, &partition) {
-                    shard.compactor().compact_if_due(&there, false).await.unwrap();
+                    shard.compactor().plan_pass(&there, false).await.unwrap();
                 }
                 if let Poll::Ready(replacement) = done {
                     break replacement.unwrap();

@@ -27,6 +27,7 @@ use crate::lookups::FoundOffset;
 use crate::offline::OfflineCheckpoint;
 use crate::partition::{PartitionState, StoredLog};
 use crate::partition_extra::PartitionExtra;
+use crate::purge::{Purge, compacted_offset};
 use crate::shard::{Partition, ReplicaShard};
 
 /// The checkpointed state of a partition.
@@ -154,6 +155,7 @@ impl LogOpener<'_> {
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
+        state.purge = Purge::restore(extra.purge, compacted_offset(&log));
         let partition = self.new_partition(state, log, self.shard.image().index);
         partition.drive.replace(drive);
         if let Some(offline) = &offline {

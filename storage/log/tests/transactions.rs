@@ -62,9 +62,9 @@ impl Writer {
         state
     }
 
-    async fn compact(&mut self, now_ms: i64, markers_needed_from: i64) {
+    async fn compact(&mut self, now_ms: i64, purge_offset: i64) {
         self.fill().await;
-        let bounds = CompactionBounds { markers_needed_from, ..CompactionBounds::NONE };
+        let bounds = CompactionBounds { purge_offset, ..CompactionBounds::NONE };
         self.log.compact(now_ms, bounds, MAP_BYTES).await.expect("compaction succeeds");
     }
 

@@ -4,6 +4,8 @@
 //! appends what follows: from other replicas up to the start of the spill log, then from the spill
 //! log. The replica keeps spilling meanwhile and switches over under the maintenance lock. A crash
 //! at any point restarts from the last checkpoint, which still describes an offline replica.
+//!
+//! Stale segments of a compacted log (`purge.rs`) are discarded, and copied again from the start.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -141,7 +143,15 @@ pub(super) async fn rebuild(
             shard.segment_flush.schedule_checkpoint();
             return Ok(());
         }
-        extend(shard, partition).await?;
+        match extend(shard, partition).await {
+            Err(cause @ CopyError::Stale { .. }) => {
+                tracing::warn!(dir = %log.dir().display(), %cause, "discarding a stale replica");
+                // The next round checkpoints that and reopens the log.
+                log.discard_until(0);
+                return Ok(());
+            }
+            extended => extended?,
+        }
     }
     log.sync().await?;
     go_online(shard, partition).await
@@ -185,10 +195,15 @@ async fn extend(shard: &Rc<ReplicaShard>, partition: &Partition) -> Result<(), C
     let (spill_start, mut corrupt_until) = (spill.log_start_offset(), None);
     if end >= spill_start {
         if let Err(error) = read_spill(&spill, &mut copied).await {
-            let fetched =
-                shard.events().fetch_from_peers(partition.id, &mut copied, spill.end_offset());
-            if !matches!(fetched.await, Ok(None)) {
-                return Err(error);
+            let spill_end = spill.end_offset();
+            match shard.events().fetch_from_peers(partition.id, &mut copied, spill_end).await {
+                Ok(None) => {}
+                Err(stale @ CopyError::Stale { .. }) => {
+                    // The source has all these offsets, and the next attempt takes them from it.
+                    spill.delete_before(spill_end);
+                    return Err(stale);
+                }
+                Ok(Some(_)) | Err(_) => return Err(error),
             }
         }
     } else if is_only_replica(shard, partition) {

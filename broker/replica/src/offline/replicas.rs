@@ -203,17 +203,18 @@ impl OfflineTransitions<'_> {
         }
     }
 
-    /// Takes a follower offline whose batches below `offset` no replica can provide right now.
+    /// Takes a follower offline whose log cannot be continued up to `offset` right now.
     pub async fn skip_offline(
         self,
         partition: &Rc<Partition>,
         offset: i64,
+        cause: &dyn Display,
     ) -> Result<(), CheckpointFailure> {
         let _lock = self.shard.maintenance.acquire(1).await;
         // Secures what this replica already has.
         self.shard.checkpointer().checkpoint(Pace::Urgent).await?;
         if self.shard.still_has(partition) && partition.state.borrow().high_watermark() < offset {
-            self.take_offline(partition, &"it lags, and the replicas that are ahead are offline");
+            self.take_offline(partition, cause);
             self.skip_spill_to(partition, offset);
         }
         Ok(())

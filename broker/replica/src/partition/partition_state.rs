@@ -25,6 +25,7 @@ use super::producer_state::{MissingBatch, ProducerStates};
 use super::tail_cache::{TailBatch, TailCache};
 use super::transactions::Transactions;
 use super::waiters::Waiters;
+use crate::purge::Purge;
 
 /// The result of proposing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +98,8 @@ pub struct PartitionState {
     pub is_adding: bool,
     /// How often the replica has moved between shards of this node.
     pub shard_moves: u64,
+    /// How far tombstones and markers may have been removed.
+    pub purge: Purge,
     /// The uploaded segments; `None` unless the partition has ever had one.
     pub remote: Option<Box<remote_log::RemoteLog>>,
     /// The highest log start offset that this node has proposed since it became leader.
@@ -140,6 +143,7 @@ impl PartitionState {
             sealed: false,
             is_adding: false,
             shard_moves: 0,
+            purge: Purge::default(),
             remote: None,
             proposed_log_start: 0,
             known_epoch: 0,

@@ -7,7 +7,8 @@
 //!
 //! A tombstone (null value) is retained for `delete.retention.ms` after compaction first sees it.
 //! The resulting delete horizon is written into the batch, in place of its base timestamp. A
-//! transaction marker expires the same way, once no batch of its transaction is left.
+//! transaction marker expires the same way, once no batch of its transaction is left. Both stay
+//! beyond their horizon unless they are below the purge offset, which the caller sets.
 
 use std::ops::Deref;
 
@@ -16,6 +17,7 @@ use record::{
     Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, EndTxnMarker,
     Record, TimestampType, layout,
 };
+use runtime::Mutant;
 
 use super::OffsetMap;
 use super::transactions::{AbortedBatches, UnusedMarkers};
@@ -37,38 +39,32 @@ pub struct BatchFilter<M, A> {
     map: M,
     aborted: A,
     markers: UnusedMarkers,
-    markers_needed_from: i64,
+    purge_offset: i64,
     now_ms: i64,
     delete_retention_ms: i64,
-    keeps_tombstones: bool,
     decompressor: Decompressor,
     compressor: Compressor,
 }
 
 impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilter<M, A> {
-    /// A filter for consecutive batches. It retains all markers.
+    /// A filter for consecutive batches. It retains all markers and tombstones.
     pub fn new(map: M, aborted: A, now_ms: i64, delete_retention_ms: i64) -> BatchFilter<M, A> {
         BatchFilter {
             map,
             aborted,
             markers: UnusedMarkers::default(),
-            markers_needed_from: 0,
+            purge_offset: 0,
             now_ms,
             delete_retention_ms,
-            keeps_tombstones: false,
             decompressor: Decompressor::default(),
             compressor: Compressor::default(),
         }
     }
 
-    /// Retains all tombstones regardless of age, because some records are excluded from compaction.
-    pub fn keep_tombstones(&mut self) {
-        self.keeps_tombstones = true;
-    }
-
-    /// Lets unused markers before `offset` expire. The batches must begin at the start of the log.
-    pub fn remove_markers_before(&mut self, offset: i64) {
-        self.markers_needed_from = offset.min(self.map.end_offset());
+    /// Lets tombstones and unused markers before `offset` expire. The batches must begin at the
+    /// start of the log.
+    pub fn purge_before(&mut self, offset: i64) {
+        self.purge_offset = offset.min(self.map.end_offset());
     }
 
     /// Filters the single batch in `bytes`. With `keep_header`, an empty batch is kept even if no
@@ -82,7 +78,7 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
         } else if header.records_count > 0 {
             let is_unused =
                 EndTxnMarker::of(bytes).is_some() && self.markers.accept_marker(&header);
-            if !is_unused || header.base_offset >= self.markers_needed_from {
+            if !is_unused || header.base_offset >= self.purge_offset {
                 return Ok(Kept::All);
             }
         }
@@ -95,16 +91,14 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
         while let Some(record) = records.next() {
             let record = record?;
             let is_retained = !is_aborted && {
+                let offset = records.offset_of(&record);
+                let is_needed =
+                    offset >= self.purge_offset && !Mutant::TombstonesIgnoreReplicas.is_on();
                 let retains_tombstone =
-                    self.keeps_tombstones || horizon.is_none_or(|horizon| self.now_ms < horizon);
+                    is_needed || horizon.is_none_or(|horizon| self.now_ms < horizon);
                 match is_marker {
                     true => retains_tombstone,
-                    false => is_retained(
-                        &self.map,
-                        records.offset_of(&record),
-                        &record,
-                        retains_tombstone,
-                    ),
+                    false => is_retained(&self.map, offset, &record, retains_tombstone),
                 }
             };
             if is_retained {
@@ -305,6 +299,13 @@ mod tests {
         );
     }
 
+    fn purge(map: &OffsetMap, batch: &[u8], now_ms: i64, purge_offset: i64) -> Kept {
+        let aborted = AbortedBatches::default();
+        let mut filter = BatchFilter::new(map, &aborted, now_ms, 100);
+        filter.purge_before(purge_offset);
+        filter.apply(batch, false).unwrap()
+    }
+
     fn map_before(end: i64) -> OffsetMap {
         map(&[], end)
     }
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_is_retained_until_its_delete_horizon() {
+    fn a_tombstone_is_retained_until_its_delete_horizon_and_the_purge_offset_have_passed() {
         let bytes = batch(10, Codec::None, &[("a", None), ("b", Some("2"))]);
         let map = map(&[("a", 10), ("b", 11)], 30);
         let first = BatchFilter::new(&map, &AbortedBatches::default(), 5000, 100)
@@ -338,13 +339,9 @@ mod tests {
         let kept = records(&marked);
         assert_eq!(kept[0], (10, 1000, "a".to_owned(), None));
         assert_eq!(kept[1], (11, 1001, "b".to_owned(), Some("2".to_owned())));
-        assert_eq!(
-            BatchFilter::new(&map, &AbortedBatches::default(), 5099, 100).apply(&marked, false),
-            Ok(Kept::All)
-        );
-        let later = BatchFilter::new(&map, &AbortedBatches::default(), 5100, 100)
-            .apply(&marked, false)
-            .unwrap();
+        assert_eq!(purge(&map, &marked, 5099, 30), Kept::All);
+        assert_eq!(purge(&map, &marked, 5100, 10), Kept::All);
+        let later = purge(&map, &marked, 5100, 11);
         let Kept::Rewritten(later) = later else { panic!("{later:?}") };
         assert_eq!(records(&later), [(11, 1001, "b".to_owned(), Some("2".to_owned()))]);
     }
@@ -358,9 +355,7 @@ mod tests {
             .unwrap();
         let Kept::Rewritten(marked) = first else { panic!("{first:?}") };
         assert_eq!(records(&marked), [(10, 1000, "a".to_owned(), None)]);
-        let later = BatchFilter::new(&map, &AbortedBatches::default(), i64::MAX - 1, i64::MAX)
-            .apply(&marked, false);
-        assert_eq!(later, Ok(Kept::All));
+        assert_eq!(purge(&map, &marked, i64::MAX - 1, 30), Kept::All);
     }
 
     #[test]

@@ -5,8 +5,8 @@
 //! reads closed segments twice, writes `.cleaned` files, and swaps them in.
 //!
 //! The rules are those of Kafka's `Cleaner`, `MemoryRecords.filterTo` and `SkimpyOffsetMap`, with
-//! two differences: unchanged segments are not rewritten, and a transaction marker is retained
-//! while another replica may need it.
+//! two differences: unchanged segments are not rewritten, and a tombstone or transaction marker is
+//! retained while another replica may need it.
 
 mod batch_filter;
 mod offset_map;

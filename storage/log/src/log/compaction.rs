@@ -27,20 +27,20 @@ const READ_BYTES: usize = 1 << 20;
 /// A larger key map is freed on another thread; unmapping takes about 0.1 ms per MiB.
 const FREED_ON_SHARD_BYTES_MAX: usize = 4 << 20;
 
-/// What a compaction must leave for the sake of transactions.
+/// What a compaction must leave for the sake of transactions and other replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionBounds {
     /// Records from this offset on are not touched. Every transaction before it has ended, and is
     /// in the transaction index if it was aborted.
     pub stable_offset: i64,
-    /// Markers from this offset on are retained, because another replica may still need them.
-    pub markers_needed_from: i64,
+    /// Tombstones and markers from this offset on are retained: another replica may need them.
+    pub purge_offset: i64,
 }
 
 impl CompactionBounds {
     /// For a log without open transactions or other replicas.
     pub const NONE: CompactionBounds =
-        CompactionBounds { stable_offset: i64::MAX, markers_needed_from: i64::MAX };
+        CompactionBounds { stable_offset: i64::MAX, purge_offset: i64::MAX };
 }
 
 /// The result of a compaction.
@@ -190,10 +190,8 @@ impl<'a> Compactor<'a> {
         let delete_retention_ms = self.log.config().delete_retention_ms;
         let mut filter =
             BatchFilter::new(map.clone(), aborted_batches, now_ms, delete_retention_ms);
-        if is_corrupt {
-            filter.keep_tombstones();
-        } else {
-            filter.remove_markers_before(bounds.markers_needed_from);
+        if !is_corrupt {
+            filter.purge_before(bounds.purge_offset);
         }
         let mapped = &segments[..segments.partition_point(|it| it.base_offset < cleaned_offset)];
         let mut output = CleanerOutput::new(self.log, &aborted);
