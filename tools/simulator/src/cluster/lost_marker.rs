@@ -20,7 +20,7 @@ use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
 
-const TRANSACTIONAL_ID: &str = "lost-marker";
+pub const TRANSACTIONAL_ID: &str = "lost-marker";
 /// The scenario is skipped if the transaction has not begun by then.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A leader without a majority steps down within this time.

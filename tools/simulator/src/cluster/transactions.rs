@@ -2,15 +2,18 @@
 //! to. Consumers read with `read_committed`, and after healing every transaction must end.
 
 use super::client::Client;
-use super::coordinated::Coordinated;
+use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use super::features::Feature;
 use super::partition_view::LATEST;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, processor};
-use crate::shared::{RETRY_PAUSE, topic_name};
+use super::{Cluster, TopicPartition, lost_marker, processor};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
 use checker::{Observation, OpKind, Outcome};
+use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, ListOffsetsRequest};
+use protocol::messages::{
+    BrokerId, DescribeTransactionsRequest, DescribeTransactionsResponse, ListOffsetsRequest,
+};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{Instant, sleep, timeout};
 use std::rc::Rc;
@@ -59,11 +62,16 @@ async fn restart_instances(cluster: Rc<Cluster>, id: &str) {
     }
 }
 
-/// Waits until no transaction is open on a partition or holds offsets of a group. The checker
-/// reports partitions where one stays open.
+/// Waits until no transaction is open at its coordinator or on a partition, or holds offsets of a
+/// group. The checker reports partitions where one stays open.
 pub async fn wait_until_ended(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.has(Feature::Transactions) {
         return Ok(());
+    }
+    // One that added a partition and wrote nothing holds back no reader, but still gets a marker.
+    for id in TRANSACTIONAL_IDS.into_iter().chain([lost_marker::TRANSACTIONAL_ID]) {
+        let ended = timeout(END_TIMEOUT, wait_for_coordinator(cluster, id)).await;
+        ended.map_err(|_| format!("transaction {id} is open {END_TIMEOUT:?} after healing"))??;
     }
     let (partitions, deadline) =
         (cluster.partitions.borrow().clone(), Instant::now() + END_TIMEOUT);
@@ -81,6 +89,25 @@ pub async fn wait_until_ended(cluster: &Rc<Cluster>) -> Result<(), String> {
         stable.map_err(|_| format!("group {id} has unstable offsets after healing"))?;
     }
     Ok(())
+}
+
+/// Waits until the coordinator has written every marker of the last transaction of `id`.
+async fn wait_for_coordinator(cluster: &Rc<Cluster>, id: &str) -> Result<(), String> {
+    let mut coordinator = Coordinated::for_transactions(cluster, id);
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+    let code = |response: &DescribeTransactionsResponse| response.transaction_states[0].error_code;
+    loop {
+        match coordinator.send_request(&request, REQUEST_TIMEOUT, code).await {
+            Ok(None) => {}
+            Ok(Some(response)) => match response.transaction_states[0].transaction_state.as_str() {
+                "Empty" | "CompleteCommit" | "CompleteAbort" => return Ok(()),
+                _ => sleep(4 * RETRY_PAUSE).await,
+            },
+            Err(Some(ErrorCode::TransactionalIdNotFound)) => return Ok(()),
+            Err(error) => return Err(format!("transaction {id} cannot be described: {error:?}")),
+        }
+    }
 }
 
 async fn is_stable(client: &mut Client, at: &TopicPartition) -> bool {

@@ -11,7 +11,7 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use record::{AbortFilter, Decompressor};
 use runtime::time::sleep;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION: i16 = 12;
@@ -24,11 +24,6 @@ type Record = (Option<Vec<u8>>, Option<Vec<u8>>, i64);
 pub struct Contents {
     pub start: i64,
     pub end: i64,
-    /// The end without trailing markers that end no records. A transaction that added the partition
-    /// but wrote nothing holds back no reader, so its marker may arrive after a promotion.
-    settled_end: i64,
-    /// Producers with records that await their marker.
-    open_producers: BTreeSet<i64>,
     records: BTreeMap<i64, Record>,
 }
 
@@ -40,7 +35,6 @@ impl Contents {
             let view = PartitionView::from_leader(client, at).await;
             if let Some(start) = view.offset(client, at, EARLIEST).await {
                 (contents.start, contents.end) = (start, contents.end.max(start));
-                contents.settled_end = contents.settled_end.max(start);
                 while let Some(data) = fetch(client, &view, at, contents.end).await {
                     let before = contents.end;
                     contents.add(&data, &mut decompressor);
@@ -70,14 +64,7 @@ impl Contents {
                         .insert(all.offset_of(&record), (key, value, all.timestamp_of(&record)));
                 }
             }
-            let header = &batch.header;
-            if !header.attributes.is_control() && header.attributes.is_transactional() {
-                self.open_producers.insert(header.producer_id);
-            }
-            if !header.attributes.is_control() || self.open_producers.remove(&header.producer_id) {
-                self.settled_end = self.settled_end.max(header.next_offset());
-            }
-            self.end = self.end.max(header.next_offset());
+            self.end = self.end.max(batch.header.next_offset());
         }
     }
 
@@ -90,8 +77,7 @@ impl Contents {
         completeness: Completeness,
     ) -> Option<String> {
         let start = self.start.max(source.start);
-        let drained_ends = source.settled_end..=source.end;
-        if completeness == Completeness::Drained && !drained_ends.contains(&self.end) {
+        if completeness == Completeness::Drained && self.end != source.end {
             return Some(format!("ends at {}, and its source at {}", self.end, source.end));
         }
         if self.start > source.start && kind != TopicKind::Retained {
