@@ -216,6 +216,10 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Transactions]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")
         .with(&[Feature::Transactions, Feature::Compaction]),
+    in_cluster(Mutant::TombstonesIgnoreReplicas, "tombstones expire while a replica lacks them")
+        .with(&[Feature::Tombstones]),
+    in_cluster(Mutant::StaleLogContinued, "a copy continues a log that missed removed tombstones")
+        .with(&[Feature::Tombstones]),
     in_cluster(Mutant::AbortedOffsetsCommitted, "an abort marker commits the pending offsets")
         .with(&[Feature::Transactions]),
     in_cluster(

@@ -125,6 +125,15 @@ impl Client {
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
         let mut configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
         configs.extend(super::tiered::configs(&self.cluster.plan, name));
+        self.create_configured(name, topic, configs).await
+    }
+
+    pub async fn create_configured(
+        &mut self,
+        name: &str,
+        topic: Topic,
+        configs: Vec<(&str, String)>,
+    ) -> Result<(), String> {
         let config = |(name, value): (&str, String)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(&value)))
         };

@@ -67,6 +67,8 @@ pub enum Feature {
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
     Recovery,
+    /// Keys of a compacted topic are deleted, also while a replica is absent
+    Tombstones,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -100,6 +102,7 @@ impl Feature {
             Feature::ShardDirect => 25,
             Feature::Tiered => 25,
             Feature::Extents => 30,
+            Feature::Tombstones => 25,
             Feature::SmallVolume => 5,
         }
     }

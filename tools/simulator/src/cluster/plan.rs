@@ -430,7 +430,7 @@ impl Plan {
         if self.has(Feature::Balancing) {
             properties.extend(super::balancing::PROPERTIES);
         }
-        if self.has(Feature::Compaction) {
+        if self.has(Feature::Compaction) || self.has(Feature::Tombstones) {
             properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));
         }
         if self.has(Feature::SmallBudget) {

@@ -222,6 +222,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     super::registry::prepare(&cluster).await?;
     let mut clients = start_clients(&cluster);
     let access = access::start(&cluster, &mut clients);
+    let tombstones = super::tombstones::start(&cluster);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);
     faults::inject_faults(&cluster).await;
@@ -254,6 +255,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     liveness::wait_for_reassignments(&cluster).await?;
     run_idle_scenarios(&cluster).await?;
     drop(isr_monitors);
+    super::tombstones::finish(&cluster, tombstones).await?;
     complete::wait_for_repairs(&cluster).await?;
     rot::one_replica_rots(&cluster).await?;
     unregistered::unregisters_a_node(&cluster).await?;
@@ -405,6 +407,9 @@ impl Cluster {
         let context = NodeContext::new(config, shards, |_| ());
         if self.has(Feature::RelayedLeaders) {
             context.relay_nodes_min.store(0, std::sync::atomic::Ordering::Relaxed);
+        }
+        if let Some(ms) = super::tombstones::absence_ms_max(&self.plan) {
+            context.replica_absence_ms_max.store(ms, std::sync::atomic::Ordering::Relaxed);
         }
         if self.has(Feature::Tiered) {
             let _ = context.remote_store.set(Arc::new(self.store.clone()));

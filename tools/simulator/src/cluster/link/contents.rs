@@ -3,18 +3,13 @@
 use crate::cluster::TopicPartition;
 use crate::cluster::client::Client;
 use crate::cluster::partition_view::{EARLIEST, PartitionView};
+use crate::cluster::single_records::fetch;
 use crate::cluster::topic_kind::TopicKind;
-use crate::shared::{RETRY_PAUSE, topic_name};
-use protocol::ErrorCode;
-use protocol::messages::FetchRequest;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::shared::RETRY_PAUSE;
 use protocol::messages::fetch_response::PartitionData;
 use record::{AbortFilter, Decompressor};
 use runtime::time::sleep;
 use std::collections::BTreeMap;
-
-/// The last version of Fetch that names topics.
-const FETCH_VERSION: i16 = 12;
 
 /// The key, value and timestamp.
 type Record = (Option<Vec<u8>>, Option<Vec<u8>>, i64);
@@ -33,9 +28,12 @@ impl Contents {
         let (mut contents, mut decompressor) = (Contents::default(), Decompressor::new(1 << 24));
         loop {
             let view = PartitionView::from_leader(client, at).await;
-            if let Some(start) = view.offset(client, at, EARLIEST).await {
+            if let Some((leader, start)) = view.leader.zip(view.offset(client, at, EARLIEST).await)
+            {
                 (contents.start, contents.end) = (start, contents.end.max(start));
-                while let Some(data) = fetch(client, &view, at, contents.end).await {
+                while let Some(data) =
+                    fetch(client, leader, view.leader_epoch, at, contents.end).await
+                {
                     let before = contents.end;
                     contents.add(&data, &mut decompressor);
                     if contents.end >= data.high_watermark {
@@ -121,25 +119,4 @@ pub enum Completeness {
     /// Everything up to its own end.
     Prefix,
     Subset,
-}
-
-async fn fetch(
-    client: &mut Client,
-    view: &PartitionView,
-    at: &TopicPartition,
-    offset: i64,
-) -> Option<PartitionData> {
-    let partition = FetchPartition::default()
-        .with_partition(at.1)
-        .with_current_leader_epoch(view.leader_epoch)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(1 << 20);
-    let topic =
-        FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![partition]);
-    let request = FetchRequest::default().with_isolation_level(1).with_topics(vec![topic]);
-    let node = view.leader?;
-    let response = client.connection(node).await.ok()?.call_up_to(&request, FETCH_VERSION).await;
-    let mut response = response.inspect_err(|_| client.disconnect(node)).ok()?;
-    let data = response.responses.pop()?.partitions.pop()?;
-    (data.error_code == ErrorCode::None.code()).then_some(data)
 }

@@ -7,15 +7,14 @@ use crate::cluster::client::Client;
 use crate::cluster::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use crate::cluster::features::Feature;
 use crate::cluster::plan::CLIENT_PORT;
+use crate::cluster::single_records::write;
 use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition, churn, reassign};
 use crate::requests;
-use crate::shared::{RETRY_PAUSE, topic_name};
+use crate::shared::RETRY_PAUSE;
+use protocol::StrBytes;
 use protocol::link::FORCE;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{BrokerId, OffsetCommitResponse, ProduceRequest};
-use protocol::{ErrorCode, StrBytes};
-use record::BatchBuilder;
+use protocol::messages::{BrokerId, OffsetCommitResponse};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
 use std::rc::Rc;
@@ -29,8 +28,6 @@ const GROUP: &str = "linked";
 const LATE: &str = "late";
 const IMMEDIATE_ATTEMPTS_MAX: u32 = 20;
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
-/// The last version of Produce that names topics.
-const PRODUCE_VERSION: i16 = 12;
 
 /// A second copy of every record would not fit on a small volume.
 fn is_on(cluster: &Cluster) -> bool {
@@ -133,7 +130,7 @@ async fn promote_and_compare(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     let promoted = mirror_of(&sources[0]);
     *cluster.last_missing.borrow_mut() = format!("{promoted:?} accepts no records");
-    write(&mut client, &promoted).await;
+    write(&mut client, &promoted, b"k", Some(b"v")).await;
     Ok(())
 }
 
@@ -150,7 +147,7 @@ async fn drain(cluster: &Rc<Cluster>, client: &mut Client) -> Result<TopicPartit
         |ms_max| sleep(Duration::from_millis(if is_hurried { 0 } else { cluster.below(ms_max) }));
     for _ in 0..1 + cluster.below(3) {
         pause(1_500).await;
-        end = write(client, &late).await + 1;
+        end = write(client, &late, b"k", Some(b"v")).await + 1;
         let request = requests::commit(GROUP, -1, &StrBytes::default(), &late, end);
         let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
         while let Ok(None) = group.send_request(&request, REQUEST_TIMEOUT, code).await {}
@@ -193,29 +190,4 @@ fn may_fail(cluster: &Cluster, source: &TopicPartition, reason: &str) -> bool {
         TopicKind::of(&source.0) == TopicKind::Compacted && cluster.has(Feature::Transactions);
     (reason.contains("before they were copied") && cluster.may_be_trimmed(source))
         || (reason.contains("end of the transaction") && loses_markers)
-}
-
-/// Appends one record, possibly more than once, and returns its last offset.
-async fn write(client: &mut Client, at: &TopicPartition) -> i64 {
-    let mut batch = BatchBuilder::new();
-    batch.push(runtime::time::wall_clock_ms(), Some(b"k"), Some(b"v"), &[]).expect("it is small");
-    let records = batch.finish().expect("nothing is compressed").to_vec();
-    let data = PartitionProduceData::default().with_index(at.1).with_records(Some(records.into()));
-    let topic =
-        TopicProduceData::default().with_name(topic_name(&at.0)).with_partition_data(vec![data]);
-    let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(2_000).with_topic_data(vec![topic]);
-    loop {
-        let leader = client.leader(at).await;
-        if let Ok(connection) = client.connection(leader).await
-            && let Ok(response) = connection.call_up_to(&request, PRODUCE_VERSION).await
-            && let result = &response.responses[0].partition_responses[0]
-            && result.error_code == ErrorCode::None.code()
-        {
-            return result.base_offset;
-        }
-        client.disconnect(leader);
-        client.forget_leaders();
-        sleep(RETRY_PAUSE).await;
-    }
 }
