@@ -80,6 +80,8 @@ fn protobuf_fields_keep_their_encoding() {
         (pair, oneof, "MULTIPLE_FIELDS_MOVED_TO_ONEOF"),
         ("oneof o { int32 a = 1; } int32 b = 2;", oneof, "FIELD_MOVED_TO_EXISTING_ONEOF"),
         (oneof, "oneof o { int32 a = 1; }", "ONEOF_FIELD_REMOVED"),
+        (oneof, "oneof p { int32 a = 1; }", "ONEOF_FIELD_REMOVED"),
+        (oneof, "int32 a = 1;", ""),
         (oneof, "", ""),
     ];
     check(SchemaType::Protobuf, |body| proto3(&format!("message M {{ {body} }}")), &cases);

@@ -149,8 +149,11 @@ impl Check {
         for oneof in writer.oneofs() {
             let (kept, removed): (Vec<_>, Vec<_>) =
                 oneof.fields().partition(|field| reader.get_field(field.number()).is_some());
-            // A oneof may be removed as a whole.
-            if names.contains(oneof.name()) || !kept.is_empty() {
+            // A oneof may be removed as a whole, or dissolved. One that is only renamed may not shrink.
+            let is_in_oneof = |it: &FieldDescriptor| {
+                reader.get_field(it.number()).is_some_and(|it| it.containing_oneof().is_some())
+            };
+            if names.contains(oneof.name()) || kept.iter().any(is_in_oneof) {
                 removed.iter().for_each(|it| self.report(ONEOF_FIELD_REMOVED, it.full_name()));
             }
         }

@@ -30,7 +30,8 @@ fn canonicalize(scope: &mut Message, normalize: bool) {
     if normalize {
         sort(scope);
     }
-    scope.fields.sort_by_key(|field| field.oneof);
+    // Java prints the groups after the other fields.
+    scope.fields.sort_by_key(|field| (field.oneof, field.kind == Some(Type::Group)));
     // Java joins all extensions of one message.
     let mut ranks = BTreeMap::new();
     for (rank, field) in scope.extensions.iter().enumerate() {

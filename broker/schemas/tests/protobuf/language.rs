@@ -50,6 +50,22 @@ fn what_protoc_compiles_is_the_same_schema_in_every_format() {
 }
 
 #[test]
+fn javas_print_of_groups_and_control_characters_is_the_same_schema() {
+    let cases = [
+        (
+            "optional group G = 1 {} optional int32 a = 2;",
+            "optional int32 a = 2; optional group G = 1 {}",
+        ),
+        ("oneof o { group G = 1 {} int32 a = 2; }", "oneof o { int32 a = 2; group G = 1 {} }"),
+        (r"optional string a = 1 [default = 'x\0y'];", "optional string a = 1 [default = 'x\0y'];"),
+    ];
+    let identity = |body: &str| parse(Protobuf, &format!("message M {{ {body} }}")).identity(false);
+    for (written, printed) in cases {
+        assert_eq!(identity(written), identity(printed), "{written}");
+    }
+}
+
+#[test]
 fn what_protoc_rejects_is_rejected_with_the_reason() {
     let cases = [
         ("edition = '2099';", "unknown syntax or edition"),

@@ -6,7 +6,8 @@ pub(super) fn read_string(text: &[u8]) -> Result<(Vec<u8>, usize), &'static str>
     let quote = rest.split_off_first();
     loop {
         match rest.split_off_first() {
-            None | Some(b'\n' | 0) => return Err("expected the end of the string"),
+            // Unlike `protoc`, this accepts a zero byte, because Java prints one unescaped.
+            None | Some(b'\n') => return Err("expected the end of the string"),
             Some(b'\\') => unescape(&mut rest, &mut bytes).ok_or("invalid escape in a string")?,
             byte if byte == quote => return Ok((bytes, text.len() - rest.len())),
             Some(byte) => bytes.push(*byte),
