@@ -34,6 +34,13 @@ impl Jars {
         Self { renamed, ..jars }.compile(cache, "next-programs", &[sources.join("src")])
     }
 
+    /// The libraries that print schemas, with the program that uses them.
+    pub fn install_schema_libraries(cache: &Cache) -> Result<Self> {
+        let sources = clients::folder("registry/java");
+        let jars = Self::resolve(cache, "schema-jars", sources.join("pom.xml"))?;
+        jars.compile(cache, "schema-programs", &[sources.join("src")])
+    }
+
     fn resolve(cache: &Cache, name: &str, pom: PathBuf) -> Result<Self> {
         let libs = cache.folder(name, std::slice::from_ref(&pom), |folder| {
             let mut maven = MAVEN.command()?;

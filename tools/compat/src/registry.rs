@@ -3,9 +3,12 @@
 //! Each program takes `BOOTSTRAP URL TYPE TOPIC`. It registers two versions of a schema, has a third
 //! rejected, and writes and reads a record of each version. The topic validates schema ids, and
 //! `millrace consume` must decode the records too.
+//!
+//! `Reprint.java` checks that a schema is found after Java's libraries have printed it again.
 
 use crate::args::Broker;
 use crate::clients::{folder, go_binaries, npm_install, python_environment};
+use crate::jars::Jars;
 use crate::node::fresh_folder;
 use crate::outcome::Report;
 use crate::process::Process;
@@ -52,6 +55,13 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
         for kind in TYPES {
             report.note(&format!("{client}: round trip and evolution, {kind}"), check(kind));
         }
+    }
+    let jars = Jars::install_schema_libraries(cache)?;
+    for kind in TYPES {
+        let mut java = jars.java("Reprint");
+        java.args([&format!("http://{address}"), kind]).arg(folder("registry/java/schemas"));
+        report
+            .note(&format!("Java: a printed schema is found, {kind}"), output(&mut java).map(drop));
     }
     broker.check_alive()
 }
