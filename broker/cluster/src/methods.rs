@@ -128,6 +128,8 @@ method_enum! {
         SharePositions = 171,
         /// Whether schema ids are registered.
         FindSchemaIds = 190,
+        /// Whether schema GUIDs are registered.
+        FindSchemaGuids = 191,
         /// A partition's segments in the object store.
         RemoteSegments = 210,
         /// The progress of mirrors.

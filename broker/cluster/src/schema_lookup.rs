@@ -1,4 +1,4 @@
-//! Finds out whether schema ids are registered, for the topics that validate them.
+//! Finds out whether schema ids and GUIDs are registered, for the topics that validate them.
 //!
 //! The shard that leads `_schemas` responds, from its own copy of the registry's state. It loads
 //! that on the first call and catches up on each later one, so validation costs nothing until it is
@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{FormatVersion, Image, LeaderEpoch, Offset, PartitionId};
-use registry_log::{Store, TOPIC, read_batches};
+use registry_log::{Guid, SchemaId, Store, TOPIC, read_batches};
 use replica::{ReadLimits, ReadPart, SchemaQuery};
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
@@ -38,7 +38,7 @@ impl Default for SchemaIndex {
     }
 }
 
-/// The partition, and the fields of each [`SchemaQuery`].
+/// The partition, and the fields of each [`SchemaQuery`] for an id.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
 
@@ -47,13 +47,34 @@ impl PeerCall for FindSchemaIds {
     type Response = Option<Vec<bool>>;
 
     async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
-        let store = timeout(CALL_TIMEOUT, catch_up(&shard, self.0)).await.ok()??;
-        let is_registered = |(id, subject, is_prefix): &(i32, String, bool)| {
-            let mut rests = store.with_id(*id).filter_map(|it| it.subject.strip_prefix(subject));
-            rests.any(|rest| *is_prefix || rest.is_empty())
-        };
-        Some(self.1.iter().map(is_registered).collect())
+        look_up(&shard, self.0, &self.1, SchemaId::Number).await
     }
+}
+
+/// The same for GUIDs. Needs format version 7.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FindSchemaGuids(PartitionId, Vec<([u8; 16], String, bool)>);
+
+impl PeerCall for FindSchemaGuids {
+    const METHOD: RegisteredMethod = RegisteredMethod::FindSchemaGuids;
+    type Response = Option<Vec<bool>>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+        look_up(&shard, self.0, &self.1, |bytes| SchemaId::Guid(Guid(bytes))).await
+    }
+}
+
+async fn look_up<T: Copy>(
+    shard: &Rc<ClusterShard>,
+    partition: PartitionId,
+    queries: &[(T, String, bool)],
+    to_id: fn(T) -> SchemaId,
+) -> Option<Vec<bool>> {
+    let store = timeout(CALL_TIMEOUT, catch_up(shard, partition)).await.ok()??;
+    let is_registered = |(id, subject, is_prefix): &(T, String, bool)| {
+        store.is_registered(to_id(*id), subject, *is_prefix)
+    };
+    Some(queries.iter().map(is_registered).collect())
 }
 
 /// Whether each id is registered, as of some moment during the call. `None` if that is unknown.
@@ -71,13 +92,30 @@ pub(crate) async fn find_schema_ids(
     };
     let placement = image.placement(topic, 0)?;
     let leader = shard.calls().leader_of(&placement)?;
-    if leader.node != image.node.0 && image.format_version() < FormatVersion::V4 {
+    let (mut ids, mut guids) = (Vec::new(), Vec::new());
+    for SchemaQuery { id, subject, is_prefix } in &queries {
+        match *id {
+            SchemaId::Number(id) => ids.push((id, subject.clone(), *is_prefix)),
+            SchemaId::Guid(Guid(guid)) => guids.push((guid, subject.clone(), *is_prefix)),
+        }
+    }
+    let needed = if guids.is_empty() { FormatVersion::V4 } else { FormatVersion::V7 };
+    if leader.node != image.node.0 && image.format_version() < needed {
         return None;
     }
-    let queries = queries.into_iter().map(|it| (it.id, it.subject, it.is_prefix)).collect();
-    let found =
-        shard.calls().call(leader, FindSchemaIds(placement.id, queries), CALL_TIMEOUT).await;
-    found?.filter(|found| found.len() == count)
+    let (calls, mut found) = (shard.calls(), [Vec::new(), Vec::new()]);
+    if !ids.is_empty() {
+        found[0] = calls.call(leader, FindSchemaIds(placement.id, ids), CALL_TIMEOUT).await??;
+    }
+    if !guids.is_empty() {
+        found[1] = calls.call(leader, FindSchemaGuids(placement.id, guids), CALL_TIMEOUT).await??;
+    }
+    let [mut ids, mut guids] = found.map(Vec::into_iter);
+    let in_order = queries.iter().map(|query| match query.id {
+        SchemaId::Number(_) => ids.next(),
+        SchemaId::Guid(_) => guids.next(),
+    });
+    in_order.collect()
 }
 
 /// A store with every registration that was acknowledged before the call.
@@ -138,10 +176,12 @@ mod tests {
     use crate::messages::encode;
 
     #[test]
-    fn the_bytes_of_the_call_are_unchanged() {
+    fn the_bytes_of_the_calls_are_unchanged() {
         let partition = PartitionId { topic: TopicId([7; 16]), index: 0 };
         let call = FindSchemaIds(partition, vec![(3, "s".into(), true)]);
         assert_eq!(encode(&call), [&[7; 16][..], &[0, 1, 6, 1, b's', 1]].concat());
+        let call = FindSchemaGuids(partition, vec![([9; 16], "s".into(), false)]);
+        assert_eq!(encode(&call), [&[7; 16][..], &[0, 1], &[9; 16], &[1, b's', 0]].concat());
         assert_eq!(encode(&Some(vec![true, false])), [1, 2, 1, 0][..]);
     }
 }

@@ -15,7 +15,7 @@ use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peer_calls::PeerMethods;
 use crate::producer_ids::ProducerIdBlock;
-use crate::schema_lookup::{FindSchemaIds, SchemaIndex};
+use crate::schema_lookup::{FindSchemaGuids, FindSchemaIds, SchemaIndex};
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -68,6 +68,7 @@ impl ClusterShard {
         shard.calls().register::<DescribeBalancer>();
         shard.calls().register::<FindSchemaIds>();
         shard.calls().register::<crate::health::NodeHealth>();
+        shard.calls().register::<FindSchemaGuids>();
         shard.calls().register::<crate::remote_copy::RemoteSegments>();
         shard
     }

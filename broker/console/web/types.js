@@ -68,7 +68,7 @@
 /** @typedef {{topic: Topic, partitions: Partition[], stale: boolean}} TopicDetails */
 /** @typedef {{name: string, value: ?string, source: string, doc: ?string}} Config */
 
-/** @typedef {{size: number, truncated: boolean, text?: string, base64?: string, schema?: {id: number, json: string}, schemaError?: string}} Field */
+/** @typedef {{size: number, truncated: boolean, text?: string, base64?: string, schema?: {id: number, guid: string, json: string}, schemaError?: string}} Field */
 /** @typedef {{name: string, value: ?Field}} Header */
 /** @typedef {{partition: number, offset: number, timestamp: number, key: ?Field, value: ?Field, headers: Header[], headerCount: number}} TopicRecord */
 /**

@@ -1,28 +1,37 @@
 //! One request: its parameters, its caller's ACLs, and its access to the state.
 //!
 //! Kafka's ACLs have no resource type for subjects, so a subject has the ACLs of its topic: its name
-//! without `-key` or `-value`.
+//! without the context, and without `-key` or `-value`. A context has the ACLs of the cluster.
 
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http_server::{Caller, StatusCode};
-use registry_log::{Store, Version};
+use registry_log::{Context, SchemaId, Store, Version};
 use security::{Operation, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ApiError;
 use crate::follower::REQUEST_TIMEOUT;
+use crate::names::follow_alias;
 use crate::query::Query;
 use crate::registry::Shared;
 
 /// The API name in the audit log.
 const API: &str = "SchemaRegistry";
-const SUBJECT_BYTES_MAX: usize = 1_000;
 /// How long a schema that this node knows waits for `_schemas`, and then how long it does not.
 const KNOWN_SCHEMA_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How far a state may lag behind `_schemas`.
+#[derive(Clone, Copy)]
+pub(crate) enum Age {
+    Latest,
+    Recent,
+    /// `_schemas` is unavailable.
+    Unknown,
+}
 
 pub(crate) struct Call<'a> {
     pub registry: &'a Shared,
@@ -57,40 +66,62 @@ impl Call<'_> {
         &self,
         find: impl Fn(&Store) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
+        self.find_by_age(|store, _| find(store))
+    }
+
+    /// Like [`Call::find`]. After an error for a state that is not the latest, a later one is tried.
+    pub(crate) fn find_by_age<T>(
+        &self,
+        find: impl Fn(&Store, Age) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         let follower = &self.registry.follower;
         if let Some(store) = &self.recent {
-            return find(store);
+            return find(store, Age::Recent);
         }
         if let Ok(latest) = follower.latest(Instant::now() + KNOWN_SCHEMA_TIMEOUT) {
-            return find(&latest.store);
+            return find(&latest.store, Age::Latest);
         }
-        match follower.cached().map(|store| find(&store)) {
+        match follower.cached().map(|store| find(&store, Age::Unknown)) {
             Some(Ok(found)) => {
                 follower.trust_for(KNOWN_SCHEMA_TIMEOUT);
                 Ok(found)
             }
-            _ => find(&self.latest()?),
+            _ => find(&self.latest()?, Age::Latest),
         }
     }
 
     /// Follows the alias of a subject, and checks the operation on the result.
-    pub(crate) fn subject<'s>(
+    pub(crate) fn subject(
         &self,
-        store: &'s Store,
-        name: &'s str,
+        store: &Store,
+        name: &str,
         operation: Operation,
-    ) -> Result<&'s str, ApiError> {
+    ) -> Result<String, ApiError> {
         let subject = follow_alias(store, name)?;
-        self.authorize(Some(subject), operation).map(|()| subject)
+        self.authorize(Some(&subject), operation).map(|()| subject)
     }
 
-    /// Checks an operation on a subject, or on the cluster.
+    /// The first result of `find` for the subjects that a reader means by `name`, or else the first
+    /// error. They all have the same ACLs.
+    pub(crate) fn in_namesakes<T>(
+        &self,
+        store: &Store,
+        name: &str,
+        find: impl Fn(&str) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let subjects = store.namesakes(&self.subject(store, name, Operation::Describe)?);
+        let mut results = subjects.iter().map(|subject| find(subject));
+        let first = results.next().expect("a subject is its own namesake");
+        first.or_else(|error| results.find_map(Result::ok).ok_or(error))
+    }
+
+    /// Checks an operation on a subject or a context, or on the cluster.
     pub(crate) fn authorize(
         &self,
         subject: Option<&str>,
         operation: Operation,
     ) -> Result<(), ApiError> {
-        let resource = subject.map_or(Resource::CLUSTER, topic_of);
+        let resource = subject.map_or(Resource::CLUSTER, resource_of);
         Ok(self.registry.broker.authorize(self.caller, API, operation, resource)?)
     }
 
@@ -100,19 +131,30 @@ impl Call<'_> {
 
     /// Unlike [`Call::authorize`], this audits no denial.
     pub(crate) fn may(&self, subject: &str, operation: Operation) -> bool {
-        self.registry.broker.allows(self.caller, operation, topic_of(subject))
+        self.registry.broker.allows(self.caller, operation, resource_of(subject))
     }
 
-    /// A version with this id in a subject that the caller may see.
+    /// A version with this id or GUID in a subject that the caller may see. An id is that of
+    /// `subject` if it has one, or else of its context. `subject` may also be a context, or empty.
     pub(crate) fn by_id<'s>(
         &self,
         store: &'s Store,
-        id: i32,
+        id: SchemaId,
+        subject: &str,
     ) -> Result<&'s Arc<Version>, ApiError> {
-        if let Some(visible) = store.with_id(id).find(|it| self.may_see(it)) {
+        let context = Context::of(subject);
+        let subjects = follow_alias(store, subject).map(|it| store.namesakes(&it));
+        let subjects = subjects.unwrap_or_default();
+        let own = store.named(id).find(|it| subjects.contains(&it.subject));
+        // The ACLs must not decide which schema an id stands for.
+        let context = own.map_or(context, |it| it.context());
+        let is_meant =
+            |it: &&Arc<Version>| matches!(id, SchemaId::Guid(_)) || it.context() == context;
+        let versions = || own.into_iter().chain(store.named(id).filter(is_meant));
+        if let Some(visible) = versions().find(|it| self.may_see(it)) {
             return Ok(visible);
         }
-        let hidden = store.with_id(id).next().ok_or(ApiError::IdNotFound { id })?;
+        let hidden = versions().next().ok_or(ApiError::IdNotFound { id })?;
         // Audited, but the response must not name the subject.
         self.authorize(Some(&hidden.subject), Operation::Describe)
             .map_err(|_| ApiError::IdDenied { id })?;
@@ -124,31 +166,13 @@ impl Call<'_> {
     }
 }
 
-fn topic_of(subject: &str) -> Resource<'_> {
-    Resource::topic(
-        subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject),
-    )
-}
-
-/// The subject that a name in a request stands for.
-pub(crate) fn follow_alias<'s>(store: &'s Store, name: &'s str) -> Result<&'s str, ApiError> {
-    let name = subject_name(name)?;
-    let alias = store.own_config(Some(name)).and_then(|it| it.get("alias")?.as_str());
-    Ok(alias.filter(|alias| !alias.is_empty()).unwrap_or(name))
-}
-
-/// Checks a subject name, and removes the prefix of the default context.
-pub(crate) fn subject_name(name: &str) -> Result<&str, ApiError> {
-    let name = name.strip_prefix(":.:").unwrap_or(name);
-    let reason = match name {
-        // Browsers resolve `.` and `..` in a URL, even if they are percent-encoded.
-        "" | "." | ".." | "__GLOBAL" | "__EMPTY" => "the name is empty or reserved",
-        _ if name.len() > SUBJECT_BYTES_MAX => "the name exceeds the limit of 1000 bytes",
-        _ if name.contains(char::is_control) => "the name contains a control character",
-        _ if name.starts_with(":.") => "only the default context is supported",
-        _ => return Ok(name),
-    };
-    Err(ApiError::InvalidSubject { reason })
+fn resource_of(scope: &str) -> Resource<'_> {
+    match Context::split(scope).1 {
+        "" => Resource::CLUSTER,
+        name => Resource::topic(
+            name.strip_suffix("-value").or(name.strip_suffix("-key")).unwrap_or(name),
+        ),
+    }
 }
 
 /// Rejects fields that Confluent's registry would act on. Clients send null, false or [] for unused

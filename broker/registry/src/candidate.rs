@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use registry_log::{Definition, Level, Mode, Reference, Registration, Store, Version};
+use registry_log::{Context, Definition, Level, Mode, Reference, Registration, Store, Version};
 use schemas::limits::DEPENDENCIES_MAX;
 use schemas::{Budget, IndexMatch, Schema, SchemaError, SchemaType};
 use security::Operation;
@@ -39,7 +39,8 @@ impl<'a> Candidate<'a> {
         subject: &str,
         body: &Submission,
     ) -> Result<Candidate<'a>, ApiError> {
-        let mut other = body.foreign_fields()?;
+        let (context, mut other) = (Context::of(subject), body.foreign_fields()?);
+        let references = body.references.as_deref().unwrap_or_default();
         let is_configured = store.setting(Some(subject), "normalize").is_some_and(|it| it == true);
         let normalize = call.query.flag("normalize") || is_configured;
         let mut definition = Definition {
@@ -47,13 +48,13 @@ impl<'a> Candidate<'a> {
                 .schema_type
                 .clone()
                 .filter(|it| !it.is_empty() && it != SchemaType::Avro.name()),
-            references: resolve(call, store, body.references.as_deref().unwrap_or_default())?,
+            references: resolve(call, store, context, references)?,
             metadata: body.metadata.clone().map(Value::Object),
             rule_set: body.rule_set.clone().map(Value::Object),
             schema: body.schema.clone().unwrap_or_default(),
         };
         let (submitted, dependencies) =
-            (definition.schema.clone(), dependencies(store, &definition)?);
+            (definition.schema.clone(), dependencies(store, context, &definition)?);
         let mut schema = Schema::parse(schema_type(&definition)?, &submitted, &dependencies)?;
         // Only the parameter, because a serializer does not know the subject's config.
         if call.query.flag("normalize") {
@@ -119,7 +120,11 @@ impl<'a> Candidate<'a> {
         let schema =
             self.schema.schema_type().with_rounded_numbers(&self.submitted, self.normalize)?;
         let rounded = Definition { schema, ..self.registration.definition.clone() };
-        Some(parse(self.store, &rounded).ok()?.0.identity(self.normalize))
+        Some(parse(self.store, self.context(), &rounded).ok()?.0.identity(self.normalize))
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context::of(&self.registration.subject)
     }
 
     /// `Different` unless the version has this identity. Metadata, rules and references count only
@@ -130,9 +135,13 @@ impl<'a> Candidate<'a> {
         let parsed = || self.call.registry.parsed.get(self.store, version);
         let fingerprints =
             || parsed().map_or([0; 2], |it| [false, true].map(|form| hash(&it.identity(form))));
+        let is_same = |a: &Reference, b: &Reference| {
+            (&a.name, a.version) == (&b.name, b.version)
+                && a.target(self.context()) == b.target(self.context())
+        };
         let has_same_references = || {
             own.references.len() == other.references.len()
-                && own.references.iter().all(|it| other.references.contains(it))
+                && own.references.iter().all(|a| other.references.iter().any(|b| is_same(a, b)))
         };
         let is_likely = own.schema_type == other.schema_type
             && version.fingerprints.get_or_init(fingerprints)[usize::from(self.normalize)]
@@ -151,7 +160,7 @@ impl<'a> Candidate<'a> {
     /// and rules that it does not state, and an import shares the text that its id already has.
     pub(crate) fn complete(&mut self, mode: Mode) {
         let Registration { subject, id, .. } = &self.registration;
-        let holder = id.and_then(|id| self.store.with_id(id).next());
+        let holder = id.and_then(|id| self.store.with_id(Context::of(subject), id).next());
         if let Some(holder) = holder
             && self.compare(holder, &self.identity, hash(&self.identity)) != IndexMatch::Different
         {
@@ -214,6 +223,7 @@ impl<'a> Candidate<'a> {
 fn resolve(
     call: &Call<'_>,
     store: &Store,
+    context: Context<'_>,
     references: &[NamedVersion],
 ) -> Result<Vec<Reference>, ApiError> {
     if references.len() > DEPENDENCIES_MAX {
@@ -222,10 +232,19 @@ fn resolve(
         );
     }
     let resolved = references.iter().map(|reference| {
-        let subject = call.subject(store, &reference.subject, Operation::Describe)?;
-        let target = store.version(subject, Some(reference.version).filter(|it| *it != -1), false);
-        let version =
-            target.map_err(|_| unresolved(&reference.subject, reference.version))?.version;
+        let not_found = || unresolved(&reference.subject, reference.version);
+        if !context.is_default() && reference.subject.starts_with(":.:") {
+            return Err(not_found().into());
+        }
+        let subject =
+            call.subject(store, &context.resolve(&reference.subject), Operation::Describe)?;
+        let target = store.version(&subject, Some(reference.version).filter(|it| *it != -1), false);
+        let version = target.map_err(|_| not_found())?.version;
+        // A name without a context stays so.
+        let subject = match Context::split(&subject) {
+            (own, name) if own == context && Context::of(&reference.subject).is_default() => name,
+            _ => &subject,
+        };
         Ok(Reference { name: reference.name.clone(), subject: subject.to_owned(), version })
     });
     resolved.collect()

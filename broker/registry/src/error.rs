@@ -1,7 +1,7 @@
 //! The errors of the REST API, with Confluent's codes and the phrases that clients search for.
 
 use http_server::{Denied, StatusCode};
-use registry_log::RegistryError;
+use registry_log::{RegistryError, SchemaId};
 use schemas::{RecordError, SchemaError};
 
 /// Why a request failed.
@@ -16,13 +16,13 @@ pub enum ApiError {
     #[error(transparent)]
     Denied(#[from] Denied),
     #[error("Schema {id} belongs to subjects that this user is not authorized to describe")]
-    IdDenied { id: i32 },
+    IdDenied { id: SchemaId },
     #[error("Schema {id} refers to subjects that this user is not authorized to describe")]
     ReferenceDenied { id: i32 },
     #[error("Schema not found")]
     SchemaNotFound,
     #[error("Schema {id} not found")]
-    IdNotFound { id: i32 },
+    IdNotFound { id: SchemaId },
     #[error("Subject '{subject}' does not have subject-level compatibility configured")]
     NoConfig { subject: String },
     #[error("Subject '{subject}' does not have subject-level mode configured")]
@@ -47,6 +47,8 @@ pub enum ApiError {
     InvalidMode,
     #[error("Invalid subject: {reason}.")]
     InvalidSubject { reason: &'static str },
+    #[error("Contexts need format version 7. Upgrade every node of the cluster first.")]
+    ContextsNotFinalized,
     #[error("The field '{name}' is not supported.")]
     Unsupported { name: String },
     #[error("The change exceeds max.message.bytes of the topic _schemas.")]
@@ -85,6 +87,7 @@ impl ApiError {
             ApiError::InvalidVersion { .. } => 42202,
             ApiError::InvalidLevel => 42203,
             ApiError::InvalidMode => 42204,
+            ApiError::ContextsNotFinalized => 42205,
             ApiError::InvalidSubject { .. } => 42208,
             ApiError::Unsupported { .. } | ApiError::Record(_) => 422,
             ApiError::Unavailable { .. } => 50001,
@@ -115,5 +118,6 @@ fn state_code(error: &RegistryError) -> u16 {
         | RegistryError::VersionTaken { .. }
         | RegistryError::Exhausted { .. } => 42205,
         RegistryError::Referenced { .. } => 42206,
+        RegistryError::ContextNotEmpty { .. } => 42211,
     }
 }

@@ -16,6 +16,7 @@ mod error;
 mod follower;
 mod listener;
 mod media_type;
+mod names;
 mod parsed;
 mod query;
 mod registry;
@@ -25,4 +26,4 @@ mod topic;
 mod writer;
 
 pub use error::ApiError;
-pub use registry::Registry;
+pub use registry::{Decoded, Registry};

@@ -43,7 +43,9 @@ fn json_type(name: &str) -> Option<&'static str> {
 }
 
 pub(crate) fn success(media_type: &'static str, body: String) -> Response {
+    let status = if body.is_empty() { StatusCode::NO_CONTENT } else { StatusCode::OK };
     let mut response = Response::new(body.into());
+    *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

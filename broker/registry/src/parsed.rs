@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use registry_log::{Definition, Reference, Store, Version};
+use registry_log::{Context, Definition, Store, Version};
 use schemas::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX};
 use schemas::{Dependency, Schema, SchemaError, SchemaType};
 
@@ -19,7 +19,8 @@ pub(crate) struct ParsedSchemas(Mutex<Cache>);
 
 #[derive(Default)]
 struct Cache {
-    by_id: BTreeMap<i32, (Arc<Version>, Arc<Schema>)>,
+    /// By context and id.
+    by_id: BTreeMap<(String, i32), (Arc<Version>, Arc<Schema>)>,
     bytes: usize,
 }
 
@@ -29,21 +30,23 @@ impl ParsedSchemas {
         store: &Store,
         version: &Arc<Version>,
     ) -> Result<Arc<Schema>, ApiError> {
+        let key = (version.context().0.to_owned(), version.id);
         // An import can give an id to another schema after a permanent deletion.
-        if let Some((cached, schema)) = self.lock().by_id.get(&version.id)
+        if let Some((cached, schema)) = self.lock().by_id.get(&key)
             && (Arc::ptr_eq(cached, version) || cached.definition == version.definition)
         {
             return Ok(schema.clone());
         }
-        let (schema, bytes) = parse(store, &version.definition).map_err(|error| {
-            ApiError::invalid_schema(format!("stored schema {}: {error}", version.id))
-        })?;
+        let (schema, bytes) =
+            parse(store, version.context(), &version.definition).map_err(|error| {
+                ApiError::invalid_schema(format!("stored schema {}: {error}", version.id))
+            })?;
         let (schema, mut cache) = (Arc::new(schema), self.lock());
         if cache.bytes > CACHED_BYTES_MAX {
             *cache = Cache::default();
         }
         cache.bytes += bytes + ENTRY_BYTES;
-        cache.by_id.insert(version.id, (version.clone(), schema.clone()));
+        cache.by_id.insert(key, (version.clone(), schema.clone()));
         Ok(schema)
     }
 
@@ -55,9 +58,10 @@ impl ParsedSchemas {
 /// The schema, and the size of its text with that of its references.
 pub(crate) fn parse(
     store: &Store,
+    context: Context<'_>,
     definition: &Definition,
 ) -> Result<(Schema, usize), SchemaError> {
-    let dependencies = dependencies(store, definition)?;
+    let dependencies = dependencies(store, context, definition)?;
     let bytes: usize = dependencies.iter().map(|it| it.text.len()).sum();
     let schema = Schema::parse(schema_type(definition)?, &definition.schema, &dependencies)?;
     Ok((schema, bytes + definition.schema.len()))
@@ -73,10 +77,11 @@ pub(crate) fn schema_type(definition: &Definition) -> Result<SchemaType, SchemaE
 /// The texts of the direct and indirect references of a schema.
 pub(crate) fn dependencies(
     store: &Store,
+    context: Context<'_>,
     definition: &Definition,
 ) -> Result<Vec<Dependency>, SchemaError> {
     let mut found = Vec::new();
-    collect(store, definition, &mut BTreeSet::new(), &mut found)?;
+    collect(store, context, definition, &mut BTreeSet::new(), &mut found)?;
     if found.iter().map(|(_, it)| it.schema.len()).sum::<usize>() > DEPENDENCY_BYTES_MAX {
         let what = "the size of the references in bytes";
         return Err(SchemaError::Limit { what, max: DEPENDENCY_BYTES_MAX });
@@ -86,24 +91,24 @@ pub(crate) fn dependencies(
     Ok(found.into_iter().map(dependency).collect())
 }
 
-/// The direct and indirect references of a schema.
-pub(crate) fn all_references<'a>(
-    store: &'a Store,
-    definition: &'a Definition,
-) -> Result<BTreeSet<&'a Reference>, SchemaError> {
+/// The subjects of the direct and indirect references of a schema.
+pub(crate) fn referenced_subjects(store: &Store, of: &Version) -> Result<Vec<String>, SchemaError> {
     let mut seen = BTreeSet::new();
-    collect(store, definition, &mut seen, &mut Vec::new()).map(|()| seen)
+    collect(store, of.context(), &of.definition, &mut seen, &mut Vec::new())?;
+    Ok(seen.into_iter().map(|(_, subject, _)| subject).collect())
 }
 
 /// Adds the direct and indirect references, each after those that it needs.
 fn collect<'a>(
     store: &'a Store,
+    context: Context<'_>,
     definition: &'a Definition,
-    seen: &mut BTreeSet<&'a Reference>,
+    seen: &mut BTreeSet<(&'a str, String, i32)>,
     found: &mut Vec<(&'a str, &'a Definition)>,
 ) -> Result<(), SchemaError> {
     for reference in &definition.references {
-        if !seen.insert(reference) {
+        let (subject, version) = (reference.target(context), reference.version);
+        if !seen.insert((&reference.name, subject.to_string(), version)) {
             continue;
         }
         if seen.len() > DEPENDENCIES_MAX {
@@ -112,11 +117,10 @@ fn collect<'a>(
                 max: DEPENDENCIES_MAX,
             });
         }
-        let target = store.version(&reference.subject, Some(reference.version), true);
-        let target =
-            &target.map_err(|_| unresolved(&reference.subject, reference.version))?.definition;
-        collect(store, target, seen, found)?;
-        found.push((&reference.name, target));
+        let target = store.version(&subject, Some(version), true);
+        let target = target.map_err(|_| unresolved(&reference.subject, version))?;
+        collect(store, target.context(), &target.definition, seen, found)?;
+        found.push((&reference.name, &target.definition));
     }
     Ok(())
 }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use http_server::{Broker, Caller, Method, Request, Response, StatusCode};
-use registry_log::Store;
-use schemas::RecordError;
+use registry_log::{Framed, Guid, Store};
 use schemas::limits::ENCODE_STACK_BYTES;
-use security::Operation;
 
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::follower::Follower;
 use crate::media_type::{failure, negotiate, success};
+use crate::names::qualify_request;
 use crate::parsed::ParsedSchemas;
 use crate::query::{Query, segments};
 use crate::routes::route;
@@ -20,6 +19,13 @@ use crate::writer::Writer;
 /// A handle to the node's schema registry. It works whether or not the registry's port is served.
 #[derive(Clone)]
 pub struct Registry(pub(crate) Arc<Shared>);
+
+/// A key or value as JSON text, and its schema.
+pub struct Decoded {
+    pub id: i32,
+    pub guid: Guid,
+    pub json: String,
+}
 
 pub(crate) struct Shared {
     pub broker: Broker,
@@ -59,25 +65,33 @@ impl Registry {
         request: &Request,
     ) -> Result<Response, ApiError> {
         let media_type = negotiate(request)?;
-        let query = Query::parse(request.uri().query().unwrap_or_default())?;
+        let mut query = Query::parse(request.uri().query().unwrap_or_default())?;
+        let mut segments = segments(request.uri().path())?;
+        qualify_request(&mut segments, &mut query)?;
         let call = Call { query, body: request.body(), recent, ..self.call(caller) };
-        let segments = segments(request.uri().path())?;
         let path: Vec<&str> = segments.iter().map(String::as_str).collect();
         Ok(success(media_type, route(&call, request.method(), &path)?))
     }
 
-    /// The schema id of a key or value in Confluent's wire format, and its contents as JSON text.
-    /// Blocks.
+    /// Converts a key or value to JSON. `subject` decides the context of an id. Blocks.
     ///
     /// # Errors
     /// If it has no schema that `caller` may see, or does not match that schema.
-    pub fn decode(&self, caller: &Caller, record: &[u8]) -> Result<(i32, String), ApiError> {
-        let (call, id) =
-            (self.call(caller), schemas::schema_id(record).ok_or(RecordError::NoSchemaId)?);
-        let find = |store: &Store| self.0.parsed.get(store, call.by_id(store, id)?);
+    pub fn decode(
+        &self,
+        caller: &Caller,
+        subject: &str,
+        record: Framed<'_>,
+    ) -> Result<Decoded, ApiError> {
+        let call = self.call(caller);
+        let find = |store: &Store| {
+            let version = call.by_id(store, record.id, subject)?;
+            Ok((version.id, version.guid(), self.0.parsed.get(store, version)?))
+        };
         // A search decodes many records, so a recent state also decides that an id is unknown.
-        let schema = self.0.follower.recent().map_or_else(|| call.find(find), |it| find(&it))?;
-        Ok((id, schema.decode(record)?))
+        let (id, guid, schema) =
+            self.0.follower.recent().map_or_else(|| call.find(find), |it| find(&it))?;
+        Ok(Decoded { id, guid, json: schema.decode_payload(record.header_rest, record.payload)? })
     }
 
     /// Converts JSON to the wire format, with the latest version of a subject. Blocks.
@@ -88,7 +102,7 @@ impl Registry {
         let call = self.call(caller);
         let store = call.latest()?;
         let latest =
-            store.version(call.subject(&store, subject, Operation::Describe)?, None, false)?;
+            call.in_namesakes(&store, subject, |subject| Ok(store.version(subject, None, false)?))?;
         let schema = self.0.parsed.get(&store, latest)?;
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(ENCODE_STACK_BYTES);

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use client::ErrorCode;
 use http_server::Broker;
-use registry_log::{Change, Store};
+use metadata::FormatVersion;
+use registry_log::{Change, Entry, Store};
 
 use crate::error::ApiError;
 use crate::follower::{Follower, REQUEST_TIMEOUT, RETRY_BACKOFF};
@@ -17,13 +18,15 @@ use crate::topic::{SchemasTopic, Snapshot, TopicError};
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(1);
 
 pub(crate) struct Writer {
+    broker: Broker,
     follower: Arc<Follower>,
     topic: Mutex<SchemasTopic>,
 }
 
 impl Writer {
     pub(crate) fn new(broker: &Broker, follower: &Arc<Follower>) -> Writer {
-        Writer { follower: follower.clone(), topic: Mutex::new(SchemasTopic::new(broker)) }
+        let topic = Mutex::new(SchemasTopic::new(broker));
+        Writer { broker: broker.clone(), follower: follower.clone(), topic }
     }
 
     /// Carries out the change that `plan` derives from the latest state.
@@ -49,6 +52,11 @@ impl Writer {
                 }
                 planned => planned?,
             };
+            if entries.iter().any(Entry::uses_contexts)
+                && self.broker.image().is_none_or(|it| it.format_version() < FormatVersion::V7)
+            {
+                return Err(ApiError::ContextsNotFinalized);
+            }
             let appended = match id {
                 _ if entries.is_empty() => return Ok(response),
                 Some(id) => topic.append(id, &store, &entries),

@@ -1,4 +1,4 @@
-//! Checks that the keys and values of a batch start with the id of a registered schema, for topics
+//! Checks that the keys and values of a batch have the id or GUID of a registered schema, for topics
 //! with `confluent.key.schema.validation` or `confluent.value.schema.validation`.
 //!
 //! Lives on: the shard that owns the partition. Only confirmed ids are cached. For any other id the
@@ -14,6 +14,7 @@ use std::time::Duration;
 use config::{SubjectNameStrategy, TopicConfig};
 use metadata::TopicId;
 use record::{BatchRejection, BatchView, Decompressor, Records};
+use registry_log::{Framed, SchemaId};
 use runtime::collections::HashMap;
 use runtime::time::Instant;
 
@@ -31,8 +32,8 @@ const LOOKUP_IDS_MAX: usize = 1_000;
 /// A schema id, and the subjects under which it must be registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaQuery {
-    /// The id.
-    pub id: i32,
+    /// The id or GUID.
+    pub id: SchemaId,
     /// The name of the subject, or its prefix.
     pub subject: String,
     /// Whether `subject` is a prefix.
@@ -46,12 +47,15 @@ pub struct InvalidSchemaId {
     /// The position of the record in its batch.
     pub index: i32,
     is_key: bool,
-    id: Option<i32>,
+    id: Option<SchemaId>,
 }
 
-fn fault(id: Option<i32>) -> String {
+fn fault(id: Option<SchemaId>) -> String {
     match id {
-        None => "does not start with a schema id, which the topic requires".to_owned(),
+        None => {
+            "does not start with a schema id, which the topic requires, and has none in a header"
+                .to_owned()
+        }
         Some(id) => format!("has schema id {id}, which is not registered for the topic"),
     }
 }
@@ -62,7 +66,7 @@ struct Usage {
     is_key: bool,
     /// The strategy, as a number.
     strategy: u8,
-    id: i32,
+    id: SchemaId,
 }
 
 /// The ids of a batch that need a lookup, each with the index of its first record.
@@ -78,7 +82,7 @@ pub(crate) struct SchemaUse {
     index: i32,
     is_key: bool,
     strategy: SubjectNameStrategy,
-    id: i32,
+    id: SchemaId,
 }
 
 /// Checks a valid batch against the cache. Null keys and values pass.
@@ -139,10 +143,10 @@ fn visit_uses(
         for ((field, is_key), previous) in fields.into_iter().zip([true, false]).zip(&mut previous)
         {
             let (Some(strategy), Some(bytes)) = field else { continue };
-            let &[0, a, b, c, d, ..] = bytes else {
+            let header = Framed::header(is_key, record.headers.map(|it| (it.key, it.value)));
+            let Some(Framed { id, .. }) = Framed::parse(header, bytes) else {
                 return Err(InvalidSchemaId { index, is_key, id: None }.into());
             };
-            let id = i32::from_be_bytes([a, b, c, d]);
             if previous.replace(id) != Some(id) {
                 visit(SchemaUse { index, is_key, strategy, id });
             }

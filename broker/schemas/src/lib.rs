@@ -23,4 +23,3 @@ pub use error::{RecordError, SchemaError};
 pub use incompatibility::{Budget, Incompatibility};
 pub use protobuf::IndexMatch;
 pub use schema::{Dependency, Schema, SchemaType};
-pub use wire::schema_id;

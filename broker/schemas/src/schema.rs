@@ -212,10 +212,22 @@ impl Schema {
     /// # Errors
     /// If the record was not written with this schema, or exceeds a limit.
     pub fn decode(&self, record: &[u8]) -> Result<String, RecordError> {
-        let (_, payload) = wire::split(record).ok_or(RecordError::NoSchemaId)?;
+        self.decode_payload(None, wire::payload(record).ok_or(RecordError::NoSchemaId)?)
+    }
+
+    /// Like [`Schema::decode`], for a key or value without its schema id. If that was in a header,
+    /// `header_rest` is what follows it there: the indexes of a Protobuf message.
+    ///
+    /// # Errors
+    /// If the record was not written with this schema, or exceeds a limit.
+    pub fn decode_payload(
+        &self,
+        header_rest: Option<&[u8]>,
+        payload: &[u8],
+    ) -> Result<String, RecordError> {
         match &self.0 {
             Parsed::Avro(schema) => avro::decode(schema, payload),
-            Parsed::Protobuf(schema) => protobuf::decode(schema, payload),
+            Parsed::Protobuf(schema) => protobuf::decode(schema, header_rest, payload),
             Parsed::Json(_) => {
                 let text = std::str::from_utf8(payload).map_err(RecordError::mismatch)?;
                 read_record(text).map(|_| json_text::minify(text))

@@ -5,14 +5,8 @@ use crate::error::RecordError;
 
 const MAGIC: u8 = 0;
 
-/// The schema id at the start of a key or value, if it has one.
-pub fn schema_id(record: &[u8]) -> Option<i32> {
-    split(record).map(|(id, _)| id)
-}
-
-pub(crate) fn split(record: &[u8]) -> Option<(i32, &[u8])> {
-    let (id, payload) = record.strip_prefix(&[MAGIC])?.split_first_chunk()?;
-    Some((i32::from_be_bytes(*id), payload))
+pub(crate) fn payload(record: &[u8]) -> Option<&[u8]> {
+    record.strip_prefix(&[MAGIC])?.get(size_of::<i32>()..)
 }
 
 pub(crate) fn header(id: i32) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! Records in Confluent's wire format, to and from JSON.
 
+use schemas::RecordError;
 use schemas::SchemaType::{Avro, Json, Protobuf};
-use schemas::{RecordError, schema_id};
 
 use crate::{parse, proto3, quoted, record};
 
@@ -33,7 +33,15 @@ fn records_have_the_bytes_of_confluents_serializers() {
     }
     let without_path = parse(Protobuf, &messages).decode(&framed(b"\x08\x03"));
     assert_eq!(without_path, Ok(quoted("{'n':3}")));
-    assert_eq!((schema_id(&framed(b"")), schema_id(b"plain")), (Some(258), None));
+}
+
+#[test]
+fn a_header_has_the_indexes_of_the_message() {
+    let text = proto3("message A { int32 a = 1; } message B { message C { int32 c = 1; } }");
+    let decode = |indexes: &[u8]| parse(Protobuf, &text).decode_payload(Some(indexes), b"\x08\x03");
+    let (first, nested) = (Some(quoted("{'a':3}")), Some(quoted("{'c':3}")));
+    let decoded = [&[][..], &[0], &[4, 2, 0], &[2, 8], &[4, 2]].map(|it| decode(it).ok());
+    assert_eq!(decoded, [first.clone(), first, nested, None, None]);
 }
 
 #[test]

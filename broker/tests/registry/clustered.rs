@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::ErrorCode;
 use serde_json::json;
 
-use super::rest::{Rest, VALIDATION, avro, produce, with_id};
+use super::rest::{Rest, VALIDATION, avro, produce, produce_records, with_header, with_id};
 use crate::node::cluster::Cluster;
 use crate::node::eventually;
 
@@ -64,5 +64,24 @@ fn concurrent_registrations_never_share_an_id_through_the_loss_of_the_leader() {
         // The restarted node may be taking the leadership of `_schemas` back.
         assert_eq!(eventually("an id", || rest(&cluster, 0).register("t-value", &body).ok()), next);
         assert_eq!(produce(&mut client, "t", partition, &[with_id(next)]), Ok(()));
+    }
+    // A node that has just served an id does not take it for the new one of another context.
+    eventually("a schema", || rest(&cluster, 1).get("/schemas/ids/1?subject=v").ok());
+    assert_eq!(eventually("an id", || rest(&cluster, 0).register(":.a:v", &avro(&["v"])).ok()), 1);
+    let found = eventually("a schema", || rest(&cluster, 1).get("/schemas/ids/1?subject=v").ok());
+    assert_eq!(found["subject"], ":.a:v");
+
+    // One batch with an id and a GUID, neither of which the partition's leader has seen.
+    cluster.create_configured("u", 3, 1, &[VALIDATION]);
+    let id = eventually("an id", || rest(&cluster, 0).register("u-value", &avro(&["u"])).ok());
+    let by_guid =
+        with_header(&rest(&cluster, 0).register_for_header("u-value", &avro(&["u"])), &[2]);
+    let by_id = with_header(&with_id(id).unwrap(), &[2]);
+    let unknown = [by_id.clone(), with_header(&[1; 17], &[2])];
+    for partition in 0..3 {
+        let mut produce = |records: &[_]| produce_records(&mut client, "u", partition, records);
+        let valid = [by_guid.clone(), by_id.clone()];
+        assert_eq!(produce(&valid), Ok(()));
+        assert_eq!(produce(&unknown), Err(Some(ErrorCode::InvalidRecord)));
     }
 }

@@ -4,6 +4,8 @@ mod api;
 mod clustered;
 mod commands;
 mod confluent_clients;
+mod contexts;
+mod headers;
 mod message_indexes;
 mod rest;
 mod secured;

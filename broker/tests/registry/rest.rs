@@ -21,8 +21,19 @@ impl Rest {
         Rest(HttpEndpoint::new(address, &Security::default()))
     }
 
-    /// The response to a line such as `GET /subjects`, or its `error_code`.
+    /// Like [`Rest::call_whole`], without the `guid` that every schema in a response has.
     pub fn call(&self, line: &str, body: &Value) -> Result<Value, i64> {
+        let mut response = self.call_whole(line, body)?;
+        if let Some(fields) = response.as_object_mut()
+            && (fields.contains_key("id") || fields.contains_key("schema"))
+        {
+            assert!(fields.remove("guid").is_some(), "{line}: {fields:?}");
+        }
+        Ok(response)
+    }
+
+    /// The response to a line such as `GET /subjects`, or its `error_code`.
+    pub fn call_whole(&self, line: &str, body: &Value) -> Result<Value, i64> {
         let (method, path) = line.split_once(' ').unwrap();
         let body = (!body.is_null()).then(|| body.to_string());
         let (status, text) = self.0.request(method, path, body.as_deref()).unwrap();
@@ -34,6 +45,14 @@ impl Rest {
 
     pub fn get(&self, path: &str) -> Result<Value, i64> {
         self.call(&format!("GET {path}"), &Value::Null)
+    }
+
+    /// Registers a schema, and returns the value of a header that names it by its GUID.
+    pub fn register_for_header(&self, subject: &str, body: &Value) -> Vec<u8> {
+        let response =
+            self.call_whole(&format!("POST /subjects/{subject}/versions"), body).unwrap();
+        let digits = response["guid"].as_str().unwrap().replace('-', "");
+        [&[1][..], &u128::from_str_radix(&digits, 16).unwrap().to_be_bytes()].concat()
     }
 
     pub fn register(&self, subject: &str, body: &Value) -> Result<i32, i64> {
@@ -92,9 +111,25 @@ pub fn produce(
     partition: i32,
     values: &[Option<Vec<u8>>],
 ) -> Result<(), Option<ErrorCode>> {
+    let record = |value: &Option<_>| NewRecord { value: value.clone(), ..NewRecord::default() };
+    produce_records(client, topic, partition, &values.iter().map(record).collect::<Vec<_>>())
+}
+
+pub fn produce_records(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    records: &[NewRecord],
+) -> Result<(), Option<ErrorCode>> {
     let mut writer = client.writer(topic, Some(partition), Codec::Lz4).unwrap();
-    for value in values {
-        writer.write(&NewRecord { value: value.clone(), ..NewRecord::default() }).unwrap();
+    for record in records {
+        writer.write(record).unwrap();
     }
     writer.flush().map(drop).map_err(|error| error.code())
+}
+
+/// A record whose header names the schema of its value.
+pub fn with_header(header: &[u8], value: &[u8]) -> NewRecord {
+    let headers = vec![("__value_schema_id".to_owned(), header.to_vec())];
+    NewRecord { value: Some(value.to_vec()), headers, ..NewRecord::default() }
 }

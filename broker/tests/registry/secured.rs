@@ -53,6 +53,29 @@ fn a_subject_has_the_acls_of_its_topic() {
 
     a_reader_gets_the_id_of_a_known_schema_but_adds_none(&ada, &bob, &grant);
     a_resolved_schema_needs_access_to_every_reference(&ada, &bob, &grant);
+    contexts_and_guids_reveal_no_other_topic(&ada, &bob);
+}
+
+fn contexts_and_guids_reveal_no_other_topic(ada: &Rest, bob: &Rest) {
+    let post = "POST /subjects/:.private:hidden-value/versions";
+    let guid = ada.call_whole(post, &avro(&["h"])).unwrap()["guid"].as_str().unwrap().to_owned();
+    let (by_guid, ids) =
+        (format!("GET /schemas/guids/{guid}"), format!("GET /schemas/guids/{guid}/ids"));
+    let steps = vec![
+        ("POST /subjects/:.a:orders-value/versions", avro(&["o"]), Ok(json!({"id": 1}))),
+        ("POST /subjects/:.a:hidden-value/versions", avro(&["o"]), Err(40301)),
+        ("GET /contexts", NONE, Ok(json!([".", ".a"]))),
+        ("GET /contexts/.private/subjects", NONE, Ok(json!([]))),
+        ("GET /contexts/.private/schemas/ids/1", NONE, Err(40301)),
+        ("GET /schemas/ids/1?subject=hidden-value", NONE, Err(40301)),
+        ("GET /subjects/hidden-value/versions/1", NONE, Err(40301)),
+        (&by_guid, NONE, Err(40301)),
+        (&ids, NONE, Ok(json!([]))),
+        ("PUT /config/:.a:", json!({"compatibility": "NONE"}), Err(40301)),
+        ("PUT /mode/:.__GLOBAL:", json!({"mode": "READONLY"}), Err(40301)),
+        ("DELETE /contexts/.a", NONE, Err(40301)),
+    ];
+    run(bob, steps);
 }
 
 fn a_reader_gets_the_id_of_a_known_schema_but_adds_none(

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::{Args, ValueEnum};
+use registry_log::{Framed, SchemaId};
 
 const SCHEMAS: &str = "Schemas";
 
@@ -61,6 +62,15 @@ pub enum Field {
     Key,
     Value,
 }
+
+impl Field {
+    fn name(self) -> &'static str {
+        if self == Field::Key { "key" } else { "value" }
+    }
+}
+
+/// The headers of a record.
+type Headers = Vec<(String, Option<Vec<u8>>)>;
 
 pub struct Transcoder {
     key: Encoding,
@@ -130,20 +140,38 @@ impl Transcoder {
     }
 
     /// From stored bytes to printed bytes.
-    pub fn decode(&mut self, field: Field, stored: Vec<u8>) -> Result<Vec<u8>> {
+    pub fn decode(
+        &mut self,
+        field: Field,
+        topic: &str,
+        headers: &Headers,
+        stored: Vec<u8>,
+    ) -> Result<Vec<u8>> {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let digits = |byte: &u8| [byte >> 4, byte & 15].map(|half| DIGITS[usize::from(half)]);
         Ok(match self.encoding(field) {
             Encoding::Raw => stored,
             Encoding::Hex => stored.iter().flat_map(digits).collect(),
             Encoding::Base64 => BASE64_STANDARD.encode(stored).into_bytes(),
-            Encoding::Schema => self.decoder.as_mut().context("no decoder")?.decode(stored)?,
+            Encoding::Schema => {
+                let headers =
+                    headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+                let header = Framed::header(field == Field::Key, headers);
+                let decoder = self.decoder.as_mut().context("no decoder")?;
+                decoder.decode(format!("{topic}-{}", field.name()), header, stored)?
+            }
         })
     }
 
     /// From input bytes to stored bytes. An encoding that the record names overrides the flags.
-    pub fn encode(&self, field: Field, named: Option<Encoding>, input: Vec<u8>) -> Result<Vec<u8>> {
-        let name = if field == Field::Key { "key" } else { "value" };
+    pub fn encode(
+        &self,
+        field: Field,
+        named: Option<Encoding>,
+        headers: &mut Headers,
+        input: Vec<u8>,
+    ) -> Result<Vec<u8>> {
+        let name = field.name();
         match named.unwrap_or(self.encoding(field)) {
             Encoding::Raw => Ok(input),
             Encoding::Hex => from_hex(&input)
@@ -152,6 +180,8 @@ impl Transcoder {
                 .decode(input)
                 .with_context(|| format!("has a {name} that is not base64")),
             Encoding::Schema => {
+                // Consumers would prefer such a header to the id that precedes the data.
+                headers.retain(|(name, _)| name != SchemaId::header_name(field == Field::Key));
                 let encoder = self.encoders[field as usize].as_ref().context("has no schema")?;
                 encoder
                     .encode(&input)
@@ -182,9 +212,15 @@ mod tests {
     fn encoding_reverses_decoding_and_rejects_other_text() {
         let mut transcoder = Transcoder::without_schemas(Encoding::Hex, Encoding::Base64);
         for (field, text) in [(Field::Key, "00ff0a"), (Field::Value, "AP8K")] {
-            assert_eq!(transcoder.decode(field, vec![0, 255, 10]).unwrap(), text.as_bytes());
-            assert_eq!(transcoder.encode(field, None, text.into()).unwrap(), [0, 255, 10]);
-            assert!(transcoder.encode(field, None, text[1..].into()).is_err());
+            assert_eq!(
+                transcoder.decode(field, "t", &vec![], vec![0, 255, 10]).unwrap(),
+                text.as_bytes()
+            );
+            assert_eq!(
+                transcoder.encode(field, None, &mut vec![], text.into()).unwrap(),
+                [0, 255, 10]
+            );
+            assert!(transcoder.encode(field, None, &mut vec![], text[1..].into()).is_err());
         }
     }
 }

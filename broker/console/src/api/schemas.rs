@@ -3,6 +3,8 @@
 
 use http_server::Request;
 use http_server::header::{CONTENT_TYPE, HeaderValue};
+use registry::Decoded;
+use registry_log::{Framed, SchemaId};
 use serde_json::Value;
 
 use crate::call::Call;
@@ -29,11 +31,18 @@ pub fn forward(call: &Call<'_>) -> Result<Value> {
     Err(ApiError::Registry { status: response.status(), message })
 }
 
-/// The schema id and the JSON of a key or value, or `None` if it does not start as Confluent's wire
-/// format does: with a zero and an id other than 0.
-pub fn decode(call: &Call<'_>, bytes: &[u8]) -> Option<Result<(i32, String), registry::ApiError>> {
-    let has_id = bytes.first_chunk::<5>().is_some_and(|start| start[0] == 0 && *start != [0; 5]);
-    has_id.then(|| call.console.registry.decode(&call.caller, bytes))
+/// Decodes a key or value of the call's topic, with the header that names its schema, if any. `None`
+/// if it names no schema.
+pub fn decode(
+    call: &Call<'_>,
+    is_key: bool,
+    header: Option<&[u8]>,
+    bytes: &[u8],
+) -> Option<Result<Decoded, registry::ApiError>> {
+    // Small integers start with five zeros.
+    let record = Framed::parse(header, bytes).filter(|it| it.id != SchemaId::Number(0))?;
+    let subject = format!("{}-{}", call.name(), if is_key { "key" } else { "value" });
+    Some(call.console.registry.decode(&call.caller, &subject, record))
 }
 
 /// Encodes JSON with the latest schema of a subject.

@@ -58,22 +58,23 @@ impl Matcher {
         Ok(Matcher { dfa, parts: filter.parts })
     }
 
-    /// `decode` returns the JSON of a key or value that has a schema; that is searched too.
+    /// `decode` returns the JSON of the key (`true`) or the value, if it has a schema. That is
+    /// searched too.
     pub fn matches(
         &self,
         record: &ScannedRecord<'_>,
-        decode: impl Fn(&[u8]) -> Option<String>,
+        decode: impl Fn(bool) -> Option<String>,
     ) -> bool {
         let wants = |part| self.parts.is_empty() || self.parts.contains(&part);
-        let in_field = |bytes: &[u8]| {
+        let in_field = |bytes: &[u8], is_key| {
             self.dfa.is_match(bytes)
-                || decode(bytes).is_some_and(|it| self.dfa.is_match(it.as_bytes()))
+                || decode(is_key).is_some_and(|it| self.dfa.is_match(it.as_bytes()))
         };
         let in_header = |(name, value): (&[u8], Option<&[u8]>)| {
             self.dfa.is_match(name) || value.is_some_and(|it| self.dfa.is_match(it))
         };
-        wants(Part::Key) && record.key.is_some_and(in_field)
-            || wants(Part::Value) && record.value.is_some_and(in_field)
+        wants(Part::Key) && record.key.is_some_and(|it| in_field(it, true))
+            || wants(Part::Value) && record.value.is_some_and(|it| in_field(it, false))
             || wants(Part::Headers) && record.headers().any(in_header)
     }
 }

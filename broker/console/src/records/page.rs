@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use client::ScannedRecord;
+use registry_log::Framed;
 
 /// A page ends with the record that reaches this size.
 const PAGE_BYTES_MAX: usize = 4 << 20;
@@ -36,6 +37,8 @@ pub struct Kept {
     pub value: Option<Field>,
     pub headers: Vec<(Field, Option<Field>)>,
     pub header_count: usize,
+    /// The headers that name the schemas of the key and the value. `headers` may lack them.
+    pub schema_headers: [Option<Field>; 2],
 }
 
 impl Kept {
@@ -50,12 +53,15 @@ impl Kept {
             value: record.value.map(|bytes| Field::cut(bytes, FIELD_BYTES_MAX)),
             headers: headers.map(|(name, value)| (cut(name), value.map(cut))).collect(),
             header_count: record.headers().count(),
+            schema_headers: [true, false]
+                .map(|is_key| Framed::header(is_key, record.headers()).map(cut)),
         }
     }
 
     fn bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
         let fields = self.key.iter().chain(&self.value).chain(headers);
+        let fields = fields.chain(self.schema_headers.iter().flatten());
         fields.map(|field| field.bytes.len()).sum::<usize>()
             + self.headers.len() * HEADER_OVERHEAD_BYTES
     }

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Codec, NewRecord};
+use registry_log::SchemaId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -40,7 +41,13 @@ struct Body {
 }
 
 pub fn produce(call: &Call<'_>) -> Result<Value> {
-    let Body { partition, key, value, headers } = call.body()?;
+    let Body { partition, key, value, mut headers } = call.body()?;
+    for (field, is_key) in [(&key, true), (&value, false)] {
+        // Consumers would prefer such a header to the id that precedes the data.
+        if matches!(field, Some(Content::Schema { .. })) {
+            headers.retain(|it| it.name != SchemaId::header_name(is_key));
+        }
+    }
     // The writer would create a missing topic.
     topics::find(call, &*call.image()?)?;
     let bytes = |content| match content {

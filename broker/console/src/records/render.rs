@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use registry::Decoded;
 use serde_json::{Value, json};
 
 use super::page::{Field, Kept, Page};
@@ -13,13 +14,14 @@ const DECODED_BYTES_MAX: usize = 16 << 20;
 
 pub fn records(call: &Call<'_>, page: &Page) -> Value {
     let mut decoded_bytes = 0;
-    let mut with_schema = |field: &Field| {
+    let mut with_schema = |field: &Field, is_key: bool, header: &Option<Field>| {
+        let header = header.as_ref().map(|it| &it.bytes[..]);
         let mut rendered = plain(field);
         let is_decodable = field.bytes.len() == field.size && decoded_bytes < DECODED_BYTES_MAX;
-        match is_decodable.then(|| schemas::decode(call, &field.bytes)).flatten() {
-            Some(Ok((id, text))) => {
-                decoded_bytes += text.len();
-                rendered["schema"] = json!({ "id": id, "json": text });
+        match is_decodable.then(|| schemas::decode(call, is_key, header, &field.bytes)).flatten() {
+            Some(Ok(Decoded { id, guid, json })) => {
+                decoded_bytes += json.len();
+                rendered["schema"] = json!({ "id": id, "guid": guid.to_string(), "json": json });
             }
             Some(Err(error)) => rendered["schemaError"] = error.to_string().into(),
             None => {}
@@ -30,12 +32,13 @@ pub fn records(call: &Call<'_>, page: &Page) -> Value {
         let headers = record.headers.iter().map(|(name, value)| {
             json!({ "name": String::from_utf8_lossy(&name.bytes), "value": value.as_ref().map(plain) })
         });
+        let [key_header, value_header] = &record.schema_headers;
         json!({
             "partition": record.partition,
             "offset": record.offset,
             "timestamp": record.timestamp_ms,
-            "key": record.key.as_ref().map(&mut with_schema),
-            "value": record.value.as_ref().map(&mut with_schema),
+            "key": record.key.as_ref().map(|it| with_schema(it, true, key_header)),
+            "value": record.value.as_ref().map(|it| with_schema(it, false, value_header)),
             "headers": headers.collect::<Value>(),
             "headerCount": record.header_count,
         })

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use client::{Isolation, ScannedRecord, Scanner, Start};
+use registry_log::Framed;
 use security::{Operation, Resource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -101,11 +102,17 @@ fn read(call: &Call<'_>, body: &Body, matcher: Option<&Matcher>) -> Result<Value
     let remaining =
         |pending: &[Pending]| pending.iter().map(|it| it.range.end - it.range.start).sum::<i64>();
     let (before, unavailable) = (remaining(&pending), scanner.unavailable().to_vec());
-    let decode = |bytes: &[u8]| Some(schemas::decode(call, bytes)?.ok()?.1);
+    let decode = |record: &ScannedRecord<'_>, is_key: bool| {
+        let bytes = if is_key { record.key } else { record.value }?;
+        let header = Framed::header(is_key, record.headers());
+        Some(schemas::decode(call, is_key, header, bytes)?.ok()?.json)
+    };
     let mut scan = Scan {
         scanner,
         is_newest_first: body.from == Origin::Newest,
-        filter: &|record: &ScannedRecord<'_>| matcher.is_none_or(|it| it.matches(record, decode)),
+        filter: &|record: &ScannedRecord<'_>| {
+            matcher.is_none_or(|it| it.matches(record, |is_key| decode(record, is_key)))
+        },
         pacer: matcher.map(|_| &call.console.searches),
         deadline: Instant::now()
             + if matcher.is_some() { SEARCH_TIME_MAX } else { BROWSE_TIME_MAX },

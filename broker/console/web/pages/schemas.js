@@ -33,7 +33,7 @@ export function schemasPage(view) {
     ],
   });
   view.root.append(heading('Schemas', { actions: [changeButton(view, 'Register schema', () => register(null), 'primary')] }));
-  live(view, 'registry/schemas?latestOnly=true', 15_000, [table.element], (/** @type {Schema[]} */ schemas) => table.set(schemas));
+  live(view, 'registry/schemas?latestOnly=true&subjectPrefix=:*:', 15_000, [table.element], (/** @type {Schema[]} */ schemas) => table.set(schemas));
 }
 
 /** @param {View} view */
@@ -103,8 +103,11 @@ function diffBlock(before, after) {
 }
 
 /** @param {Schema} schema */
-function references({ references: all = [] }) {
-  const links = all.map(({ name, subject, version }) => link(path`schemas/${subject}`, `${name} (version ${version})`));
+function references({ subject: own, references: all = [] }) {
+  const context = /^:\.[^:]+:/.exec(own)?.[0] ?? '';
+  /** @param {string} subject */
+  const qualified = (subject) => (subject.startsWith(':.') ? subject : context + subject);
+  const links = all.map(({ name, subject, version }) => link(path`schemas/${qualified(subject)}`, `${name} (version ${version})`));
   return links.length > 0 && h('div', 'row', h('h3', {}, 'References'), ...links);
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::entry::Definition;
 
-const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+pub(crate) const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 const METADATA_FIELDS: [&str; 3] = ["tags", "properties", "sensitive"];
 const RULE_FIELDS: [&str; 5] = ["kind", "mode", "tags", "params", "disabled"];
 const RULE_TEXTS: [&str; 6] = ["name", "doc", "type", "expr", "onSuccess", "onFailure"];
@@ -63,7 +63,7 @@ fn rule(it: &Value) -> Value {
 }
 
 /// A number or a boolean becomes a string.
-fn text(it: &Value) -> Value {
+pub(crate) fn text(it: &Value) -> Value {
     if it.is_number() || it.is_boolean() { it.to_string().into() } else { it.clone() }
 }
 
@@ -72,7 +72,7 @@ fn set(it: &Value) -> Value {
 }
 
 /// Null is empty, and a value of another type is its only item.
-fn list(it: &Value) -> &[Value] {
+pub(crate) fn list(it: &Value) -> &[Value] {
     match it {
         Value::Null => &[],
         Value::Array(items) => items,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::change::Change;
+use crate::context::Context;
 use crate::entry::{Entry, Version};
 use crate::error::RegistryError;
 use crate::settings::check_writable;
@@ -70,6 +71,19 @@ pub fn delete_subject(
     Ok(Change { entries, response: numbers })
 }
 
+/// Plans the deletion of an empty context. Its config, its mode and its highest id remain.
+///
+/// # Errors
+/// If it has a version, even a soft deleted one.
+pub fn delete_context(store: &Store, context: Context<'_>) -> Result<Change<()>, RegistryError> {
+    let name = context.0.to_owned();
+    if store.in_context(context, "").next().is_some() {
+        return Err(RegistryError::ContextNotEmpty { context: name });
+    }
+    let entry = store.has_context(context).then_some(Entry::Context { name, exists: false });
+    Ok(Change { entries: entry.into_iter().collect(), response: () })
+}
+
 fn check_unreferenced(
     store: &Store,
     target: &Version,
@@ -83,7 +97,9 @@ fn check_unreferenced(
 /// With its last version, a subject also loses its config and mode.
 fn tombstones(store: &Store, subject: &str, versions: &[i32]) -> Vec<Entry> {
     let name = || subject.to_owned();
-    let mut entries = vec![Entry::IdMax(store.id_max())];
+    let context = Context::of(subject);
+    let mut entries =
+        vec![Entry::IdMax { context: context.0.to_owned(), id: store.id_max(context) }];
     entries.extend(versions.iter().map(|it| Entry::Schema {
         subject: name(),
         version: *it,

@@ -2,10 +2,17 @@
 //!
 //! Compaction compares keys as bytes, so their fields keep Confluent's order.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+
+use crate::context::Context;
+use crate::guid::Guid;
+
+/// Confluent's hosted service has others.
+const TENANT: &str = "default";
 
 /// The fields of a `CONFIG` value other than the subject, such as `compatibilityLevel`.
 pub type Settings = Map<String, Value>;
@@ -30,8 +37,16 @@ pub struct Definition {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Reference {
     pub name: String,
+    /// Relative to the context of the schema.
     pub subject: String,
     pub version: i32,
+}
+
+impl Reference {
+    /// The subject, for a schema in `context`.
+    pub fn target(&self, context: Context<'_>) -> Cow<'_, str> {
+        context.resolve(&self.subject)
+    }
 }
 
 /// One version of a subject.
@@ -50,9 +65,17 @@ pub struct Version {
     /// A cache for the layer that parses schemas: hashes of the plain and the normalized form.
     #[serde(skip)]
     pub fingerprints: OnceLock<[u64; 2]>,
+    #[serde(skip)]
+    pub(crate) guid: OnceLock<Guid>,
 }
 
-/// A record. A subject of `None` means the whole registry, and another `None` is a tombstone.
+impl Version {
+    pub fn context(&self) -> Context<'_> {
+        Context::of(&self.subject)
+    }
+}
+
+/// A record. A subject of `None` means the default context, and another `None` is a tombstone.
 #[derive(Clone, Debug)]
 pub enum Entry {
     Schema {
@@ -77,14 +100,26 @@ pub enum Entry {
     ClearSubject {
         subject: Option<String>,
     },
-    /// The highest id so far, which must outlive its schema. It is the value of a `NOOP` record,
-    /// which other registries skip.
-    IdMax(i32),
+    /// The highest id of a context so far, which must outlive its schema. It is the value of a
+    /// `NOOP` record, which other registries skip.
+    IdMax {
+        context: String,
+        id: i32,
+    },
+    /// Confluent's registry searches only the contexts that have this record.
+    Context {
+        name: String,
+        exists: bool,
+    },
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Key {
     keytype: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    context: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,6 +129,28 @@ struct Key {
 }
 
 impl Entry {
+    /// Whether it names a context other than the default. Nodes below format version 7 ignore such
+    /// a record or cannot follow it.
+    pub fn uses_contexts(&self) -> bool {
+        let is_other = |subject: &str| !Context::of(subject).is_default();
+        match self {
+            Entry::Schema { subject, value, .. } => {
+                let mut references = value.iter().flat_map(|it| &it.definition.references);
+                is_other(subject) || references.any(|it| is_other(&it.subject))
+            }
+            Entry::Config { subject, value } => {
+                let alias = value.as_ref().and_then(|it| it.get("alias")?.as_str());
+                subject.as_deref().into_iter().chain(alias).any(is_other)
+            }
+            Entry::Mode { subject, .. } | Entry::ClearSubject { subject } => {
+                subject.as_deref().is_some_and(is_other)
+            }
+            Entry::DeleteSubject { subject, .. } => is_other(subject),
+            Entry::IdMax { context, .. } => !Context(context).is_default(),
+            Entry::Context { .. } => true,
+        }
+    }
+
     /// The record's key and value.
     pub fn encode(&self) -> (Vec<u8>, Option<Vec<u8>>) {
         let scoped = |subject: Option<&String>, mut fields: Settings| {
@@ -101,6 +158,7 @@ impl Entry {
             to_bytes(&fields)
         };
         let field = |name: &str, value: Value| Settings::from_iter([(name.to_owned(), value)]);
+        let scope;
         let (keytype, subject, version, value) = match self {
             Entry::Schema { subject, version, value } => {
                 ("SCHEMA", Some(subject), Some(*version), value.as_deref().map(to_bytes))
@@ -122,20 +180,26 @@ impl Entry {
                 let value = scoped(subject.as_ref(), Settings::new());
                 ("CLEAR_SUBJECT", subject.as_ref(), None, Some(value))
             }
-            Entry::IdMax(id) => ("NOOP", None, None, Some(to_bytes(&json!({"idMax": id})))),
+            Entry::IdMax { context, id } => {
+                scope = Context(context).scope();
+                ("NOOP", scope.as_ref(), None, Some(to_bytes(&json!({"idMax": id}))))
+            }
+            Entry::Context { name, exists } => {
+                let (tenant, context) = (Some(TENANT.to_owned()), Some(name.clone()));
+                let key = Key { keytype: "CONTEXT".to_owned(), tenant, context, ..Key::default() };
+                let value = exists.then(|| to_bytes(&json!({"tenant": TENANT, "context": name})));
+                return (to_bytes(&key), value);
+            }
         };
         let (subject, magic) = (subject.cloned(), u8::from(version.is_some()));
-        (to_bytes(&Key { keytype: keytype.to_owned(), subject, version, magic }), value)
+        let key = Key { keytype: keytype.to_owned(), subject, version, magic, ..Key::default() };
+        (to_bytes(&key), value)
     }
 
-    /// `None` for a record that has no effect here: one that is malformed, of an unknown type, or
-    /// in a context other than the default, which has its own ids.
+    /// `None` for a record that has no effect here: one that is malformed or of an unknown type.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
-        let Key { keytype, subject, version, .. } = serde_json::from_slice(key).ok()?;
+        let Key { keytype, context, subject, version, .. } = serde_json::from_slice(key).ok()?;
         let subject = subject.filter(|subject| !subject.is_empty());
-        if subject.as_ref().is_some_and(|subject| subject.starts_with(":.")) {
-            return None;
-        }
         if keytype == "SCHEMA" {
             let (subject, version) = (subject?, version?);
             let mut value: Option<Version> = value.map(serde_json::from_slice).transpose().ok()?;
@@ -163,7 +227,11 @@ impl Entry {
                 Entry::DeleteSubject { subject: subject?, version: number("version") }
             }
             "CLEAR_SUBJECT" if fields.is_some() => Entry::ClearSubject { subject },
-            "NOOP" => Entry::IdMax(number("idMax")?),
+            "NOOP" => {
+                let context = Context::of(subject.as_deref().unwrap_or_default()).0.to_owned();
+                Entry::IdMax { context, id: number("idMax")? }
+            }
+            "CONTEXT" => Entry::Context { name: context?, exists: fields.is_some() },
             _ => return None,
         })
     }

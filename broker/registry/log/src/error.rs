@@ -33,6 +33,8 @@ pub enum RegistryError {
     WrongMode { subject: Option<String>, mode: String, hint: &'static str },
     #[error("Cannot import since found existing subjects. Set force=true to import anyway.")]
     NotEmpty,
+    #[error("The specified context '{context}' is not empty. Delete its subjects permanently.")]
+    ContextNotEmpty { context: String },
     #[error("Overwrite new schema with id {id} is not permitted: another schema has that id.")]
     IdTaken { id: i32 },
     #[error("Version {version} belongs to another schema.")]

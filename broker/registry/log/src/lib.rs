@@ -7,24 +7,31 @@
 //!
 //! - every record in the log was valid when it was written, and compaction or another registry may
 //!   simply keep the last record of each key;
-//! - an id belongs to one schema, and is not used again after a permanent deletion.
+//! - an id belongs to one schema of its context, and is not used again after a permanent deletion;
+//! - no version gets the GUID of a different schema.
 #![forbid(unsafe_code)]
 
 mod batches;
 mod change;
+mod context;
 mod contract;
 mod deletion;
 mod entry;
 mod error;
+mod guid;
 mod registration;
+mod schema_id;
 mod settings;
 mod store;
 
 pub use batches::{TOPIC, conditional_batch, read_batches};
 pub use change::Change;
-pub use deletion::{delete_subject, delete_version};
+pub use context::Context;
+pub use deletion::{delete_context, delete_subject, delete_version};
 pub use entry::{Definition, Entry, Reference, Settings, Version};
 pub use error::RegistryError;
+pub use guid::Guid;
 pub use registration::{Registration, register};
+pub use schema_id::{Framed, SchemaId};
 pub use settings::{Level, Mode, check_writable, delete_config, set_config, set_mode};
 pub use store::Store;

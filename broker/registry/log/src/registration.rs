@@ -1,12 +1,15 @@
-//! Assigns the id and the version number of a schema.
+//! Assigns the id, the GUID and the version number of a schema.
 
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use crate::change::Change;
+use crate::context::Context;
 use crate::entry::{Definition, Entry, Version};
 use crate::error::RegistryError;
+use crate::guid::Guid;
+use crate::schema_id::SchemaId;
 use crate::settings::{Mode, check_writable};
 use crate::store::Store;
 
@@ -47,8 +50,8 @@ impl Registration {
     }
 }
 
-/// Plans a registration. Equal definitions share an id across subjects. The caller has checked the
-/// schema, its references and its compatibility against the same store.
+/// Plans a registration. Equal definitions share an id across the subjects of a context. The
+/// caller has checked the schema, its references and its compatibility against the same store.
 ///
 /// # Errors
 /// If the mode does not allow it, or its id or version is not available.
@@ -57,7 +60,8 @@ pub fn register(
     request: &Registration,
 ) -> Result<Change<Arc<Version>>, RegistryError> {
     let Registration { subject, definition, .. } = request;
-    let equal = || store.with_definition(definition);
+    let context = Context::of(subject);
+    let equal = || store.with_definition(definition).filter(|it| it.context() == context);
     if let Some(existing) = equal().find(|it| it.subject == *subject && request.is_satisfied_by(it))
     {
         return Ok(Change { entries: Vec::new(), response: existing.clone() });
@@ -65,9 +69,9 @@ pub fn register(
     let mode = request.check_mode(store)?;
     let id = match request.id.or_else(|| equal().next().map(|it| it.id)) {
         Some(id) => id,
-        None => after(store.id_max(), "id")?,
+        None => after(store.id_max(context), "id")?,
     };
-    if store.with_id(id).next().is_some_and(|it| it.definition != *definition) {
+    if store.with_id(context, id).next().is_some_and(|it| it.definition != *definition) {
         return Err(RegistryError::IdTaken { id });
     }
     let version = choose_version(store, request, mode, id)?;
@@ -77,10 +81,31 @@ pub fn register(
         replaced.filter(|it| it.version < version && store.referrers(it).next().is_none());
     let entry = |version, value| Entry::Schema { subject: subject.clone(), version, value };
     let mut entries: Vec<Entry> = replaced.map(|it| entry(it.version, None)).collect();
+    if !store.has_context(context) {
+        entries.insert(0, Entry::Context { name: context.0.to_owned(), exists: true });
+    }
     let (subject, definition, other) = (subject.clone(), definition.clone(), request.other.clone());
-    let new = Arc::new(Version { subject, version, id, definition, other, ..Version::default() });
+    let mut new = Version { subject, version, id, definition, other, ..Version::default() };
+    choose_guid(store, &new, mode).assign(&mut new);
+    let new = Arc::new(new);
     entries.push(entry(version, Some(new.clone())));
     Ok(Change { entries, response: new })
+}
+
+/// An import keeps its GUID, because the text that is stored here may have another digest.
+fn choose_guid(store: &Store, new: &Version, mode: Mode) -> Guid {
+    let imported = Guid::stated(&new.other).filter(|_| mode == Mode::Import);
+    let shared = || store.with_id(new.context(), new.id).next().map(|it| it.guid());
+    let is_same = |other: &Arc<Version>| {
+        let mut references = new.definition.references.iter();
+        other.definition == new.definition
+            && references.all(|it| it.target(other.context()) == it.target(new.context()))
+    };
+    let mut guid = imported.or_else(shared).unwrap_or_else(|| Guid::of(&new.definition));
+    while !store.named(SchemaId::Guid(guid)).all(is_same) {
+        guid = guid.next();
+    }
+    guid
 }
 
 fn choose_version(

@@ -3,7 +3,7 @@
 use crate::change::Change;
 use crate::entry::{Entry, Settings};
 use crate::error::RegistryError;
-use crate::store::Store;
+use crate::store::{Store, inheritance};
 
 /// Which versions a new schema is checked against, and in which directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Level {
         Level::ALL.into_iter().find(|level| level.name.eq_ignore_ascii_case(name))
     }
 
-    /// The level in effect for a subject, or for the registry.
+    /// The level in effect for a subject or a context.
     pub fn of(store: &Store, subject: Option<&str>) -> Level {
         let name = store.setting(subject, Level::FIELD).and_then(|it| it.as_str());
         name.and_then(Level::from_name).unwrap_or(Level::ALL[0])
@@ -56,7 +56,7 @@ impl Level {
 pub enum Mode {
     ReadWrite,
     ReadOnly,
-    /// On the registry, it also applies to subjects that have a mode of their own.
+    /// On a context, it also applies to subjects that have a mode of their own.
     ReadOnlyOverride,
     /// Registrations bring their id, and are not checked for compatibility.
     Import,
@@ -79,13 +79,14 @@ impl Mode {
         Mode::ALL.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
     }
 
-    /// The mode in effect for a subject, or for the registry. An unknown mode allows no changes.
+    /// The mode in effect for a subject or a context. An unknown mode allows no changes.
     pub fn of(store: &Store, subject: Option<&str>) -> Mode {
-        let own =
-            |scope| store.own_mode(scope).map(|it| Mode::from_name(it).unwrap_or(Mode::ReadOnly));
-        match own(None) {
-            Some(Mode::ReadOnlyOverride) => Mode::ReadOnlyOverride,
-            global => own(subject).or(global).unwrap_or(Mode::ReadWrite),
+        let own = inheritance(subject).map(|scope| {
+            store.own_mode(scope.as_deref()).map(|it| Mode::from_name(it).unwrap_or(Mode::ReadOnly))
+        });
+        match own.contains(&Some(Mode::ReadOnlyOverride)) {
+            true => Mode::ReadOnlyOverride,
+            false => own.into_iter().flatten().next().unwrap_or(Mode::ReadWrite),
         }
     }
 

@@ -5,10 +5,13 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
+use crate::context::Context;
 use crate::entry::{Definition, Entry, Settings, Version};
 use crate::error::RegistryError;
+use crate::guid::Guid;
+use crate::schema_id::SchemaId;
 
 /// A subject and a version number.
 type VersionKey = (String, i32);
@@ -20,12 +23,16 @@ type Index<K> = OrdMap<(K, VersionKey), Arc<Version>>;
 pub struct Store {
     versions: OrdMap<VersionKey, Arc<Version>>,
     by_id: Index<i32>,
+    by_guid: Index<Guid>,
     by_hash: Index<u64>,
     by_reference: Index<VersionKey>,
-    /// By subject; the empty name is the whole registry.
+    /// By scope; the empty name is the default context.
     configs: OrdMap<String, Settings>,
     modes: OrdMap<String, String>,
-    id_max: i32,
+    /// By context.
+    id_max: OrdMap<String, i32>,
+    /// The contexts that have a record or a version.
+    contexts: OrdSet<String>,
     pub(crate) next_offset: i64,
     /// Whether the store has ever reached the end of the log.
     pub(crate) is_loaded: bool,
@@ -42,9 +49,18 @@ impl Store {
         self.next_offset
     }
 
-    /// The highest id that was ever assigned.
-    pub fn id_max(&self) -> i32 {
-        self.id_max
+    /// The highest id that was ever assigned in a context.
+    pub fn id_max(&self, context: Context<'_>) -> i32 {
+        self.id_max.get(context.0).copied().unwrap_or(0)
+    }
+
+    /// The contexts other than the default, by name.
+    pub fn contexts(&self) -> impl Iterator<Item = Context<'_>> {
+        self.contexts.iter().map(|name| Context(name))
+    }
+
+    pub(crate) fn has_context(&self, context: Context<'_>) -> bool {
+        context.is_default() || self.contexts.contains(context.0)
     }
 
     pub fn apply(&mut self, entry: Entry) {
@@ -69,7 +85,25 @@ impl Store {
                     self.put((old.subject.clone(), old.version), None);
                 }
             }
-            Entry::IdMax(id) => self.id_max = self.id_max.max(id),
+            Entry::IdMax { context, id } => self.raise_id_max(Context(&context), id),
+            Entry::Context { name, exists: true } => self.add_context(Context(&name)),
+            Entry::Context { name, exists: false } => {
+                if self.in_context(Context(&name), "").next().is_none() {
+                    self.contexts.remove(&name);
+                }
+            }
+        }
+    }
+
+    fn raise_id_max(&mut self, context: Context<'_>, id: i32) {
+        if id > self.id_max(context) {
+            self.id_max.insert(context.0.to_owned(), id);
+        }
+    }
+
+    fn add_context(&mut self, context: Context<'_>) {
+        if !self.has_context(context) {
+            self.contexts.insert(context.0.to_owned());
         }
     }
 
@@ -78,7 +112,8 @@ impl Store {
             self.index(&key, &old, None);
         }
         if let Some(new) = value {
-            self.id_max = self.id_max.max(new.id);
+            self.raise_id_max(new.context(), new.id);
+            self.add_context(new.context());
             self.index(&key, &new, Some(&new));
             self.versions.insert(key, new);
         }
@@ -87,26 +122,51 @@ impl Store {
     /// Sets or removes the index entries of a version.
     fn index(&mut self, key: &VersionKey, of: &Version, value: Option<&Arc<Version>>) {
         set(&mut self.by_id, (of.id, key.clone()), value.cloned());
+        set(&mut self.by_guid, (of.guid(), key.clone()), value.cloned());
         set(&mut self.by_hash, (hash(&of.definition), key.clone()), value.cloned());
         for reference in &of.definition.references {
-            let target = (reference.subject.clone(), reference.version);
+            let target = (reference.target(of.context()).into_owned(), reference.version);
             set(&mut self.by_reference, (target, key.clone()), value.cloned());
         }
     }
 
-    /// The versions of all subjects with this prefix, by subject and number.
-    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Version>> {
-        let from = self.versions.range((prefix.to_owned(), i32::MIN)..).map(|(_, it)| it);
-        from.take_while(move |it| it.subject.starts_with(prefix))
+    /// The versions of a context's subjects whose names have this prefix, by subject and number.
+    pub fn in_context<'a>(
+        &'a self,
+        context: Context<'a>,
+        prefix: &str,
+    ) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
+        let prefix = context.subject(prefix).into_owned();
+        let from = self.versions.range((prefix.clone(), i32::MIN)..).map(|(_, it)| it);
+        let matching = from.take_while(move |it| it.subject.starts_with(&prefix));
+        matching.filter(move |it| it.context() == context)
     }
 
-    /// The versions of a subject, or of all subjects.
+    /// The versions of a subject or a context. Without a scope, and in the global context, all.
     pub fn in_scope<'a>(
         &'a self,
-        subject: Option<&'a str>,
+        scope: Option<&'a str>,
     ) -> impl Iterator<Item = &'a Arc<Version>> {
-        let from = self.with_prefix(subject.unwrap_or_default());
-        from.take_while(move |it| subject.is_none_or(|subject| it.subject == subject))
+        let scope = scope.filter(|it| Context::of(it) != Context::GLOBAL).unwrap_or_default();
+        let is_subject = !Context::split(scope).1.is_empty();
+        let from = self.versions.range((scope.to_owned(), i32::MIN)..).map(|(_, it)| it);
+        from.take_while(move |it| match is_subject {
+            true => it.subject == scope,
+            false => it.subject.starts_with(scope),
+        })
+    }
+
+    /// The subjects that a reader means by this name. Consumers often know no context, so a name
+    /// that the default context lacks stands for the subjects of that name in the others. If the
+    /// default context has it, their ids would be mistaken for its own.
+    pub fn namesakes(&self, subject: &str) -> Vec<String> {
+        let exists = |subject: &str| self.versions(subject).next().is_some();
+        let mut subjects = Vec::new();
+        if Context::of(subject).is_default() && !exists(subject) {
+            let all = self.contexts().map(|context| context.subject(subject).into_owned());
+            subjects.extend(all.filter(|it| exists(it)));
+        }
+        if subjects.is_empty() { vec![subject.to_owned()] } else { subjects }
     }
 
     /// The versions of a subject, oldest first.
@@ -155,12 +215,35 @@ impl Store {
         found.ok_or(RegistryError::VersionNotFound { version: number.unwrap_or(-1) })
     }
 
-    /// The versions that have this id.
-    pub fn with_id(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
-        find(&self.by_id, id)
+    /// The versions of a context that have this id.
+    pub fn with_id<'a>(
+        &'a self,
+        context: Context<'a>,
+        id: i32,
+    ) -> impl Iterator<Item = &'a Arc<Version>> {
+        find(&self.by_id, id).filter(move |it| it.context() == context)
     }
 
-    /// The versions that have exactly this definition.
+    /// The versions of all contexts that have this id or GUID, by subject.
+    pub fn named(&self, id: SchemaId) -> impl Iterator<Item = &Arc<Version>> {
+        let (by_id, by_guid) = match id {
+            SchemaId::Number(id) => (Some(find(&self.by_id, id)), None),
+            SchemaId::Guid(guid) => (None, Some(find(&self.by_guid, guid))),
+        };
+        by_id.into_iter().flatten().chain(by_guid.into_iter().flatten())
+    }
+
+    /// Whether one of the [`Store::namesakes`] of `subject` has the schema. With `is_prefix`, any
+    /// subject of any context counts whose name starts with `subject`.
+    pub fn is_registered(&self, id: SchemaId, subject: &str, is_prefix: bool) -> bool {
+        if is_prefix {
+            return self.named(id).any(|it| Context::split(&it.subject).1.starts_with(subject));
+        }
+        let subjects = self.namesakes(subject);
+        self.named(id).any(|it| subjects.contains(&it.subject))
+    }
+
+    /// The versions of all contexts that have exactly this definition.
     pub fn with_definition(&self, definition: &Definition) -> impl Iterator<Item = &Arc<Version>> {
         find(&self.by_hash, hash(definition)).filter(move |it| it.definition == *definition)
     }
@@ -170,20 +253,32 @@ impl Store {
         find(&self.by_reference, (to.subject.clone(), to.version))
     }
 
-    /// The config that is set on a subject itself, or on the registry.
+    /// The config that is set on a subject or a context itself.
     pub fn own_config(&self, subject: Option<&str>) -> Option<&Settings> {
         self.configs.get(subject.unwrap_or_default())
     }
 
-    /// The mode that is set on a subject itself, or on the registry.
+    /// The mode that is set on a subject or a context itself.
     pub fn own_mode(&self, subject: Option<&str>) -> Option<&str> {
         self.modes.get(subject.unwrap_or_default()).map(String::as_str)
     }
 
-    /// A field of the subject's config, or else of the registry's.
+    /// A field of the scope's config, or else the one that it inherits.
     pub fn setting(&self, subject: Option<&str>, name: &str) -> Option<&serde_json::Value> {
-        [subject, None].into_iter().find_map(|scope| self.own_config(scope)?.get(name))
+        inheritance(subject).iter().find_map(|scope| self.own_config(scope.as_deref())?.get(name))
     }
+
+    /// The fields of the scope's config, and those that it inherits.
+    pub fn settings(&self, subject: Option<&str>) -> Settings {
+        let scopes = inheritance(subject).into_iter().rev();
+        scopes.filter_map(|it| self.own_config(it.as_deref())).flat_map(Settings::clone).collect()
+    }
+}
+
+/// A scope, its context and the global context.
+pub(crate) fn inheritance(subject: Option<&str>) -> [Option<String>; 3] {
+    let context = Context::of(subject.unwrap_or_default());
+    [subject.map(Into::into), context.scope(), Context::GLOBAL.scope()]
 }
 
 fn set<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: K, value: Option<V>) {

@@ -1,5 +1,8 @@
 //! Tests of the state machine, against a log in memory.
 
+mod contexts;
+mod guids;
+
 use registry_log::*;
 
 type Record = (Vec<u8>, Option<Vec<u8>>);
@@ -62,6 +65,14 @@ fn schema(subject: &str, text: &str) -> Registration {
     Registration { subject: subject.into(), definition, ..Registration::default() }
 }
 
+/// A schema that refers to version 1 of `target`.
+fn referring(subject: &str, target: &str) -> Registration {
+    let mut request = schema(subject, "y");
+    let reference = Reference { name: "x".into(), subject: target.into(), version: 1 };
+    request.definition.references.push(reference);
+    request
+}
+
 #[test]
 fn equal_schemas_share_an_id_and_a_repeated_registration_writes_nothing() {
     let mut log = Log::default();
@@ -111,7 +122,11 @@ fn a_copied_topic_loads_and_keeps_unknown_fields() {
     let mut log = Log::default();
     log.records.extend(copied.map(|(key, value)| (bytes(key), value.map(bytes))));
     log.read_compacted();
-    assert_eq!((Level::of(&log.store, Some("a")).name, log.store.with_id(70).count()), ("NONE", 1));
+    assert_eq!(
+        (Level::of(&log.store, Some("a")).name, log.store.with_id(Context::DEFAULT, 70).count()),
+        ("NONE", 1)
+    );
+    assert_eq!(log.store.with_id(Context(".other"), 70).next().unwrap().definition.schema, "z");
     assert_eq!(log.register(schema("a", "y")), Ok((71, 4)));
     log.commit(|store| delete_version(store, "a", 3, false)).unwrap();
     assert!(
@@ -127,7 +142,7 @@ fn an_id_is_not_reused_after_permanent_deletion_and_compaction() {
     log.register(schema("a", "x")).unwrap();
     assert!(matches!(log.delete("a", true), Err(RegistryError::SubjectNotSoftDeleted { .. })));
     assert_eq!(log.delete("a", false), Ok(vec![1]));
-    assert_eq!(log.store.with_id(1).count(), 1);
+    assert_eq!(log.store.with_id(Context::DEFAULT, 1).count(), 1);
     assert_eq!(log.delete("a", true), Ok(vec![1]));
     log.store = Store::default();
     log.read_compacted();
@@ -162,13 +177,7 @@ fn a_soft_deleted_schema_returns_with_its_id_as_a_new_version() {
 fn a_referenced_version_cannot_be_deleted() {
     let mut log = Log::default();
     log.register(schema("a", "x")).unwrap();
-    let mut referrer = schema("b", "y");
-    referrer.definition.references.push(Reference {
-        name: "x".into(),
-        subject: "a".into(),
-        version: 1,
-    });
-    log.register(referrer).unwrap();
+    log.register(referring("b", "a")).unwrap();
     let referenced = Err(RegistryError::Referenced { subject: "a".into(), version: 1, id: 2 });
     assert_eq!(log.delete("a", false), referenced);
     log.delete("b", false).unwrap();

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use registry_log::{Store, Version};
+use registry_log::{Context, Guid, SchemaId, Store, Version};
 use security::Operation::Describe;
 use serde_json::{Value, json};
 
 use super::view::{self, version_number};
-use crate::call::Call;
+use crate::call::{Age, Call};
 use crate::error::ApiError;
+use crate::names::ALL_CONTEXTS;
 
 pub(super) fn cluster_id(call: &Call<'_>) -> Value {
     let id = call.registry.broker.node().identity.get().map(|it| it.cluster_id.clone());
@@ -17,14 +18,69 @@ pub(super) fn cluster_id(call: &Call<'_>) -> Value {
     json!({"scope": {"path": [], "clusters": clusters}})
 }
 
+/// The default context, and those that the caller may see or that have such a subject.
+pub(super) fn contexts(call: &Call<'_>) -> Result<Value, ApiError> {
+    let (store, prefix) = (call.latest()?, call.query.get("contextPrefix").unwrap_or_default());
+    let visible = store.contexts().filter(|context| {
+        call.may(&context.subject(""), Describe)
+            || store.in_context(*context, "").any(|it| call.may_see(it))
+    });
+    let names = [Context::DEFAULT].into_iter().chain(visible).map(|context| context.0);
+    Ok(call.query.page(names.filter(|name| name.starts_with(prefix)))?.collect())
+}
+
 pub(super) fn by_id(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
-    call.find(|store| {
-        let mut view = view::definition(call, store, call.by_id(store, id)?)?;
+    let (_, name) = Context::split(call.query.get("subject").unwrap_or_default());
+    call.find_by_age(|store, age| {
+        let found = find_id(call, store, id)?;
+        // The subject may just have got this id in another context, and clients cache the response
+        // for good. A registry that has no contexts stays available.
+        let may_be_outdated = match age {
+            Age::Latest => false,
+            Age::Recent => true,
+            Age::Unknown => store.contexts().next().is_some(),
+        };
+        if may_be_outdated && !name.is_empty() && Context::split(&found.subject).1 != name {
+            return Err(ApiError::IdNotFound { id: SchemaId::Number(id) });
+        }
+        let mut view = view::definition(call, store, found)?;
+        // Clients resolve the references in this subject's context.
+        if !found.context().is_default() {
+            (view["subject"], view["version"]) = (json!(found.subject), json!(found.version));
+        }
         if call.query.flag("fetchMaxId") {
-            view["maxId"] = store.id_max().into();
+            view["maxId"] = store.id_max(found.context()).into();
         }
         Ok(view)
     })
+}
+
+fn find_id<'s>(call: &Call<'_>, store: &'s Store, id: i32) -> Result<&'s Arc<Version>, ApiError> {
+    call.by_id(store, SchemaId::Number(id), call.query.get("subject").unwrap_or_default())
+}
+
+pub(super) fn by_guid(call: &Call<'_>, guid: &str) -> Result<Value, ApiError> {
+    let id = guid_of(guid)?;
+    call.find(|store| {
+        let found = call.by_id(store, id, "")?;
+        let mut view = view::definition(call, store, found)?;
+        // A GUID has no context in which a client could resolve them.
+        for (index, reference) in found.definition.references.iter().enumerate() {
+            view["references"][index]["subject"] = reference.target(found.context()).into();
+        }
+        Ok(view)
+    })
+}
+
+pub(super) fn ids_of(call: &Call<'_>, guid: &str) -> Result<Value, ApiError> {
+    let (guid, store) = (guid_of(guid)?, call.latest()?);
+    let ids: BTreeSet<(Context<'_>, i32)> =
+        store.named(guid).filter(|it| call.may_see(it)).map(|it| (it.context(), it.id)).collect();
+    Ok(ids.into_iter().map(|(context, id)| json!({"context": context.0, "id": id})).collect())
+}
+
+fn guid_of(text: &str) -> Result<SchemaId, ApiError> {
+    Guid::parse(text).map(SchemaId::Guid).ok_or(ApiError::SchemaNotFound)
 }
 
 pub(super) fn subjects_of(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
@@ -40,14 +96,14 @@ pub(super) fn versions_of(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
 
 fn with_id(call: &Call<'_>, id: i32) -> Result<Vec<Arc<Version>>, ApiError> {
     let store = call.latest()?;
-    call.by_id(&store, id)?;
-    Ok(store.with_id(id).filter(|it| is_listed(call, it)).cloned().collect())
+    let context = find_id(call, &store, id)?.context();
+    Ok(store.with_id(context, id).filter(|it| is_listed(call, it)).cloned().collect())
 }
 
 pub(super) fn subjects(call: &Call<'_>) -> Result<Value, ApiError> {
     let store = call.latest()?;
     let mut is_live: BTreeMap<&str, bool> = BTreeMap::new();
-    for version in with_prefix(call, &store).filter(|it| call.may_see(it)) {
+    for version in with_prefix(call, &store, ALL_CONTEXTS).filter(|it| call.may_see(it)) {
         *is_live.entry(&version.subject).or_default() |= !version.deleted;
     }
     let listed = is_live.into_iter().filter(|(_, is_live)| is_selected(call, !is_live));
@@ -56,7 +112,7 @@ pub(super) fn subjects(call: &Call<'_>) -> Result<Value, ApiError> {
 
 pub(super) fn schemas(call: &Call<'_>) -> Result<Value, ApiError> {
     let store = call.latest()?;
-    let listed: Vec<_> = with_prefix(call, &store).filter(|it| is_listed(call, it)).collect();
+    let listed: Vec<_> = with_prefix(call, &store, "").filter(|it| is_listed(call, it)).collect();
     let is_latest_only = call.query.flag("latestOnly");
     let subjects = listed.chunk_by(|a, b| is_latest_only && a.subject == b.subject);
     let versions = call.query.page(subjects.filter_map(<[_]>::last))?;
@@ -65,7 +121,7 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value, ApiError> {
 
 pub(super) fn versions(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let store = call.latest()?;
-    let subject = call.subject(&store, name, Describe)?;
+    let subject = &call.subject(&store, name, Describe)?;
     store.last_number(subject, is_selected(call, true))?;
     let is_signed = call.query.flag("deletedAsNegative");
     let listed = store.versions(subject).filter(|it| is_selected(call, it.deleted));
@@ -76,15 +132,16 @@ pub(super) fn versions(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
 pub(super) fn version(call: &Call<'_>, name: &str, version: &str) -> Result<Value, ApiError> {
     let number = version_number(version)?;
     let find = |store: &Store| {
-        let subject = call.subject(store, name, Describe)?;
-        view::version(call, store, store.version(subject, number, call.query.flag("deleted"))?)
+        let with_deleted = call.query.flag("deleted");
+        let find = |subject: &str| Ok(store.version(subject, number, with_deleted)?);
+        view::version(call, store, call.in_namesakes(store, name, find)?)
     };
     if number.is_some() { call.find(find) } else { find(&call.latest()?) }
 }
 
 pub(super) fn referrers(call: &Call<'_>, name: &str, version: &str) -> Result<Value, ApiError> {
     let (number, store) = (version_number(version)?, call.latest()?);
-    let target = store.version(call.subject(&store, name, Describe)?, number, true)?;
+    let target = store.version(&call.subject(&store, name, Describe)?, number, true)?;
     let ids: BTreeSet<i32> =
         store.referrers(target).filter(|it| is_listed(call, it)).map(|it| it.id).collect();
     Ok(call.query.page(ids.into_iter())?.collect())
@@ -93,7 +150,7 @@ pub(super) fn referrers(call: &Call<'_>, name: &str, version: &str) -> Result<Va
 /// The latest version whose metadata has each `key` with its `value`.
 pub(super) fn by_metadata(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let store = call.latest()?;
-    let subject = call.subject(&store, name, Describe)?;
+    let subject = &call.subject(&store, name, Describe)?;
     store.last_number(subject, is_selected(call, true))?;
     let has_all = |metadata: &Value| {
         let mut wanted = call.query.all("key").zip(call.query.all("value"));
@@ -104,10 +161,19 @@ pub(super) fn by_metadata(call: &Call<'_>, name: &str) -> Result<Value, ApiError
     view::version(call, &store, found.ok_or(ApiError::SchemaNotFound)?)
 }
 
-fn with_prefix<'a>(call: &'a Call<'_>, store: &'a Store) -> impl Iterator<Item = &'a Arc<Version>> {
-    let prefix = call.query.get("subjectPrefix").unwrap_or_default();
-    // All contexts, or the default one: here both are the same.
-    store.with_prefix(prefix.strip_prefix(":*:").or(prefix.strip_prefix(":.:")).unwrap_or(prefix))
+fn with_prefix<'a>(
+    call: &'a Call<'_>,
+    store: &'a Store,
+    default: &'a str,
+) -> impl Iterator<Item = &'a Arc<Version>> {
+    let prefix = call.query.get("subjectPrefix").unwrap_or(default);
+    let (contexts, prefix) = match (prefix.strip_prefix(ALL_CONTEXTS), Context::split(prefix)) {
+        (Some(prefix), _) => {
+            ([Context::DEFAULT].into_iter().chain(store.contexts()).collect(), prefix)
+        }
+        (None, (context, prefix)) => (vec![context], prefix),
+    };
+    contexts.into_iter().flat_map(move |context| store.in_context(context, prefix))
 }
 
 fn is_listed(call: &Call<'_>, version: &Version) -> bool {

@@ -1,11 +1,12 @@
-//! The config and the mode of a subject, or with `None` of the registry.
+//! The config and the mode of a subject or a context. `None` is the default context.
 
-use registry_log::{Change, Level, Mode, Settings, Store, set_config, set_mode};
+use registry_log::{Change, Context, Level, Mode, Settings, Store, set_config, set_mode};
 use security::Operation::{AlterConfigs, Describe};
 use serde_json::{Value, json};
 
-use crate::call::{Call, reject_unsupported, subject_name};
+use crate::call::{Call, reject_unsupported};
 use crate::error::ApiError;
+use crate::names::subject_name;
 
 /// The config fields of Confluent's registry. Like that, this one ignores all others.
 const CONFIG_FIELDS: [&str; 14] = [
@@ -27,7 +28,7 @@ const CONFIG_FIELDS: [&str; 14] = [
 
 pub(super) fn get_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
     let store = readable(call, subject)?;
-    match subject.filter(|_| !call.query.flag("defaultToGlobal")) {
+    match subject.filter(|it| !inherits(call, it)) {
         None => Ok(effective_config(&store, subject)),
         Some(name) => match store.own_config(subject) {
             Some(own) => Ok(own.clone().into()),
@@ -36,9 +37,13 @@ pub(super) fn get_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value
     }
 }
 
+/// Whether a read responds with the inherited settings of a scope that has none.
+fn inherits(call: &Call<'_>, scope: &str) -> bool {
+    call.query.flag("defaultToGlobal") || Context::of(scope) == Context::GLOBAL
+}
+
 fn effective_config(store: &Store, subject: Option<&str>) -> Value {
-    let scopes = [None, subject].into_iter().filter_map(|scope| store.own_config(scope));
-    let mut config: Settings = scopes.flat_map(Settings::clone).collect();
+    let mut config = store.settings(subject);
     config.insert(Level::FIELD.into(), Level::of(store, subject).name.into());
     config.into()
 }
@@ -57,7 +62,11 @@ pub(super) fn put_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value
                 (Level::FIELD, level.name.into())
             }
             (name @ ("alias" | "compatibilityGroup"), _) if value == "" => (name, Value::Null),
-            (name @ "alias", Value::String(alias)) => (name, subject_name(alias)?.into()),
+            (name @ "alias", Value::String(alias)) => {
+                // This rejects an alias that leads back to the default context.
+                subject_name(&Context::of(subject.unwrap_or_default()).resolve(alias))?;
+                (name, subject_name(alias)?.into())
+            }
             (name @ "compatibilityGroup", Value::String(_))
             | (name @ "normalize", Value::Bool(_)) => (name, value.clone()),
             _ => {
@@ -86,9 +95,7 @@ pub(super) fn delete_config(call: &Call<'_>, subject: Option<&str>) -> Result<Va
 
 pub(super) fn get_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
     let store = readable(call, subject)?;
-    match subject
-        .filter(|_| !call.query.flag("defaultToGlobal") && store.own_mode(subject).is_none())
-    {
+    match subject.filter(|it| !inherits(call, it) && store.own_mode(subject).is_none()) {
         Some(name) => Err(ApiError::NoMode { subject: name.to_owned() }),
         None => Ok(json!({"mode": Mode::of(&store, subject).name()})),
     }
@@ -111,7 +118,7 @@ fn change_mode(
     mode: Option<Mode>,
 ) -> Result<Mode, ApiError> {
     let previous = call.registry.writer.commit(|store| {
-        // An import chooses ids, which all subjects share.
+        // An import chooses ids, which all subjects of a context share.
         call.authorize(subject.filter(|_| mode != Some(Mode::Import)), AlterConfigs)?;
         Ok(set_mode(store, subject, mode, call.query.flag("force"))?)
     })?;
@@ -120,12 +127,16 @@ fn change_mode(
     Ok(previous)
 }
 
-/// Every user may read the registry's own settings.
-fn readable(call: &Call<'_>, subject: Option<&str>) -> Result<Store, ApiError> {
-    let store = call.latest()?;
+/// Every user may read the settings of a context.
+fn readable(call: &Call<'_>, scope: Option<&str>) -> Result<Store, ApiError> {
+    let (store, subject) = (call.latest()?, scope.filter(|it| !Context::split(it).1.is_empty()));
     subject.map_or(Ok(()), |_| call.authorize(subject, Describe)).map(|()| store)
 }
 
-fn scope_name(subject: Option<&str>) -> String {
-    subject.map_or_else(|| "the schema registry".to_owned(), |subject| format!("subject {subject}"))
+fn scope_name(scope: Option<&str>) -> String {
+    match scope.map(|scope| (scope, Context::split(scope))) {
+        None => "the schema registry".to_owned(),
+        Some((_, (Context(name), ""))) => format!("context {name}"),
+        Some((subject, _)) => format!("subject {subject}"),
+    }
 }

@@ -7,9 +7,10 @@ use security::Operation::{Describe, Write};
 use serde_json::{Value, json};
 
 use super::view::{self, version_number};
-use crate::call::{Call, follow_alias};
+use crate::call::Call;
 use crate::candidate::Candidate;
 use crate::error::ApiError;
+use crate::names::follow_alias;
 use crate::submission::Submission;
 
 pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
@@ -31,7 +32,7 @@ pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     match definition.metadata.is_some() || definition.rule_set.is_some() {
         // The client needs the rules, which it may not have sent.
         true => view::version(call, &call.latest()?, &version),
-        false => Ok(json!({"id": version.id})),
+        false => Ok(json!({"id": version.id, "guid": version.guid().to_string()})),
     }
 }
 
@@ -42,7 +43,7 @@ fn find_or_validate(
     name: &str,
     body: &Submission,
 ) -> Result<Option<Arc<Version>>, ApiError> {
-    let subject = follow_alias(store, name)?;
+    let subject = &follow_alias(store, name)?;
     let candidate = || Candidate::new(call, store, subject, &body.or_latest_schema(store, subject));
     let look_up = |candidate: &Candidate<'_>| {
         candidate.find_closest(|it| candidate.registration.is_satisfied_by(it)).cloned()
@@ -72,7 +73,7 @@ fn plan(
     name: &str,
     body: &Submission,
 ) -> Result<Change<Arc<Version>>, ApiError> {
-    let subject = call.subject(store, name, Write)?;
+    let subject = &call.subject(store, name, Write)?;
     let mut candidate =
         Candidate::new(call, store, subject, &body.or_latest_schema(store, subject))?;
     if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
@@ -92,11 +93,12 @@ fn plan(
 pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     let (body, with_deleted): (Submission, _) = (call.json_body()?, call.query.flag("deleted"));
     call.find(|store| {
-        let subject = call.subject(store, name, Describe)?;
-        store.last_number(subject, with_deleted)?;
-        let candidate = Candidate::new(call, store, subject, &body)?;
-        let found = candidate.find_closest(|it| with_deleted || !it.deleted);
-        view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
+        call.in_namesakes(store, name, |subject| {
+            store.last_number(subject, with_deleted)?;
+            let candidate = Candidate::new(call, store, subject, &body)?;
+            let found = candidate.find_closest(|it| with_deleted || !it.deleted);
+            view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
+        })
     })
 }
 
@@ -105,7 +107,7 @@ pub(super) fn check(call: &Call<'_>, name: &str, version: Option<&str>) -> Resul
     let (body, number): (Submission, _) =
         (call.json_body()?, version.map(version_number).transpose()?);
     let store = call.latest()?;
-    let subject = call.subject(&store, name, Describe)?;
+    let subject = &call.subject(&store, name, Describe)?;
     let earlier = store.live_versions(subject).rev();
     let earlier: Vec<_> = match number {
         None => earlier.collect(),

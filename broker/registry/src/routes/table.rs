@@ -4,12 +4,12 @@ use http_server::{Method, StatusCode};
 use serde_json::json;
 
 use super::{deletions, lookups, settings, submissions};
-use crate::call::{Call, subject_name};
+use crate::call::Call;
 use crate::error::ApiError;
+use crate::names::scope_name;
 
-/// The body of the response.
+/// The body of the response, which is empty if there is no content.
 pub(crate) fn route(call: &Call<'_>, method: &Method, path: &[&str]) -> Result<String, ApiError> {
-    let path = path.strip_prefix(&["contexts", "."]).unwrap_or(path);
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
     if let Some(response) = dispatch(call, method, path) {
         return response;
@@ -26,11 +26,12 @@ fn is_known(path: &[&str]) -> bool {
     }
     matches!(
         path,
-        [] | ["subjects" | "config" | "mode"]
-            | ["subjects" | "config" | "mode", _]
+        [] | ["subjects" | "config" | "mode" | "contexts"]
+            | ["subjects" | "config" | "mode" | "contexts", _]
             | ["subjects", _, "versions"]
             | ["subjects", _, "versions", _]
             | ["schemas"]
+            | ["schemas", "guids", _]
             | ["compatibility", "subjects", _, "versions"]
             | ["compatibility", "subjects", _, "versions", _]
     )
@@ -39,7 +40,10 @@ fn is_known(path: &[&str]) -> bool {
 fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<String, ApiError>> {
     let value = match (method, path) {
         ("GET" | "POST", []) => Ok(json!({})),
-        ("GET", ["contexts"]) => Ok(json!(["."])),
+        ("GET", ["contexts"]) => lookups::contexts(call),
+        ("DELETE", ["contexts", name]) => {
+            return Some(deletions::context(call, name).map(|()| String::new()));
+        }
         ("GET", ["v1", "metadata", "id"]) => Ok(lookups::cluster_id(call)),
         ("GET", ["v1", "metadata", "version"]) => Ok(json!({"version": env!("CARGO_PKG_VERSION")})),
         ("GET", ["schemas"]) => lookups::schemas(call),
@@ -50,6 +54,8 @@ fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<Strin
         }
         ("GET", ["schemas", "ids", id, "subjects"]) => lookups::subjects_of(call, id.parse().ok()?),
         ("GET", ["schemas", "ids", id, "versions"]) => lookups::versions_of(call, id.parse().ok()?),
+        ("GET", ["schemas", "guids", guid]) => lookups::by_guid(call, guid),
+        ("GET", ["schemas", "guids", guid, "ids"]) => lookups::ids_of(call, guid),
         ("GET", ["subjects"]) => lookups::subjects(call),
         ("POST", ["subjects", subject]) => submissions::look_up(call, subject),
         ("DELETE", ["subjects", subject]) => deletions::subject(call, subject),
@@ -83,8 +89,8 @@ fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<Strin
                 ("DELETE", _) => settings::delete_mode,
                 _ => return None,
             };
-            let subject = scope.first().filter(|it| **it != ":.:").map(|it| subject_name(it));
-            subject.transpose().and_then(|subject| handler(call, subject))
+            let scope = scope_name(scope.first().unwrap_or(&""));
+            scope.and_then(|scope| handler(call, scope.as_deref()))
         }
         _ => return None,
     };

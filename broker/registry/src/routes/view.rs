@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::parsed::all_references;
+use crate::parsed::referenced_subjects;
 
 /// The version number in a path; `None` is the latest.
 pub(super) fn version_number(text: &str) -> Result<Option<i32>, ApiError> {
@@ -27,14 +27,15 @@ pub(super) fn definition(
     of: &Arc<Version>,
 ) -> Result<Value, ApiError> {
     let mut view = json!(of.definition);
+    view["guid"] = of.guid().to_string().into();
     let parsed = || call.registry.parsed.get(store, of);
     let formatted = match call.query.get("format") {
         Some("serialized") => parsed()?.serialized(),
         // Only Avro has this format. It shows the text of other subjects.
         Some("resolved") if of.definition.schema_type.is_none() => {
-            for reference in all_references(store, &of.definition)? {
+            for subject in referenced_subjects(store, of)? {
                 // Audited, but the response must not name a subject that a hidden one refers to.
-                call.authorize(Some(&reference.subject), Describe)
+                call.authorize(Some(&subject), Describe)
                     .map_err(|_| ApiError::ReferenceDenied { id: of.id })?;
             }
             parsed()?.resolved()?

@@ -34,9 +34,10 @@ impl<'a> Printer<'a> {
     }
 
     pub fn print(&mut self, topic: &str, mut record: ReadRecord) -> Result<()> {
-        record.key = record.key.map(|key| self.transcoder.decode(Field::Key, key)).transpose()?;
-        record.value =
-            record.value.map(|value| self.transcoder.decode(Field::Value, value)).transpose()?;
+        let mut decode =
+            |field, stored| self.transcoder.decode(field, topic, &record.headers, stored);
+        record.key = record.key.map(|key| decode(Field::Key, key)).transpose()?;
+        record.value = record.value.map(|value| decode(Field::Value, value)).transpose()?;
         let (out, is_terminal) = (&mut self.out, self.is_terminal);
         match (&self.args.format, self.args.connect.output) {
             (Some(format), _) => format.write(out, topic, &record, |out, bytes| {

@@ -185,17 +185,19 @@ fn parse(
         InputFormat::Json if text.trim_ascii().is_empty() => return Ok(None),
         InputFormat::Json => record_json::read(text)?,
     };
+    let added = args.headers.iter().map(|(name, value)| (name.clone(), Some(value.clone().into())));
+    record.headers.extend(added);
     record.key = record
         .key
-        .map(|key| transcoder.encode(Field::Key, record.key_encoding, key))
+        .map(|key| transcoder.encode(Field::Key, record.key_encoding, &mut record.headers, key))
         .transpose()?;
     record.value = record
         .value
-        .map(|value| transcoder.encode(Field::Value, record.value_encoding, value))
+        .map(|value| {
+            transcoder.encode(Field::Value, record.value_encoding, &mut record.headers, value)
+        })
         .transpose()?;
     record.partition = args.partition.or(record.partition.filter(|_| !args.repartition));
-    let added = args.headers.iter().map(|(name, value)| (name.clone(), Some(value.clone().into())));
-    record.headers.extend(added);
     Ok(Some(record))
 }
 

@@ -158,7 +158,8 @@ impl Target {
 }
 
 fn list(target: &Target, subject: Option<&str>, deleted: bool) -> Result<()> {
-    let (rest, prefix) = (target.rest()?, percent_encode(subject.unwrap_or_default()));
+    let rest = target.rest()?;
+    let prefix = percent_encode(subject.unwrap_or(if rest.has_context() { "" } else { ":*:" }));
     if let Some(subject) = subject {
         // Fails if there is no such subject.
         rest.get(&format!("{}/versions?deleted={deleted}", subject_path(subject)))?;
@@ -167,7 +168,9 @@ fn list(target: &Target, subject: Option<&str>, deleted: bool) -> Result<()> {
         format!("subjectPrefix={prefix}&latestOnly={}&deleted={deleted}", subject.is_none());
     let found = rest.get(&format!("/schemas?{query}"))?;
     let found = found.as_array().into_iter().flatten();
-    let found = found.filter(|it| subject.is_none_or(|subject| it["subject"] == subject));
+    let name = |subject| registry_log::Context::split(subject).1;
+    let found = found
+        .filter(|it| subject.is_none_or(|subject| name(text(&it["subject"])) == name(subject)));
     let summaries = found.map(|it| {
         let schema_type = it["schemaType"].as_str().unwrap_or("AVRO");
         let (subject, deleted) = (&it["subject"], it["deleted"] == true);

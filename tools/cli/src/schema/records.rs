@@ -1,8 +1,9 @@
 //! Converts keys and values between JSON and Confluent's wire format, with schemas of the registry.
 
-use super::rest::{Rejected, Rest, subject_path};
+use super::rest::{Rejected, Rest, percent_encode, subject_path};
 use crate::output::{note, printable};
 use anyhow::{Context, Result};
+use registry_log::{Framed, SchemaId};
 use schemas::Schema;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,8 @@ const SCHEMA_NOT_FOUND: i64 = 40403;
 /// Decodes each record with the schema that it names.
 pub struct SchemaDecoder {
     rest: Rest,
-    /// `None` for an id that the registry does not know.
-    schemas: BTreeMap<i32, Option<Schema>>,
+    /// By id and subject. `None` for an id that the registry does not know.
+    schemas: BTreeMap<(SchemaId, String), Option<Schema>>,
     /// The kinds of failure that the user has been warned about.
     warned: BTreeSet<&'static str>,
 }
@@ -26,14 +27,22 @@ impl SchemaDecoder {
     }
 
     /// Bytes that cannot be decoded are returned as they are. Fails only if the registry does.
-    pub fn decode(&mut self, stored: Vec<u8>) -> Result<Vec<u8>> {
-        let (kind, reason) = match schemas::schema_id(&stored) {
+    /// `subject` decides the context of an id, and `header` may name the schema.
+    pub fn decode(
+        &mut self,
+        subject: String,
+        header: Option<&[u8]>,
+        stored: Vec<u8>,
+    ) -> Result<Vec<u8>> {
+        let (kind, reason) = match Framed::parse(header, &stored) {
             None => ("plain", "a record has no schema id".to_owned()),
-            Some(id) => match self.schema(id)?.map(|schema| schema.decode(&stored)) {
-                Some(Ok(json)) => return Ok(json.into_bytes()),
-                Some(Err(error)) => ("mismatch", format!("schema {id}: {error}")),
-                None => ("unknown", format!("schema {id} is not registered")),
-            },
+            Some(Framed { id, header_rest, payload }) => {
+                match self.schema(id, subject)?.map(|it| it.decode_payload(header_rest, payload)) {
+                    Some(Ok(json)) => return Ok(json.into_bytes()),
+                    Some(Err(error)) => ("mismatch", format!("schema {id}: {error}")),
+                    None => ("unknown", format!("schema {id} is not registered")),
+                }
+            }
         };
         if self.warned.insert(kind) {
             note(&printable(&format!("millrace: {reason}; printing such records unchanged")));
@@ -41,25 +50,36 @@ impl SchemaDecoder {
         Ok(stored)
     }
 
-    fn schema(&mut self, id: i32) -> Result<Option<&Schema>> {
+    fn schema(&mut self, id: SchemaId, subject: String) -> Result<Option<&Schema>> {
         if self.schemas.len() >= CACHED_SCHEMAS_MAX {
             self.schemas.clear();
         }
         let is_unknown = |it: &Rejected| it.code == SCHEMA_NOT_FOUND;
-        let schema = match self.schemas.entry(id) {
+        let schema = match self.schemas.entry((id, subject)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(match self.rest.get(&format!("/schemas/ids/{id}")) {
-                Err(error) if error.downcast_ref().is_some_and(is_unknown) => None,
-                found => Some(self.rest.parse(&found?).with_context(|| format!("schema {id}"))?),
-            }),
+            Entry::Vacant(new) => match self.rest.get(&id_path(id, &new.key().1)) {
+                Err(error) if error.downcast_ref().is_some_and(is_unknown) => new.insert(None),
+                found => {
+                    let schema =
+                        self.rest.parse(&found?).with_context(|| format!("schema {id}"))?;
+                    new.insert(Some(schema))
+                }
+            },
         };
         Ok(schema.as_ref())
     }
 }
 
+fn id_path(id: SchemaId, subject: &str) -> String {
+    match id {
+        SchemaId::Number(id) => format!("/schemas/ids/{id}?subject={}", percent_encode(subject)),
+        SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
+    }
+}
+
 /// The schema that `produce` uses for keys, or for values.
 pub struct SchemaChoice<'a> {
-    /// Its latest version is used, unless there is an id.
+    /// Its latest version is used. With an id, it only decides the context.
     pub subject: String,
     pub id: Option<i32>,
     pub message: Option<&'a str>,
@@ -74,7 +94,7 @@ pub struct SchemaEncoder {
 impl SchemaEncoder {
     pub fn new(rest: &Rest, choice: &SchemaChoice<'_>) -> Result<SchemaEncoder> {
         let response = rest.get(&match choice.id {
-            Some(id) => format!("/schemas/ids/{id}"),
+            Some(id) => id_path(SchemaId::Number(id), &choice.subject),
             None => format!("{}/versions/latest", subject_path(&choice.subject)),
         })?;
         let id = choice.id.or_else(|| response["id"].as_i64()?.try_into().ok());

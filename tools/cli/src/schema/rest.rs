@@ -5,6 +5,7 @@ use crate::metrics::reachable;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::{ConfigResource, Configs, HttpEndpoint, Security};
+use registry_log::Context as SchemaContext;
 use schemas::limits::DEPENDENCIES_MAX;
 use schemas::{Dependency, Schema, SchemaType};
 use serde_json::Value;
@@ -31,8 +32,8 @@ pub struct Rejected {
 }
 
 pub struct Rest {
-    /// Tried in order. Never empty.
-    endpoints: Vec<HttpEndpoint>,
+    /// Tried in order, each with the path of its context, if any. Never empty.
+    endpoints: Vec<(HttpEndpoint, String)>,
 }
 
 impl Rest {
@@ -55,18 +56,29 @@ impl Rest {
                 "http" => protocol.clone(),
                 _ => bail!("a registry URL begins with http:// or https://"),
             };
-            let address = rest.trim_end_matches('/');
-            if address.contains(['@', '/']) {
-                bail!("a registry URL has no path and no login; log in with --sasl-user");
+            let rest = rest.trim_end_matches('/');
+            let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+            let context = path.strip_prefix("/contexts/").filter(|name| !name.contains('/'));
+            if rest.contains('@') || !path.is_empty() && context.is_none() {
+                bail!(
+                    "a registry URL has no path other than /contexts/NAME, and no login; log in \
+                     with --sasl-user"
+                );
             }
             properties.insert("security.protocol".to_owned(), protocol);
             let endpoint = HttpEndpoint::new(address, &Security::from_properties(&properties)?);
-            Ok(match properties.get(LOGIN_KEY) {
+            let endpoint = match properties.get(LOGIN_KEY) {
                 Some(login) => endpoint.with_login(login),
                 None => endpoint.with_sasl_login(),
-            })
+            };
+            Ok((endpoint, path.to_owned()))
         };
         Ok(Rest { endpoints: urls.iter().map(endpoint).collect::<Result<_>>()? })
+    }
+
+    /// Whether the URL names a context.
+    pub fn has_context(&self) -> bool {
+        self.endpoints.iter().any(|(_, context)| !context.is_empty())
     }
 
     pub fn get(&self, path: &str) -> Result<Value> {
@@ -76,8 +88,9 @@ impl Rest {
     pub fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
         let body = body.map(Value::to_string);
         let mut failure = anyhow!("no registry address");
-        for endpoint in &self.endpoints {
-            let cause = match endpoint.request(method, path, body.as_deref()) {
+        for (endpoint, context) in &self.endpoints {
+            let cause = match endpoint.request(method, &format!("{context}{path}"), body.as_deref())
+            {
                 Ok((status, text)) => return parse_response(status, &text),
                 Err(cause) => cause,
             };
@@ -108,8 +121,14 @@ impl Rest {
         found: &mut Vec<Dependency>,
     ) -> Result<()> {
         for reference in of["references"].as_array().into_iter().flatten() {
-            if seen.len() <= DEPENDENCIES_MAX && seen.insert(reference.to_string()) {
-                let subject = subject_path(text(&reference["subject"]));
+            let context = SchemaContext::of(text(&of["subject"]));
+            let mut subject = context.resolve(text(&reference["subject"])).into_owned();
+            // The schema of a GUID may be in the default context, whatever the URL names.
+            if self.has_context() && !subject.starts_with(":.") {
+                subject.insert_str(0, ":.:");
+            }
+            let subject = subject_path(&subject);
+            if seen.len() <= DEPENDENCIES_MAX && seen.insert(format!("{subject} {reference}")) {
                 let target =
                     self.get(&format!("{subject}/versions/{}?deleted=true", reference["version"]))?;
                 self.collect(&target, seen, found)?;

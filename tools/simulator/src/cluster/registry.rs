@@ -75,7 +75,9 @@ pub async fn run(cluster: Rc<Cluster>) {
     for new in acknowledged.borrow().iter() {
         let stored = registry.store.version(&new.subject, Some(new.version), false);
         let is_kept = stored.is_ok_and(|it| (it.id, &it.definition) == (new.id, &new.definition));
-        if new.id > registry.store.id_max() || !is_kept && new.subject != SCRATCH_SUBJECT {
+        if new.id > registry.store.id_max(new.context())
+            || !is_kept && new.subject != SCRATCH_SUBJECT
+        {
             cluster.violation(format!("an acknowledged schema was lost: {new:?}"));
         }
     }

@@ -1,7 +1,7 @@
 //! The payload of a record: the path of its message in the file, then the message.
 //!
 //! The path is a count and that many indexes, as zigzag varints. A count of zero means the first
-//! message.
+//! message. If the schema id is in a header, so is the path.
 
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
@@ -30,13 +30,22 @@ fn split_path<'a>(
     Some((schema.resolved.parent_pool().get_message_by_name(&name)?, payload))
 }
 
-pub(crate) fn decode(schema: &Protobuf, payload: &[u8]) -> Result<String, RecordError> {
+pub(crate) fn decode(
+    schema: &Protobuf,
+    path: Option<&[u8]>,
+    payload: &[u8],
+) -> Result<String, RecordError> {
+    let split = |counting| match path {
+        Some(path) => Some((split_path(schema, counting, path)?.0, payload)),
+        None => split_path(schema, counting, payload),
+    };
     // kafkajs's client writes no path, and always the first message.
-    let found = split_path(schema, Counting::AsProtoc, payload)
-        .or_else(|| Some((find_message(schema, None)?, payload)));
+    let first = || Some((find_message(schema, None)?, payload));
+    let found =
+        split(Counting::AsProtoc).or_else(|| first().filter(|_| path.is_none_or(<[u8]>::is_empty)));
     let (message, fields) = found.ok_or_else(|| RecordError::mismatch("it has no message type"))?;
     let is_entry = message.is_map_entry();
-    let other = split_path(schema, Counting::AsJava, payload).filter(|(it, _)| *it != message);
+    let other = split(Counting::AsJava).filter(|(it, _)| *it != message);
     let mut record = DynamicMessage::decode(message, fields);
     // With an ambiguous text, a record that does not fit was numbered by a Java serializer.
     let fits = |record: &DynamicMessage| record.unknown_fields().next().is_none();
