@@ -416,6 +416,7 @@ impl<'a> PeerLink<'a> {
                 | MetadataRecord::Balancer(_)
                 | MetadataRecord::Link(_)
                 | MetadataRecord::Redundancy(_)
+                | MetadataRecord::DeletedTopics { .. }
                 | MetadataRecord::Drive(_)
                 | MetadataRecord::Remote(_) => {}
             }

@@ -62,6 +62,8 @@ pub struct Image {
     pub offline: super::OfflineReplicas,
     /// How often each drive of the cluster has failed, by directory id.
     pub drive_failures: OrdMap<TopicId, u32>,
+    /// The topics whose files may be removed.
+    pub deleted_topics: crate::DeletedTopics,
     /// Dynamic configs of brokers and consumer groups.
     pub configs: StoredConfigs,
     /// First producer id not yet handed to a node.
@@ -155,6 +157,7 @@ impl Image {
             shards,
             nodes: OrdMap::new(),
             drive_failures: OrdMap::new(),
+            deleted_topics: Default::default(),
             removed: OrdMap::new(),
             controller: None,
             groups: OrdMap::new(),
@@ -403,6 +406,12 @@ impl Image {
                 self.balancer.forget_topic(*topic);
                 self.redundancy.forget_topic(*topic);
                 self.links.forget_topic(*topic);
+                if self.format_version >= FormatVersion::V7 {
+                    self.deleted_topics.add(*topic);
+                }
+            }
+            MetadataRecord::DeletedTopics { topics } => {
+                topics.iter().for_each(|topic| self.deleted_topics.add(*topic));
             }
             MetadataRecord::AlterConfig { resource, changes } => {
                 config_changes::apply(self, resource, changes)?;

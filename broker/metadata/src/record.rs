@@ -176,6 +176,11 @@ pub enum MetadataRecord {
     Remote(crate::RemoteRecord),
     /// Changes how many voters or replicas the cluster is meant to have.
     Redundancy(crate::RedundancyRecord),
+    /// In a snapshot, stands for the `DeleteTopic` records before it.
+    DeletedTopics {
+        /// Oldest first.
+        topics: Vec<TopicId>,
+    },
 }
 
 /// The registration of a node in a cluster of several nodes.

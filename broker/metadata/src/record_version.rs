@@ -75,6 +75,7 @@ impl MetadataRecord {
             Self::Redundancy(
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },
             ) => FormatVersion::V7,
+            Self::DeletedTopics { .. } => FormatVersion::V7,
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
         }

@@ -46,6 +46,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         removed,
         partition_limits,
         drive_failures,
+        deleted_topics,
         groups,
         reassignments,
         balancer,
@@ -89,6 +90,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
             .iter()
             .map(|(&drive, &count)| MetadataRecord::Drive(DriveRecord::Failures { drive, count })),
     );
+    before.extend(deleted_topics.to_record());
     for (group, view) in groups {
         // Leadership is volatile, and the shard is local to this node.
         let RaftGroupView { voters, leader: _, term: _, isr: _, shard: _ } = view;

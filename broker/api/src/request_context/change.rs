@@ -135,6 +135,7 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         | MetadataRecord::Balancer(_)
         | MetadataRecord::Redundancy(_)
         | MetadataRecord::Link(_)
+        | MetadataRecord::DeletedTopics { .. }
         | MetadataRecord::Drive(_)
         | MetadataRecord::Remote(_) => 0,
     }
@@ -205,6 +206,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::Capacity(_)
         | MetadataRecord::Balancer(_)
         | MetadataRecord::Redundancy(_)
+        | MetadataRecord::DeletedTopics { .. }
         | MetadataRecord::Drive(_)
         | MetadataRecord::Remote(_) => return None,
     })

@@ -17,6 +17,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(security_history());
     history.extend(version_5().into_iter().map(owned));
     history.extend(redundancy().into_iter().map(owned));
+    history.extend(deleted_topics().into_iter().map(owned));
     history
 }
 
@@ -140,5 +141,14 @@ fn version_5() -> Vec<Golden> {
         (Link(LinkRecord::RemoveLink { name: "l".into() }), b"\x05\x01\x19\x01\x01l"),
         (Drive(DriveRecord::Failures { drive: topic, count: 2 }), b"\x05\x01\x1a\x00TTTTTTTTTTTTTTTT\x02"),
         (Remote(RemoteRecord::Directory("d".into())), b"\x05\x01\x1b\x00\x01d"),
+    ]
+}
+
+#[rustfmt::skip]
+fn deleted_topics() -> Vec<Golden> {
+    vec![
+        (FinalizeFormat { version: FormatVersion::V7 }, b"\x07\x01\x13\x07"),
+        (MetadataRecord::DeletedTopics { topics: vec![TopicId([b'D'; 16])] }, b"\x07\x01\x1d\x01DDDDDDDDDDDDDDDD"),
+        delete_topic(),
     ]
 }
