@@ -86,6 +86,31 @@ pub enum DataDirError {
         /// The drive.
         dir: String,
     },
+    /// Two drives belong to different histories of this node.
+    #[error(
+        "{one} and {other} each hold writes that the other lacks, because the node has run on one \
+         without the other or on a snapshot of one; nothing was changed: to continue with one of \
+         them, remove the other from log.dirs, and keep it if its records matter"
+    )]
+    Forked {
+        /// A drive.
+        one: PathBuf,
+        /// The other drive.
+        other: PathBuf,
+    },
+    /// The only copy of a WAL stream that can be read is older than another.
+    #[error(
+        "the WAL in {usable} lacks writes that were durable in {newer}, which cannot be used \
+         ({cause}); restore that copy, or move it away to give up those writes"
+    )]
+    OlderCopy {
+        /// The directory of the older copy.
+        usable: PathBuf,
+        /// The directory of the newer copy.
+        newer: PathBuf,
+        /// Why the newer copy cannot be used.
+        cause: String,
+    },
     /// An identity file that does not parse.
     #[error("{path} is corrupt ({reason}); restore it from a backup or use an empty directory")]
     Corrupt {

@@ -4,7 +4,8 @@
 //! checked by name: its `meta.properties` must have its id, and a probe file must accept a synced
 //! write.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,9 @@ use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::TopicId;
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::{Instant, sleep};
 
+use super::copy_choice::Superseded;
 use super::drive_set::{DriveSet, log_failure};
 use super::history::FailureReporter;
 use super::inspection::{Candidate, Content, inspect, is_shortage, probe_write};
@@ -28,12 +30,16 @@ const CHECKS_PER_WRITE: u64 = 8;
 /// A directory is used once so many checks in a row find it unchanged: it may be half removed, or
 /// half restored.
 const STABLE_CHECKS: u32 = 8;
+/// A drive with writes that the node lacks is compared again after this time.
+const COMPARE_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 struct Monitor {
     shard: Rc<Shard>,
     set: DriveSet,
     /// For each entry of `log.dirs` that has failed: what was found there, and how often in a row.
     found: Vec<(Candidate, u32)>,
+    /// When each drive was last found to have writes that the node lacks.
+    forked_at: BTreeMap<TopicId, Instant>,
     /// The catalog has changes that no drive has taken.
     is_unsaved: bool,
     reporter: FailureReporter,
@@ -44,7 +50,8 @@ pub(in crate::node) fn start_monitor(shard: &Rc<Shard>, set: DriveSet) {
     let found = vec![(Candidate::Blank, 0); shard.node.drives.listed().len()];
     let reporter = FailureReporter::start(shard);
     reporter.report(&set.catalog);
-    let monitor = Monitor { shard: shard.clone(), set, found, is_unsaved: false, reporter };
+    let (shard, forked_at) = (shard.clone(), BTreeMap::new());
+    let monitor = Monitor { shard, set, found, forked_at, is_unsaved: false, reporter };
     task::spawn(Class::Latency, monitor.run_loop()).detach();
 }
 
@@ -124,6 +131,11 @@ impl Monitor {
         };
         *count = 0;
         self.detach_wals(failed).await;
+        if let Some(id) = known
+            && !self.has_only_obsolete_wals(id, &failed.path).await
+        {
+            return;
+        }
         let before = self.set.catalog.clone();
         match self.admit(failed, known).await {
             Ok(drive) if drive.id == failed.id => node.drives.set_state(failed, DriveState::Online),
@@ -141,6 +153,34 @@ impl Monitor {
         }
         let is_replacement = known != Some(failed.id);
         tracing::warn!(dir = %failed.path.display(), is_replacement, "log directory is online again");
+    }
+
+    /// Whether the WAL copies on a drive that has come back may be deleted.
+    async fn has_only_obsolete_wals(&mut self, id: TopicId, dir: &Path) -> bool {
+        if self.forked_at.get(&id).is_some_and(|at| at.elapsed() < COMPARE_AGAIN_AFTER) {
+            return false;
+        }
+        let check = |dir: PathBuf| {
+            move |there: Rc<Shard>| async move {
+                WalCopies::check_returned(&there.node, there.id.0, &dir).await
+            }
+        };
+        let checks = self.shard.shards().map(|to| self.shard.on(to, check(dir.to_owned())));
+        for checked in join_all(checks).await {
+            match checked {
+                Ok(Superseded::Obsolete) => continue,
+                // A file of the running WAL may have been recycled meanwhile.
+                Ok(Superseded::Unreadable(error)) | Err(DataDirError::Io { source: error, .. }) => {
+                    tracing::warn!(dir = %dir.display(), %error, "failed to compare WALs; will retry");
+                }
+                Err(error) => {
+                    tracing::error!(dir = %dir.display(), %error, "log directory stays offline");
+                    self.forked_at.insert(id, Instant::now());
+                }
+            }
+            return false;
+        }
+        true
     }
 
     async fn admit(

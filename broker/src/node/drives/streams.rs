@@ -1,7 +1,8 @@
 //! The copies of a shard's WAL stream: which drives hold them, and replacing those that fail.
 //!
 //! Lives on: every shard. The stream keeps its usual path, below `NodeConfig::data_dir`, where a
-//! mirror is mounted. A start recovers one copy and then makes the others equal to it.
+//! mirror is mounted. A start recovers the copy that reaches furthest (`copy_choice.rs`), and
+//! then makes the others equal to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use runtime::fs::{self, Mirror, MountedMirror};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
+use super::copy_choice::{CopyChoice, Superseded, check_superseded};
 use super::inspection::is_shortage;
 use super::survey::StreamCopies;
 use crate::node::boot::BootError;
@@ -46,8 +48,7 @@ impl Streams {
         Streams { numbers, copies: Some(copies), generation: sequence << GENERATION_BITS }
     }
 
-    /// Recovers a stream. With several drives it stays mounted as long as the result is kept, and a
-    /// copy that cannot be read gives way to the next.
+    /// Recovers a stream. With several drives it stays mounted as long as the result is kept.
     pub(in crate::node) async fn read(
         &self,
         node: &NodeContext,
@@ -61,28 +62,26 @@ impl Streams {
             let drives = ranked(node, stream, &[]).into_iter().map(|it| it.path.clone()).collect();
             StreamCopies { generation: 0, drives }
         });
-        let mut failure = None;
-        for drive in &copies.drives {
-            let source = stream_dir(drive, stream);
-            let io = |source| DataDirError::Io { action: "open", path: drive.clone(), source };
-            let read = async {
-                let mounted =
-                    Mirror::mount(&stream_dir(dir, stream), &source, copies.generation).await;
-                let mirror = mounted.map_err(io)?;
-                let recovered = recovery::read_stream(dir, stream, config).await?;
-                mirror.supersede_others(self.generation).await.map_err(io)?;
-                Ok::<_, BootError>((recovered, Some(mirror)))
+        let (mut choice, path) =
+            (CopyChoice::among(stream, &copies.drives).await?, stream_dir(dir, stream));
+        loop {
+            let (drive, mut recovered) = choice.read(config).await?;
+            let mounted = async {
+                let source = stream_dir(&drive, stream);
+                let mirror = Mirror::mount(&path, &source, copies.generation).await?;
+                mirror.supersede_others(self.generation).await.map(|()| mirror)
             };
-            match read.await {
-                Ok(read) => return Ok(read),
-                Err(error) => {
-                    tracing::warn!(dir = %source.display(), %error, "cannot use this copy of the WAL");
-                    failure = Some(error);
+            match mounted.await {
+                Ok(mirror) => {
+                    recovered.reader.continue_at(&path);
+                    return Ok((recovered, Some(mirror)));
+                }
+                Err(source) => {
+                    let error = DataDirError::Io { action: "open", path: drive.clone(), source };
+                    choice.reject(&drive, error.into());
                 }
             }
         }
-        let path = stream_dir(dir, stream);
-        Err(failure.unwrap_or_else(|| DataDirError::StreamMissing { path }.into()))
     }
 }
 
@@ -130,6 +129,19 @@ impl WalCopies {
             ));
             runtime::shards::fail_stop("the WAL failed");
         }
+    }
+
+    /// Fails unless the copy on a drive that has come back is an earlier state of this stream.
+    pub(super) async fn check_returned(
+        node: &NodeContext,
+        stream: u16,
+        drive: &Path,
+    ) -> Result<Superseded, DataDirError> {
+        let mirror = fs::mirror_at(&stream_dir(&node.config.data_dir, stream));
+        let copies = mirror.map(|mirror| mirror.copies()).unwrap_or_default();
+        let holders = copies.iter().filter_map(|dir| node.drives.holding(dir));
+        let current: Vec<PathBuf> = holders.map(|it| it.path.clone()).collect();
+        check_superseded(stream, &current, drive).await
     }
 
     fn wanted(&self, current: &[PathBuf]) -> Vec<Arc<Drive>> {

@@ -9,7 +9,9 @@ use context::drives::Catalog;
 use context::{DataDirError, Formation, data_dir, stream_dir};
 use runtime::fs::{self, File, OpenOptions};
 
+use super::copy_choice::{CopyChoice, Superseded, check_superseded};
 use super::inspection::{Candidate, Content, inspect};
+use crate::node::boot::BootError;
 
 /// The drives that hold the newest copy of a stream.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +33,9 @@ pub(in crate::node) struct Survey {
 
 impl Survey {
     /// `None` if no directory has a catalog.
+    ///
+    /// # Errors
+    /// [`DataDirError::Forked`] if the node has continued on each of two drives without the other.
     pub async fn take(config: &NodeConfig) -> Result<Option<Survey>, DataDirError> {
         let mut unreadable = None;
         for path in config.drives.dirs.iter().map(|dir| Catalog::path(dir)) {
@@ -43,13 +48,22 @@ impl Survey {
         for dir in &config.drives.dirs {
             contents.push((dir, inspect(dir, config.node_id).await));
         }
-        let catalogs = contents.iter().filter_map(|(_, content)| match content {
-            Content::Identified { catalog, .. } => catalog.as_ref(),
+        let catalogs = contents.iter().filter_map(|(dir, content)| match content {
+            Content::Identified { catalog, .. } => Some((*dir, catalog.as_ref()?)),
             _ => None,
         });
-        // Of diverged catalogs the first listed one wins.
-        let newest = catalogs.reduce(|best, next| if next.supersedes(best) { next } else { best });
-        let Some(catalog) = newest.cloned() else {
+        // Of the catalogs of unrelated directories the first listed one wins.
+        let newest = catalogs
+            .clone()
+            .reduce(|best, next| if next.1.supersedes(best.1) { next } else { best });
+        if let Some((one, newest)) = newest
+            && let Some((other, _)) = catalogs
+                .clone()
+                .find(|(_, it)| it.node_directory == newest.node_directory && !newest.covers(it))
+        {
+            return Err(DataDirError::Forked { one: one.clone(), other: other.clone() });
+        }
+        let Some(catalog) = newest.map(|(_, catalog)| catalog.clone()) else {
             // An identity of another node has the better message.
             data_dir::read_identity(&config.data_dir, config.node_id, Formation::Agreed).await?;
             let reason = "no directory has a valid catalog and identity".to_owned();
@@ -76,7 +90,8 @@ impl Survey {
     /// The newest copies of every stream. A drive that cannot be listed becomes unusable.
     ///
     /// # Errors
-    /// [`DataDirError::StreamMissing`] unless each stream has a copy that is known to be current.
+    /// [`DataDirError::StreamMissing`] unless each stream has a copy that is known to be current,
+    /// and the errors of [`check_superseded`] for the older copies, which the start then deletes.
     pub async fn newest_copies(&mut self) -> Result<BTreeMap<u16, StreamCopies>, DataDirError> {
         let mut newest: BTreeMap<u16, StreamCopies> =
             self.catalog.streams.iter().map(|stream| (*stream, StreamCopies::default())).collect();
@@ -101,6 +116,16 @@ impl Survey {
                 return Err(self.stream_missing(*stream));
             }
         }
+        for (dir, candidate) in &mut self.dirs {
+            for (stream, copies) in newest.iter().filter(|(_, it)| !it.drives.contains(dir)) {
+                if let Candidate::Known(_) = candidate
+                    && let Superseded::Unreadable(error) =
+                        check_superseded(*stream, &copies.drives, dir).await?
+                {
+                    *candidate = Candidate::Unusable(format!("cannot read its WAL: {error}"));
+                }
+            }
+        }
         Ok(newest)
     }
 
@@ -118,11 +143,15 @@ impl Survey {
 /// Each stream of a stopped node, with a data directory that holds its current state.
 pub(in crate::node) async fn locate_streams(
     config: &NodeConfig,
-) -> Result<Vec<(u16, PathBuf)>, DataDirError> {
+) -> Result<Vec<(u16, PathBuf)>, BootError> {
     Ok(match Survey::take(config).await? {
         Some(mut survey) => {
-            let newest = survey.newest_copies().await?.into_iter();
-            newest.map(|(stream, mut copies)| (stream, copies.drives.swap_remove(0))).collect()
+            let mut located = Vec::new();
+            for (stream, copies) in survey.newest_copies().await? {
+                let mut choice = CopyChoice::among(stream, &copies.drives).await?;
+                located.push((stream, choice.read(config).await?.0));
+            }
+            located
         }
         None => {
             let streams = data_dir::streams(&config.data_dir).await?.into_iter();

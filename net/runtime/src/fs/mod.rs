@@ -19,7 +19,9 @@ pub use aligned_buf::{ALIGNMENT, AlignedBuf};
 pub use direct_file::{DirectFile, WriteBackend};
 pub use file::{File, OpenOptions};
 pub use file_system::FileSystem;
-pub use mirror::{Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, remove_copy};
+pub use mirror::{
+    Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, path_of_copy, remove_copy,
+};
 pub use names::{
     DirEntry, DiskSpace, create_dir_all, disk_space, exists, is_mount_point, read, read_dir,
     remove_dir_all, remove_file, rename, rename_if, sync_dir, temp_path, write_atomic,

@@ -19,5 +19,5 @@ mod writer;
 
 pub use changes::{ChangeList, ChangeMark, LogKey, Tracked};
 pub use error::CheckpointError;
-pub use stream_checkpoint::{Checkpoint, LogCheckpoint, OwnerCheckpoint};
+pub use stream_checkpoint::{Checkpoint, CheckpointAge, LogCheckpoint, OwnerCheckpoint};
 pub use writer::CheckpointWriter;

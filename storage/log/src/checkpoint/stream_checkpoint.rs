@@ -45,6 +45,18 @@ pub struct LogCheckpoint {
     pub blob: Bytes,
 }
 
+/// Orders the checkpoints of one run of a stream: a later one is never less.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CheckpointAge {
+    /// The sequence from which the WAL is replayed.
+    pub replay_from: u64,
+    /// The generation and the length of the journal.
+    journal: (u64, u64),
+    /// Sums over all logs, for changes that the journal does not record.
+    log_starts: i128,
+    closed_segment_ends: i128,
+}
+
 /// Extra size of the spare file, so that it need not grow with every checkpoint.
 const SPARE_MARGIN_BYTES: usize = 64 << 10;
 
@@ -116,12 +128,28 @@ pub(super) async fn store_file(
 impl Checkpoint {
     /// Reads the checkpoint at `path` and its journal; `None` if there is none.
     pub async fn load(path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
+        Ok(Checkpoint::load_with_age(path).await?.map(|(checkpoint, _)| checkpoint))
+    }
+
+    /// Like [`Checkpoint::load`], for comparing the copies of a stream.
+    pub async fn load_with_age(
+        path: &Path,
+    ) -> Result<Option<(Checkpoint, CheckpointAge)>, CheckpointError> {
         let Some((mut checkpoint, journal)) = read_file(path).await? else { return Ok(None) };
-        if let Some(journal) = journal {
-            read_journal(path, &journal, |record, _| checkpoint.apply(record)).await?;
+        if let Some(journal) = &journal {
+            read_journal(path, journal, |record, _| checkpoint.apply(record)).await?;
             checkpoint.set_log_starts(&journal.log_starts);
         }
-        Ok(Some(checkpoint))
+        let sum = |field: fn(&LogState) -> i64| {
+            checkpoint.logs.values().map(|log| i128::from(field(&log.state))).sum()
+        };
+        let age = CheckpointAge {
+            replay_from: checkpoint.replay_from.position.sequence,
+            journal: journal.map_or((0, 0), |journal| (journal.generation, journal.bytes)),
+            log_starts: sum(|state| state.log_start_offset),
+            closed_segment_ends: sum(|state| state.active.base_offset),
+        };
+        Ok(Some((checkpoint, age)))
     }
 
     fn apply(&mut self, record: JournalRecord) {

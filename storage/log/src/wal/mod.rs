@@ -15,6 +15,7 @@
 //! `docs/internals/formats.md` specifies the format and how a torn tail is distinguished from
 //! corruption.
 
+mod copy;
 mod error;
 mod file_pool;
 mod file_supply;
@@ -26,10 +27,12 @@ mod reader;
 mod shrink;
 mod staged_frames;
 mod staging;
+mod starts;
 mod stream;
 mod stream_identity;
 mod write_queue;
 
+pub use copy::WalCopy;
 pub use error::{Found, WalError};
 pub use frame::{FRAME_ALIGNMENT, FrameTag, SealedFrame};
 pub use frame_builder::{FrameBuilder, PAYLOAD_BYTES_MAX, release_slab_remainders};

@@ -125,6 +125,11 @@ impl WalReader {
         self.next
     }
 
+    /// Makes the stream continue at `dir`, where the same files have been mounted.
+    pub fn continue_at(&mut self, dir: &Path) {
+        dir.clone_into(&mut self.dir);
+    }
+
     /// The next frame, or `None` at the end of the log.
     ///
     /// Fails with [`WalError::Corrupt`] if a frame that had been durable cannot be read.

@@ -22,6 +22,7 @@ use super::file_supply::{FileSupply, Zeroing};
 use super::frame::{FrameHeader, HEADER_BYTES};
 use super::reader::WalReader;
 use super::staging::Staging;
+use super::starts::Starts;
 use super::stream_identity::StreamIdentity;
 use super::write_queue::{State, WalStats};
 use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptions, WalPosition};
@@ -70,6 +71,7 @@ impl Wal {
             None => StreamIdentity { stream: runtime::random::u64(), epoch: 1 },
         };
         identity.store(&dir).await?;
+        Starts::record(&dir, identity.epoch, reader.next.sequence).await?;
         let state = State {
             pool: Self::adopt_files(&reader, &options).await?,
             next_sequence: reader.next.sequence,

@@ -9,7 +9,8 @@
 //!   Otherwise the caller gets the error, as from a plain directory.
 //! - A complete copy holds one empty file `copy-<generation>`. After a copy was dropped, no
 //!   operation succeeds before the remaining copies durably have a higher generation. So every copy
-//!   of the highest generation holds all that was reported as durable.
+//!   of the highest generation holds all that was reported as durable, unless it was changed from
+//!   outside. Only the owner of the files can tell that, by comparing the copies before it mounts one.
 //!
 //! | file | job |
 //! |---|---|
@@ -30,5 +31,5 @@ mod resync;
 pub use copies::Mirror;
 pub use marker::{copy_generation, mark_as_copy, remove_copy};
 pub(super) use mount::mirror_of_file;
-pub use mount::{MountedMirror, mirror_at};
+pub use mount::{MountedMirror, mirror_at, path_of_copy};
 pub(super) use open_file::{Access, MirroredFile};

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::ops::Deref;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::copies::Mirror;
@@ -44,6 +44,15 @@ pub fn mirror_at(dir: &Path) -> Option<Rc<Mirror>> {
         let mut here = all.iter().rev().filter(|(machine, _)| *machine == world::names::machine());
         here.find(|(_, mirror)| mirror.path == dir).map(|(_, mirror)| mirror.clone())
     })
+}
+
+/// A path to the files that are in `dir` itself, even if a mirror is mounted there.
+pub fn path_of_copy(dir: &Path) -> PathBuf {
+    match (mirror_at(dir), dir.file_name()) {
+        // Mirrors are found by comparing paths, which does not resolve `..`.
+        (Some(_), Some(name)) => dir.join("..").join(name),
+        _ => dir.to_owned(),
+    }
 }
 
 /// The mirror that holds a file, and the file's name.
