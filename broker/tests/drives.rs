@@ -13,29 +13,29 @@ use crate::node::process::binary;
 use crate::node::requests::{alter_broker, batch, fetch, produce};
 use crate::node::{Node, eventually};
 
-fn drive(place: &Place, name: char) -> PathBuf {
+pub fn drive(place: &Place, name: char) -> PathBuf {
     place.home.join(name.to_string())
 }
 
 /// The start command with the directories that `names` lists, one letter each.
-fn command(place: &Place, quorum: &str, names: &str) -> Command {
+pub fn command(place: &Place, quorum: &str, names: &str) -> Command {
     let dirs: Vec<_> = names.chars().map(|name| drive(place, name).display().to_string()).collect();
     place.command(quorum, &["--set", &format!("log.dirs={}", dirs.join(","))])
 }
 
-fn describe(place: &Place, name: char) -> LogDir {
+pub fn describe(place: &Place, name: char) -> LogDir {
     let mut client = Client::connect(&place.address()).unwrap();
     let dirs = LogDirs::of(&mut client).describe(place.id).unwrap();
     dirs.into_iter().find(|dir| Path::new(&dir.path) == drive(place, name)).unwrap()
 }
 
-fn partitions_on(place: &Place, name: char) -> BTreeSet<i32> {
+pub fn partitions_on(place: &Place, name: char) -> BTreeSet<i32> {
     let replicas = describe(place, name).replicas.into_iter();
     replicas.filter(|it| it.topic == "t" && !it.is_future).map(|it| it.partition).collect()
 }
 
 /// Waits until exactly these partitions have an offline replica on the node, and it leads none.
-fn wait_offline(place: &Place, expected: &BTreeSet<i32>) {
+pub fn wait_offline(place: &Place, expected: &BTreeSet<i32>) {
     eventually("the expected offline replicas", || {
         let response = connect(place).call(&MetadataRequest::default().with_topics(None)).ok()?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

@@ -333,6 +333,8 @@ shard_metrics! {
         log_dirs_full,
         /// Replicas that are to move to another directory of this node.
         log_dir_moves,
+        /// Directories with records that no replica holds, kept until an operator deletes them.
+        stray_dirs,
         /// Copies that the WALs lack to reach millrace.wal.copies, or one on each directory.
         wal_copies_missing,
         /// Bytes free on the data directory's file system; the least, if there are several.

@@ -52,6 +52,7 @@ pub struct GroupHost<'a> {
 impl GroupHost<'_> {
     /// Starts the commit loop and the background tasks that live as long as the shard.
     pub fn start(self, transport: impl Transport + 'static) {
+        crate::stray_dirs::supply_proofs(self.shard);
         let shard = self.shard.clone();
         let commit = async move {
             if let Err(error) = shard.raft.run(Applier::new(&shard), transport).await {
@@ -103,6 +104,7 @@ impl GroupHost<'_> {
     /// Keeps the groups found in a WAL until metadata says which are hosted here.
     pub fn keep_recovered(self, groups: Vec<RecoveredGroup>) {
         groups.iter().for_each(|group| self.shard.extent_replay().collect(group));
+        groups.iter().for_each(|group| self.shard.opener.wal_ends.collect(group));
         let mut recovered = self.shard.hosting.recovered.borrow_mut();
         recovered.extend(groups.into_iter().map(|g| (g.raft_group, g)));
     }
@@ -208,6 +210,7 @@ impl GroupHost<'_> {
         self.remove_deleted_groups().await;
         self.shard.flusher().spawn_flush_task();
         crate::offline::start(self.shard);
+        crate::stray_list::start_counting(self.shard);
         crate::drives::start_drive_tasks(self.shard);
     }
 

@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use metadata::{Image, PartitionId};
 use runtime::task::Class;
 use runtime::time::sleep;
-use storage::log::{Log, LogState};
+use storage::log::{Log, LogState, Surplus};
 
 use crate::checkpointing::CheckpointFailure;
 use crate::pace::Pace;
@@ -143,6 +143,9 @@ impl ReassignedReplicas<'_> {
         }
         for partition in &left {
             self.shard.moves().wait_ended(partition.id).await;
+            if let Err(error) = Surplus::of(&partition.log).secure().await {
+                tracing::debug!(%error, "failed to check a removed replica for surplus records");
+            }
         }
         // Another shard may have hosted some of them before the number of shards changed.
         self.shard.strays().wait_checkpoints_pruned().await;

@@ -19,8 +19,8 @@ use runtime::Mutant;
 use runtime::sync::Semaphore;
 use storage::checkpoint::Tracked;
 use storage::log::{
-    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, TimestampHit,
-    first_record,
+    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Surplus,
+    TimestampHit, first_record,
 };
 
 use crate::lookups::FoundOffset;
@@ -29,6 +29,7 @@ use crate::partition::{PartitionState, StoredLog};
 use crate::partition_extra::PartitionExtra;
 use crate::purge::{Purge, compacted_offset};
 use crate::shard::{Partition, ReplicaShard};
+use crate::wal_ends::WalEnds;
 
 /// The checkpointed state of a partition.
 #[derive(Clone, Debug)]
@@ -55,6 +56,7 @@ pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
 pub(crate) struct OpenerState {
     /// The checkpointed logs of all shards, until startup is complete.
     recovered_logs: RefCell<Arc<BTreeMap<PartitionId, RecoveredLog>>>,
+    pub wal_ends: WalEnds,
     /// The number of partitions opened so far.
     incarnations: Cell<u64>,
     /// Partitions are opened topic by topic, and those with equal configs share one.
@@ -76,6 +78,7 @@ impl LogOpener<'_> {
     /// Drops the checkpointed logs at the end of startup.
     pub(crate) fn forget_recovered_logs(self) {
         self.shard.opener.recovered_logs.take();
+        self.shard.opener.wal_ends.clear();
     }
 
     /// Keeps the checkpointed logs until metadata says which partitions this shard owns.
@@ -156,6 +159,10 @@ impl LogOpener<'_> {
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
         state.purge = Purge::restore(extra.purge, compacted_offset(&log));
+        if *placement.replicas == [self.shard.node.node_id()] {
+            let replayed_end = self.shard.opener.wal_ends.of(placement.id);
+            Surplus::of(&log).begins_at(replayed_end.max(log_state.end_offset));
+        }
         let partition = self.new_partition(state, log, self.shard.image().index);
         partition.drive.replace(drive);
         if let Some(offline) = &offline {

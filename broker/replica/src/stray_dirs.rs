@@ -9,9 +9,10 @@
 //! opens exactly those of that image (`GroupHost::start_hosting`), so no directory checked here is in
 //! use.
 //!
-//! A directory is removed only if its `partition.metadata` names a partition that this node does
-//! not have; without that file, only if it holds no data. One that has the name of a partition of
-//! this node is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
+//! A directory is removed only if the image proves it obsolete: its topic was deleted, or its
+//! partition is placed elsewhere. Without `partition.metadata` it is removed only if it holds no data.
+//! One that has the name of a partition of this node
+//! is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
 //! partition may return, and no checkpoint may then refer to deleted files. So its directory is
 //! removed only after checkpoints that omit it, and until then the partition is not opened here.
 //!
@@ -19,8 +20,9 @@
 //! the replica is no longer being added: its topic may be deleted before this start opens it
 //! (`StrayDirs::collect_abandoned_replicas`).
 //!
-//! After a recovery from a lost majority, a topic or a reassignment may be unknown although it was
-//! never deleted or cancelled. Such directories are kept under another name, and logged.
+//! That the image lacks a partition proves nothing: the WAL may have been put back to a backup, or
+//! the cluster recovered from a lost majority. After the latter a reassignment may be missing too.
+//! Such directories are kept under another name, for an operator (`stray_list.rs`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -31,11 +33,12 @@ use std::time::Duration;
 
 use context::Sharded;
 use metadata::{Image, PartitionId, Topic, TopicId};
-use runtime::fs;
 use runtime::task::Class;
 use runtime::time::sleep;
+use runtime::{Mutant, fs};
 use storage::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
 
+use crate::extents::STARTING_BATCH_DIVISOR;
 use crate::shard::{Partition, ReplicaShard};
 
 /// The delay between attempts at checkpoints that omit the reassigned partitions.
@@ -58,7 +61,7 @@ pub struct StrayDirs<'a> {
 }
 
 impl StrayDirs<'_> {
-    /// Renames directories of unknown topics, so that they are removed with other deleted ones.
+    /// Renames the directories of deleted and of unknown topics, to be removed and to be kept.
     /// Partitions that were reassigned away are blocked from opening and returned for
     /// `StrayDirs::delete_reassigned_dirs`.
     pub async fn rename_strays(self, image: &Image) -> ReassignedDirs {
@@ -86,7 +89,8 @@ impl StrayDirs<'_> {
         // The records of a recovery in progress are not in the image yet.
         let recovers = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
         let doomed = !recovers && !image.may_have_lost_topics();
-        let (mut stray_dirs, mut dirs, mut adding) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut obsolete, mut unknown) = (Vec::new(), Vec::new());
+        let (mut dirs, mut adding) = (BTreeSet::new(), BTreeSet::new());
         for entry in listed.into_iter().filter(|entry| entry.is_dir) {
             let Some((topic, index)) = partition_of(&entry.name) else { continue };
             let path = dir.join(&entry.name);
@@ -99,12 +103,13 @@ impl StrayDirs<'_> {
                 continue;
             }
             match owner_of_dir(&path).await? {
-                DirOwner::Unfinished => stray_dirs.push(path),
+                DirOwner::Unfinished => obsolete.push(path),
                 DirOwner::Unknown => {}
                 DirOwner::Topic(id) => {
                     let id = PartitionId { topic: TopicId(id), index };
-                    match image.topic_by_id(id.topic) {
-                        None => stray_dirs.push(path),
+                    match image.placement_by_id(id) {
+                        None if is_deleted(image, id.topic) => obsolete.push(path),
+                        None => unknown.push(path),
                         Some(_) if self.reassigned_away(image, id) => drop(dirs.insert((id, path))),
                         Some(_) => {}
                     }
@@ -114,8 +119,11 @@ impl StrayDirs<'_> {
         if let Some(cluster) = self.shard.cluster() {
             cluster.removing.borrow_mut().extend(dirs.iter().map(|(id, _)| *id));
         }
-        rename(&stray_dirs, if doomed { RenameReason::Deletion } else { RenameReason::Stray })
-            .await?;
+        // `LogStore::resume_deletions` removes them.
+        for dir in rename_dirs(&obsolete, RenameReason::Deletion).await?.into_iter().flatten() {
+            tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic");
+        }
+        self.shard.log_store.dispose_of(&unknown, RenameReason::Stray).await?;
         Ok(ReassignedDirs { dirs, adding, doomed })
     }
 
@@ -172,11 +180,8 @@ impl StrayDirs<'_> {
     /// Sets aside the files of partitions that the recovered cluster does not place on this node.
     pub(crate) async fn keep_logs(self, left: &[Rc<Partition>]) {
         let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        match self.shard.log_store.keep_as_strays(&logs).await {
-            Ok(kept) => kept.iter().for_each(|dir| log_kept(dir)),
-            Err(error) => {
-                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
-            }
+        if let Err(error) = self.shard.log_store.keep_as_strays(&logs).await {
+            tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
         }
     }
 
@@ -205,7 +210,7 @@ impl StrayDirs<'_> {
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
         let aside = if moved.doomed { RenameReason::Deletion } else { RenameReason::Stray };
         match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
-            Ok(kept) if aside == RenameReason::Stray => kept.iter().for_each(|dir| log_kept(dir)),
+            Ok(_) if aside == RenameReason::Stray => {}
             Ok(_) => tracing::info!(
                 partitions = dirs.len(),
                 "removing files of partitions that were reassigned while this node was offline"
@@ -220,6 +225,23 @@ impl StrayDirs<'_> {
             cluster.removing.borrow_mut().remove(id);
         }
     }
+}
+
+/// Tells the shard's logs which of the files that they find are obsolete.
+pub(crate) fn supply_proofs(shard: &Rc<ReplicaShard>) {
+    let weak = Rc::downgrade(shard);
+    shard.log_store.know_deleted_topics(move |topic| {
+        weak.upgrade().is_some_and(|shard| is_deleted(&shard.image(), TopicId(topic)))
+    });
+    if let Some(bytes_min) = shard.node.config.extent_bytes_min {
+        shard.log_store.expect_extents(bytes_min / STARTING_BATCH_DIVISOR);
+    }
+}
+
+/// Whether the deletion of a topic is known to be committed.
+pub(crate) fn is_deleted(image: &Image, topic: TopicId) -> bool {
+    let is_unknown = Mutant::UnknownTopicDeleted.is_on() && image.topic_by_id(topic).is_none();
+    is_unknown || image.deleted_topics.contains(topic)
 }
 
 /// Whether this node has a replica of the partition or is adding one.
@@ -240,27 +262,7 @@ pub(crate) fn partition_of(name: &str) -> Option<(&str, i32)> {
         .filter(|(topic, _)| !topic.is_empty() && *topic != KAFKA_METADATA)
 }
 
-async fn rename(stray_dirs: &[PathBuf], aside: RenameReason) -> Result<(), LogError> {
-    for (dir, renamed) in stray_dirs.iter().zip(rename_dirs(stray_dirs, aside).await?) {
-        match renamed {
-            Some(kept) if aside == RenameReason::Stray => log_kept(&kept),
-            Some(_) => {
-                tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic")
-            }
-            None => {}
-        }
-    }
-    Ok(())
-}
-
-fn log_kept(dir: &Path) {
-    tracing::warn!(
-        dir = %dir.display(),
-        "kept records that the recovered cluster does not assign to this node; delete if unwanted"
-    );
-}
-
-fn unreadable(dir: &Path, error: &io::Error) -> LogError {
+pub(crate) fn unreadable(dir: &Path, error: &io::Error) -> LogError {
     LogError::Io {
         operation: "list",
         file: dir.to_path_buf(),

@@ -1,11 +1,13 @@
-//! `millrace drive list|move|empty|cordon|uncordon`.
+//! `millrace drive list|move|empty|cordon|uncordon|strays|delete-stray`.
 
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{done, json, note, size_or_dash, table};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
-use client::{Client, ConfigResource, Configs, LogDir, LogDirReplica, LogDirs};
+use client::{
+    Client, ConfigResource, Configs, ContentKind, DirContent, LogDir, LogDirReplica, LogDirs,
+};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,6 +15,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a node gets to release a directory once its replicas have moved.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -46,6 +50,26 @@ pub enum Command {
     /// Place new replicas in a directory again
     #[command(after_help = examples!("millrace drive uncordon 1 /mnt/b"))]
     Uncordon(Drive),
+    /// List the directories with records that no replica holds, which nodes keep until they are deleted
+    #[command(after_help = examples!("millrace drive strays", "millrace drive strays --node 1 -o json"))]
+    Strays {
+        /// Only this node; default: all live nodes
+        #[arg(long, value_name = "ID")]
+        node: Option<i32>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Delete stray directories; their records may exist nowhere else
+    #[command(after_help = examples!("millrace drive delete-stray 1 /mnt/b/orders-0.0f3c9a52d1e84b7796c05a1d2e3f4b68-stray"))]
+    DeleteStray {
+        /// The node's id
+        node: i32,
+        /// The directories, as `millrace drive strays` prints them
+        #[arg(required = true, value_name = "PATH")]
+        paths: Vec<String>,
+        #[command(flatten)]
+        connect: Connect,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -63,6 +87,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::List { node, connect } => list(&connect, node),
         Command::Move { drive, topic, partition } => move_topic(&drive, &topic, &partition),
         Command::Empty(drive) => empty(&drive),
+        Command::Strays { node, connect } => list_strays(&connect, node),
+        Command::DeleteStray { node, paths, connect } => delete_strays(&connect, node, &paths),
         Command::Cordon(drive) => {
             drive.set_cordoned(&mut drive.connect.client()?, true)?;
             drive.report("cordoned", 0)
@@ -109,10 +135,36 @@ impl Drive {
     }
 }
 
-fn describe_node(client: &mut Client, node: i32) -> Result<Vec<LogDir>> {
+/// This node, or all live ones.
+fn chosen_nodes(client: &mut Client, node: Option<i32>) -> Result<Vec<i32>> {
+    let mut nodes = match node {
+        Some(node) => vec![node],
+        None => client.live_nodes()?.iter().map(|node| node.id).collect(),
+    };
+    nodes.sort_unstable();
+    Ok(nodes)
+}
+
+fn ensure_live(client: &mut Client, node: i32) -> Result<()> {
     let is_live = client.live_nodes()?.iter().any(|it| it.id == node);
     ensure!(is_live, "no live node has the id {node}; `millrace cluster nodes` lists them");
+    Ok(())
+}
+
+fn describe_node(client: &mut Client, node: i32) -> Result<Vec<LogDir>> {
+    ensure_live(client, node)?;
     Ok(LogDirs::of(client).describe(node)?)
+}
+
+fn contents_of(client: &mut Client, node: i32) -> Result<Vec<DirContent>> {
+    ensure_live(client, node)?;
+    LogDirs::of(client).contents(node)?.with_context(|| {
+        format!("node {node} cannot report what else its directories hold; upgrade it first")
+    })
+}
+
+fn strays_of(client: &mut Client, node: i32) -> Result<Vec<DirContent>> {
+    Ok(contents_of(client, node)?.into_iter().filter(|it| it.kind == ContentKind::Stray).collect())
 }
 
 fn current(dir: &LogDir) -> impl Iterator<Item = &LogDirReplica> {
@@ -125,13 +177,8 @@ fn key(replica: &LogDirReplica) -> (String, i32) {
 
 fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
     let mut client = connect.client()?;
-    let mut nodes = match node {
-        Some(node) => vec![node],
-        None => client.live_nodes()?.iter().map(|node| node.id).collect(),
-    };
-    nodes.sort_unstable();
     let mut dirs = Vec::new();
-    for node in nodes {
+    for node in chosen_nodes(&mut client, node)? {
         dirs.extend(describe_node(&mut client, node)?.into_iter().map(|dir| (node, dir)));
     }
     let state = |dir: &LogDir| match (dir.is_online, dir.is_cordoned) {
@@ -160,6 +207,36 @@ fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
     };
     let columns = ["node", "directory", "state", "replicas", "incoming", "size", "free", "total"];
     table(&columns, dirs.iter().map(row))
+}
+
+fn list_strays(connect: &Connect, node: Option<i32>) -> Result<()> {
+    let (mut client, mut strays) = (connect.client()?, Vec::new());
+    for node in chosen_nodes(&mut client, node)? {
+        strays.extend(strays_of(&mut client, node)?.into_iter().map(|stray| (node, stray)));
+    }
+    if connect.output == Output::Json {
+        let entry = |(node, it): &(i32, DirContent)| json!({"node": node, "directory": it.dir, "path": it.path, "bytes": it.bytes});
+        return json(&strays.iter().map(entry).collect());
+    }
+    let row = |(node, it): &(i32, DirContent)| {
+        vec![node.to_string(), it.path.clone(), size_or_dash(Some(it.bytes))]
+    };
+    table(&["node", "path", "size"], strays.iter().map(row))
+}
+
+fn delete_strays(connect: &Connect, node: i32, paths: &[String]) -> Result<()> {
+    let mut client = connect.client()?;
+    let mut strays = strays_of(&mut client, node)?;
+    let names = |path: &String, stray: &DirContent| Path::new(path) == Path::new(&stray.path);
+    if let Some(path) = paths.iter().find(|path| !strays.iter().any(|it| names(path, it))) {
+        bail!("{path} is no stray directory of node {node}; `millrace drive strays` lists them");
+    }
+    strays.retain(|stray| paths.iter().any(|path| names(path, stray)));
+    for stray in &strays {
+        LogDirs::of(&mut client).delete_stray(node, stray)?;
+    }
+    let sentence = format!("deleted {} stray directories on node {node}", strays.len());
+    done(connect.output, &sentence, &json!({"action": "deleted", "node": node, "paths": paths}))
 }
 
 fn move_topic(drive: &Drive, topic: &str, partitions: &[i32]) -> Result<()> {
@@ -204,9 +281,47 @@ fn empty(drive: &Drive) -> Result<()> {
     }
     let leaving: Vec<_> = own.replicas.iter().map(key).collect();
     wait_for_moves(&mut client, drive.node, &leaving)?;
-    let left = drive.describe(&mut client)?.0.replicas.len();
-    ensure!(left == 0, "{left} replicas did not move; the log of node {} says why", drive.node);
+    wait_until_released(&mut client, drive)?;
     drive.report("emptied", leaving.len())
+}
+
+/// Waits until the node needs nothing in a directory whose replicas have moved. Fails at once if
+/// that takes an operator.
+fn wait_until_released(client: &mut Client, drive: &Drive) -> Result<()> {
+    let (node, began) = (drive.node, Instant::now());
+    loop {
+        let mut needed = contents_of(client, node)?;
+        // Described afterwards: a directory that has failed lists no contents.
+        let (own, _) = drive.describe(client)?;
+        ensure!(own.is_online, "{} has gone offline", own.path);
+        let left = own.replicas.len();
+        ensure!(left == 0, "{left} replicas did not move; the log of node {node} says why");
+        needed.retain(|content| content.dir == own.path);
+        for DirContent { path, kind, .. } in &needed {
+            let remedy = match kind {
+                ContentKind::SpillLog => {
+                    "it is the spill log of an offline replica; bring that replica back, or delete \
+                     its topic"
+                }
+                ContentKind::Stray => {
+                    "its records may exist nowhere else; move it away, or delete it with \
+                     `millrace drive delete-stray`"
+                }
+                _ if began.elapsed() < RELEASE_TIMEOUT => continue,
+                ContentKind::WalCopy => {
+                    "no other directory has taken this copy of a WAL; free space"
+                }
+                _ => {
+                    "the node has not released it; bring its replica online, or see the node's log"
+                }
+            };
+            bail!("{} cannot be removed because of {path}: {remedy}, and repeat this", own.path);
+        }
+        if needed.is_empty() {
+            return Ok(());
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// The partitions for each target. The largest go first, each to the directory with most space.

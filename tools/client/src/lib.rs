@@ -67,6 +67,7 @@ pub use metrics_endpoint::MetricsEndpoint;
 pub use partitions::{Partitions, ReplicaSize, TopicOffsets};
 pub use placement::{Assigned, Node, PartitionStatus, Reassigned};
 pub use protocol::ErrorCode;
+pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
 pub use scanner::{Scanned, ScannedRecord, Scanner};

@@ -3,7 +3,7 @@
 use crate::client::{Client, name, retry};
 use crate::error::ClientError;
 use protocol::StrBytes;
-use protocol::log_dirs::is_cordoned;
+use protocol::log_dirs::{DELETE_STRAY_INDEX, DirContent, contents, contents_request, is_cordoned};
 use protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
@@ -71,6 +71,21 @@ impl<'a> LogDirs<'a> {
         Ok(dirs.collect())
     }
 
+    /// What the online directories of a node hold besides replicas; `None` if its release cannot tell.
+    pub fn contents(&mut self, node: i32) -> Result<Option<Vec<DirContent>>, ClientError> {
+        let response = retry(|| self.client.node(node)?.call(&contents_request()))?;
+        let what = || format!("read the log directories of node {node}");
+        ClientError::check(what, response.error_code, None)?;
+        Ok(contents(&response))
+    }
+
+    /// Deletes a stray directory that [`LogDirs::contents`] has listed.
+    pub fn delete_stray(&mut self, node: i32, stray: &DirContent) -> Result<(), ClientError> {
+        let name = stray.path.rsplit('/').next().unwrap_or_default().to_owned();
+        let what = |_: &str, _| format!("delete {} on node {node}", stray.path);
+        self.alter(node, &[(name, DELETE_STRAY_INDEX)], &stray.dir, what)
+    }
+
     /// Starts moving the replicas of these partitions on `node` to the directory `to`.
     pub fn start_moves(
         &mut self,
@@ -78,20 +93,30 @@ impl<'a> LogDirs<'a> {
         partitions: &[(String, i32)],
         to: &str,
     ) -> Result<(), ClientError> {
+        let what = |topic: &str, index| format!("move {topic}-{index} to {to} on node {node}");
+        self.alter(node, partitions, to, what)
+    }
+
+    fn alter(
+        &mut self,
+        node: i32,
+        partitions: &[(String, i32)],
+        dir: &str,
+        what: impl Fn(&str, i32) -> String,
+    ) -> Result<(), ClientError> {
         let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|same| {
             AlterReplicaLogDirTopic::default()
                 .with_name(name(&same[0].0))
                 .with_partitions(same.iter().map(|(_, index)| *index).collect())
         });
         let dir = AlterReplicaLogDir::default()
-            .with_path(StrBytes::from_string(to.to_owned()))
+            .with_path(StrBytes::from_string(dir.to_owned()))
             .with_topics(topics.collect());
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
         for topic in retry(|| self.client.node(node)?.call(&request))?.results {
             for partition in &topic.partitions {
                 let (topic, index) = (topic.topic_name.as_str(), partition.partition_index);
-                let what = || format!("move {topic}-{index} to {to} on node {node}");
-                ClientError::check(what, partition.error_code, None)?;
+                ClientError::check(|| what(topic, index), partition.error_code, None)?;
             }
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! AlterReplicaLogDirs (key 34, KIP-113), which a reassignment plan with `log_dirs` causes.
 //!
 //! The request only records the target; the owning shard moves the replica in the background. As in
-//! Kafka, a replica that this node does not have yet is later created there.
+//! Kafka, a replica that this node does not have yet is later created there. Millrace's own
+//! [`DELETE_STRAY_INDEX`] deletes a stray directory instead.
 //! Source: Kafka's `ReplicaManager.alterReplicaLogDirs`.
 
 use std::collections::BTreeMap;
@@ -10,13 +11,15 @@ use std::path::Path;
 use context::drives::Drives;
 use metadata::Image;
 use protocol::ErrorCode;
+use protocol::log_dirs::DELETE_STRAY_INDEX;
 use protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Monitoring, Operation, RequestContext};
+use crate::shard::ApiShard;
 
 /// Handles an AlterReplicaLogDirs request. The last directory given for a partition counts.
 pub async fn handle(
@@ -33,7 +36,17 @@ pub async fn handle(
     for dir in &request.dirs {
         for topic in &dir.topics {
             for &index in &topic.partitions {
-                let error = check(&dir.path, &topic.name, index);
+                let error = match &cluster {
+                    Ok(cluster) if index == DELETE_STRAY_INDEX => {
+                        let error = delete_stray(cluster.shard(), &dir.path, &topic.name).await;
+                        if error == ErrorCode::None {
+                            Monitoring::of(&ctx)
+                                .audit_change(&format!("delete stray {}", topic.name.as_str()));
+                        }
+                        error
+                    }
+                    _ => check(&dir.path, &topic.name, index),
+                };
                 results.entry(&topic.name).or_default().insert(index, error);
                 runtime::task::yield_if_needed().await;
             }
@@ -50,6 +63,21 @@ pub async fn handle(
             .with_partitions(partitions.collect())
     });
     AlterReplicaLogDirsResponse::default().with_results(topics.collect())
+}
+
+async fn delete_stray(shard: &ApiShard, path: &str, name: &str) -> ErrorCode {
+    let Some(drive) = shard.node.drives.online().into_iter().find(|it| it.path == Path::new(path))
+    else {
+        return ErrorCode::LogDirNotFound;
+    };
+    match replica::delete_stray(&shard.replicas, &drive.path, name).await {
+        Ok(true) => ErrorCode::None,
+        Ok(false) => ErrorCode::UnknownTopicOrPartition,
+        Err(error) => {
+            tracing::warn!(%error, "failed to delete a stray directory");
+            ErrorCode::KafkaStorageError
+        }
+    }
 }
 
 fn request_move(image: &Image, drives: &Drives, path: &str, topic: &str, index: i32) -> ErrorCode {

@@ -2,21 +2,25 @@
 //! space and the sizes of its partitions.
 //!
 //! A partition's size is that of its batches, including recently committed ones that are still only
-//! in the WAL. A replica that is being moved is also listed, as a future replica, in its target.
+//! in the WAL. A replica that is being moved is also listed, as a future replica, in its target. It
+//! counts as moved only once it is complete there and a restart would find it.
 //! Source: Kafka's `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::rc::Rc;
 
 use context::Sharded;
+use context::drives::RequestedMove;
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
-use protocol::log_dirs::set_cordoned;
+use protocol::log_dirs::{ContentKind, DirContent, asks_for_contents, set_contents, set_cordoned};
 use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
+use replica::Need;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext, Routing};
@@ -63,7 +67,40 @@ pub async fn handle(
         }
         results.push(result.with_topics(topics.remove(&drive.id).unwrap_or_default()));
     }
-    DescribeLogDirsResponse::default().with_results(results)
+    let mut response = DescribeLogDirsResponse::default().with_results(results);
+    if asks_for_contents(&request) {
+        match contents(shard).await {
+            Ok(contents) => set_contents(&mut response, &contents),
+            Err(error) => {
+                tracing::warn!(%error, "failed to list a log directory");
+                response.error_code = ErrorCode::KafkaStorageError.code();
+            }
+        }
+    }
+    response
+}
+
+/// What the online drives hold besides replicas.
+async fn contents(shard: &Rc<ApiShard>) -> std::io::Result<Vec<DirContent>> {
+    let mut contents = Vec::new();
+    for drive in shard.node.drives.online() {
+        let content = |path: &Path, kind, bytes| {
+            let [dir, path] = [&drive.path, path].map(|it| it.display().to_string());
+            DirContent { dir, path, kind, bytes }
+        };
+        for (path, need) in replica::needed_files(&shard.replicas, &drive).await? {
+            let kind = match need {
+                Need::SpillLog => ContentKind::SpillLog,
+                Need::WalCopy => ContentKind::WalCopy,
+                Need::Unreleased => ContentKind::Unreleased,
+            };
+            contents.push(content(&path, kind, 0));
+        }
+        // Listed last, because an unreleased directory may become a stray.
+        let strays = replica::list_strays(&drive.path).await?;
+        contents.extend(strays.iter().map(|it| content(&it.path, ContentKind::Stray, it.bytes)));
+    }
+    Ok(contents)
 }
 
 /// A replica of this node.
@@ -72,6 +109,7 @@ struct Replica {
     drive: TopicId,
     bytes: u64,
     records: i64,
+    moving: Option<RequestedMove>,
 }
 
 /// The topics that the client's broker has on each drive.
@@ -80,12 +118,13 @@ async fn topics(
     routing: Routing<'_>,
     requested: Option<BTreeSet<(&str, i32)>>,
 ) -> BTreeMap<TopicId, Vec<DescribeLogDirsTopic>> {
-    // Read first, so that a move that ends meanwhile is listed in its target once.
-    let (image, moves) = (shard.image(), shard.node.drives.moves());
+    let image = shard.image();
     let replicas =
         routing.own_shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
     let mut partitions: BTreeMap<(TopicId, &str), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for Replica { id, drive, bytes, records } in join_all(replicas).await.into_iter().flatten() {
+    for Replica { id, drive, bytes, records, moving } in
+        join_all(replicas).await.into_iter().flatten()
+    {
         runtime::task::yield_if_slice_used().await;
         let Some(topic) = image.topic_by_id(id.topic) else { continue };
         if requested.as_ref().is_some_and(|it| !it.contains(&(&*topic.name, id.index))) {
@@ -96,7 +135,7 @@ async fn topics(
             partition.with_partition_size(saturated(bytes))
         };
         partitions.entry((drive, &topic.name)).or_default().push(sized(bytes));
-        if let Some(moving) = moves.get(&id).filter(|moving| moving.to != drive) {
+        if let Some(moving) = moving.filter(|moving| moving.to != drive) {
             // Files are copied, not records, so the lag is an estimate.
             let copied = moving.copied_bytes.unwrap_or(0).min(bytes);
             let lag = records as f64 * (bytes - copied) as f64 / bytes.max(1) as f64;
@@ -115,11 +154,12 @@ async fn topics(
 }
 
 fn replicas(shard: &Rc<ApiShard>) -> Vec<Replica> {
+    let moves = shard.node.drives.moves();
     let describe = |partition: Rc<replica::Partition>| {
-        let state = partition.state.borrow();
-        let (drive, records) =
-            (partition.drive().id, state.high_watermark() - state.log_start_offset());
-        Replica { id: partition.id, drive, bytes: partition.size_bytes(), records }
+        let (state, moving) = (partition.state.borrow(), moves.get(&partition.id).copied());
+        let drive = moving.and_then(|it| it.from).unwrap_or_else(|| partition.drive().id);
+        let records = state.high_watermark() - state.log_start_offset();
+        Replica { id: partition.id, drive, bytes: partition.size_bytes(), records, moving }
     };
     shard.replicas.owned().into_iter().map(describe).collect()
 }

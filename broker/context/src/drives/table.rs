@@ -19,6 +19,8 @@ pub struct RequestedMove {
     pub to: TopicId,
     /// Bytes copied so far; `None` until the copy starts.
     pub copied_bytes: Option<u64>,
+    /// The drive that the replica has left, from the switch until the node no longer needs it.
+    pub from: Option<TopicId>,
 }
 
 /// The drives of a node.
@@ -180,7 +182,7 @@ impl Drives {
     pub fn request_move(&self, id: PartitionId, to: TopicId) {
         let mut table = self.table();
         if table.moves.get(&id).is_none_or(|known| known.to != to) {
-            table.moves.insert(id, RequestedMove { to, copied_bytes: None });
+            table.moves.insert(id, RequestedMove { to, copied_bytes: None, from: None });
         }
     }
 
@@ -196,7 +198,11 @@ impl Drives {
 
     /// The number of moves that are copying.
     pub fn moves_in_progress(&self) -> usize {
-        self.table().moves.values().filter(|it| it.copied_bytes.is_some()).count()
+        self.table()
+            .moves
+            .values()
+            .filter(|it| it.copied_bytes.is_some() && it.from.is_none())
+            .count()
     }
 
     /// Records the progress of a move. Returns false if it is no longer requested.
@@ -204,6 +210,13 @@ impl Drives {
         let mut table = self.table();
         let requested = table.moves.get_mut(&id).filter(|it| it.to == to);
         requested.map(|it| it.copied_bytes = bytes).is_some()
+    }
+
+    /// Records that a replica has switched drives, if that was requested.
+    pub fn note_switched(&self, id: PartitionId, from: TopicId, to: TopicId) {
+        if let Some(requested) = self.table().moves.get_mut(&id).filter(|it| it.to == to) {
+            requested.from = Some(from);
+        }
     }
 
     /// Forgets a request, unless another target was requested meanwhile.

@@ -36,6 +36,7 @@ async fn run_follow_loop(shard: Rc<ReplicaShard>) {
         if seen.replace(version) != Some(version) {
             follow_file_systems(&shard, &mut open).await;
             take_replicas_offline(&shard).await;
+            shard.log_store.note_strays_changed();
         }
         move_spills(&shard).await;
         full.follow(&shard);
@@ -84,7 +85,10 @@ async fn move_spills(shard: &Rc<ReplicaShard>) {
     let _lock = shard.maintenance.acquire(1).await;
     for partition in partitions.iter().filter(|partition| must_move_spill(shard, partition)) {
         let synced = partition.flush_log().synced_state().end_offset;
-        shard.offline().restart_spill(partition, synced);
+        match shard.has_other_replicas(partition.id) {
+            true => shard.offline().restart_spill(partition, synced),
+            false => shard.offline().abandon_spill(partition, synced),
+        }
         shard.segment_flush.mark_dirty(partition);
     }
 }

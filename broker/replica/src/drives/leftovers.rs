@@ -1,5 +1,6 @@
 //! Deletes the directories that replicas have left on other drives than their own: after a move, a
-//! crash during one, or a refill while the old drive was away.
+//! crash during one, or a refill while the old drive was away. One that may hold the last copy of
+//! a record is kept as a stray.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -10,8 +11,9 @@ use context::drives::Drive;
 use metadata::PartitionId;
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
-use storage::log::{FUTURE_DIR_SUFFIX, LogError, RenameReason, rename_dirs};
+use storage::log::{FUTURE_DIR_SUFFIX, Log, LogError, RenameReason, last_batch_in, rename_dirs};
 
+use crate::offline::clean_up_spills;
 use crate::shard::{Partition, ReplicaShard};
 use crate::stray_dirs::partition_of;
 
@@ -21,14 +23,37 @@ const BATCH_HEADER_BYTES: usize = 61;
 pub(crate) async fn remove_future_dirs(shard: &Rc<ReplicaShard>, drive: &Path) {
     let listed = fs::read_dir(drive).await.unwrap_or_default().into_iter();
     let futures = listed.filter(|entry| entry.is_dir && entry.name.ends_with(FUTURE_DIR_SUFFIX));
-    let futures: Vec<_> = futures.map(|entry| drive.join(entry.name)).collect();
     let removed = async {
-        rename_dirs(&futures, RenameReason::Deletion).await?;
+        for future in futures {
+            let dir = [drive.join(&future.name)];
+            match is_source_lost(shard, &future.name).await {
+                true => shard.log_store.dispose_of(&dir, RenameReason::Stray).await?,
+                false => drop(rename_dirs(&dir, RenameReason::Deletion).await?),
+            }
+        }
         shard.log_store.resume_deletions(drive).await
     };
     if let Err(error) = removed.await {
         tracing::warn!(%error, "failed to remove directories of deleted topics or unfinished moves");
     }
+}
+
+/// Whether the replica that was being copied to the directory with this name may be lost.
+async fn is_source_lost(shard: &Rc<ReplicaShard>, name: &str) -> bool {
+    let source = name.rsplit_once('.').and_then(|(source, _)| partition_named(shard, source));
+    let Some(id) = source else { return false };
+    !shard.all_shards(move |there: Rc<ReplicaShard>| async move { !may_be_lost(&there, id) }).await
+}
+
+/// Whether this shard has the only replica of the partition, and its files have failed.
+pub(super) fn may_be_lost(shard: &Rc<ReplicaShard>, id: PartitionId) -> bool {
+    let has_failed = |it: Rc<Partition>| it.is_offline() || !it.drive().is_online();
+    shard.partition(id).is_some_and(has_failed) && !shard.has_other_replicas(id)
+}
+
+fn partition_named(shard: &ReplicaShard, name: &str) -> Option<PartitionId> {
+    let (topic, index) = partition_of(name)?;
+    Some(PartitionId { topic: shard.image().topic(topic)?.id, index })
 }
 
 /// Removes what was deleted or reassigned while a drive was away; on shard 0, before the drive is
@@ -37,16 +62,14 @@ pub async fn clean_returned_drive(shard: &Rc<ReplicaShard>, drive: &Path) {
     let reassigned = shard.strays().rename_strays_in(&shard.image(), drive).await;
     shard.strays().delete_reassigned_dirs(reassigned);
     remove_future_dirs(shard, drive).await;
+    clean_up_spills(shard, drive);
 }
 
 /// Notes the directories on `drive` that are named like a replica of this shard on another drive.
 pub(super) async fn find_leftovers(shard: &Rc<ReplicaShard>, drive: &Arc<Drive>) {
     let listed = fs::read_dir(&drive.path).await.unwrap_or_default();
-    let image = shard.image();
     for entry in listed.iter().filter(|entry| entry.is_dir) {
-        let id = partition_of(&entry.name)
-            .and_then(|(topic, index)| Some(PartitionId { topic: image.topic(topic)?.id, index }));
-        let partition = id.and_then(|id| shard.partition(id));
+        let partition = partition_named(shard, &entry.name).and_then(|id| shard.partition(id));
         if let Some(partition) = partition.filter(|it| it.drive().id != drive.id) {
             shard.leftover_dirs.borrow_mut().push((partition.id, drive.clone()));
         }
@@ -107,12 +130,22 @@ async fn delete_duplicate(
         true => drive.was_retired && partition.state.borrow().log_start_offset() > 0,
         false => !continues(&own, &dir).await,
     };
+    let is_last_copy = is_last_copy || has_more_than(&dir, &partition.log).await?;
     let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
-    let renamed = shard.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await?;
-    for kept in renamed.iter().filter(|_| is_last_copy) {
-        tracing::warn!(dir = %kept.display(), "kept records that the replica lacks; delete if unwanted");
-    }
-    Ok(())
+    shard.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
+}
+
+/// Whether the directory `old` ends after `own`, or has offsets that `own` has recorded as missing.
+async fn has_more_than(old: &Path, own: &Log) -> Result<bool, LogError> {
+    let Some(old_end) = last_batch_in(old).await?.map(|it| it.next_offset()) else {
+        return Ok(false);
+    };
+    let is_gap = |file: &fs::DirEntry| {
+        let base = file.name.strip_suffix(".log").and_then(|base| base.parse::<i64>().ok());
+        (1..BATCH_HEADER_BYTES as u64).contains(&file.len) && base.is_some_and(|it| it < old_end)
+    };
+    let files = fs::read_dir(&**own.dir()).await.unwrap_or_default();
+    Ok(old_end > own.end_offset() || files.iter().any(is_gap))
 }
 
 /// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.

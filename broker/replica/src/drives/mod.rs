@@ -17,12 +17,14 @@
 //! | `refill.rs` | decides whether and where an offline replica is rebuilt |
 //! | `mover.rs` | moves replicas between drives |
 //! | `leftovers.rs` | deletes the directories that replicas have left behind |
+//! | `needed.rs` | what keeps a drive without replicas from being removed |
 //! | `space.rs` | the free space of each drive |
 
 mod assignment;
 pub(crate) mod failure;
 mod leftovers;
 mod mover;
+mod needed;
 pub(crate) mod refill;
 pub(crate) mod space;
 
@@ -30,3 +32,4 @@ pub(crate) use assignment::{DRIVES_TAG, ReplicaDrives};
 pub(crate) use failure::start_drive_tasks;
 pub use leftovers::clean_returned_drive;
 pub(crate) use leftovers::remove_future_dirs;
+pub use needed::{Need, needed_files};

@@ -12,7 +12,7 @@ use runtime::time::{Instant, sleep};
 use storage::log::{LogError, Relocation};
 
 use super::failure::POLL_INTERVAL;
-use super::leftovers::{delete_leftovers, find_leftovers};
+use super::leftovers::{delete_leftovers, find_leftovers, may_be_lost};
 use crate::shard::{Partition, ReplicaShard};
 
 /// The most bytes that the last pass copies.
@@ -50,7 +50,13 @@ async fn move_replica(shard: &Rc<ReplicaShard>, partition: &Rc<Partition>, to: A
     let (drives, from) = (&shard.node.drives, partition.drive());
     let is_old_dir = |(id, drive): &(_, Arc<Drive>)| *id == partition.id && drive.id == to.id;
     if from.id == to.id {
-        return drives.end_move(partition.id, to.id);
+        // The move ends once the replica is complete here, and a checkpoint says so.
+        let has_switched = drives.move_of(partition.id).is_some_and(|it| it.from.is_some());
+        let has_leftover = || shard.leftover_dirs.borrow().iter().any(|it| it.0 == partition.id);
+        if !(has_switched && (partition.is_offline() || has_leftover())) {
+            drives.end_move(partition.id, to.id);
+        }
+        return;
     }
     // The last checkpoint may still name a directory that has not been deleted.
     if partition.is_offline()
@@ -89,8 +95,10 @@ async fn copy_and_switch(
 ) -> Result<bool, LogError> {
     let mut copy = Relocation::begin(partition.log.clone(), &to.path).await?;
     let moved = copy_until_switched(shard, partition, to, &mut copy).await;
-    if !matches!(moved, Ok(true)) {
-        copy.abort().await;
+    match moved {
+        Ok(true) => {}
+        _ if copy.copied_bytes() > 0 && may_be_lost(shard, partition.id) => copy.keep().await?,
+        _ => copy.abort().await,
     }
     moved
 }
@@ -133,6 +141,7 @@ async fn copy_until_switched(
                 return Ok(false);
             }
             if copy.finish(LAST_PASS_BYTES_MAX).await? {
+                shard.node.drives.note_switched(partition.id, partition.drive().id, to.id);
                 partition.assign_drive(DriveLease::new(to.clone()));
                 return Ok(true);
             }

@@ -100,6 +100,7 @@ fn restart_elsewhere(shard: &Rc<ReplicaShard>, partition: &Partition, start: i64
     partition.state.borrow_mut().advance_log_start(start);
     partition.log.delete_before(start);
     partition.log.discard_until(start);
+    shard.node.drives.note_switched(partition.id, old.id, drive.id);
     if old.is_online() {
         shard.leftover_dirs.borrow_mut().push((partition.id, old));
     }

@@ -38,6 +38,6 @@ mod tests;
 mod writer;
 
 pub(crate) use commit::{apply_reference, flush_all_extents, flush_extents};
-pub(crate) use queue::ExtentQueues;
+pub(crate) use queue::{ExtentQueues, STARTING_BATCH_DIVISOR};
 pub use replay::{ExtentReplay, UnreadableExtent};
 pub(crate) use state::{PartitionExtents, ShardExtents};

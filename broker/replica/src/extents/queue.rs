@@ -21,7 +21,7 @@ use crate::partition::PartitionState;
 use crate::shard::{Partition, ReplicaShard};
 
 /// A batch below this fraction of the minimum extent never starts a queue.
-const STARTING_BATCH_DIVISOR: usize = 8;
+pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
 
 /// The queues of a shard's partitions.
 #[derive(Clone, Copy)]

@@ -19,6 +19,7 @@
 //! | `access.rs` | what clients and peers get from an offline replica |
 //! | `monitor.rs` | detects idle failures, reports, transfers leadership, trims spill logs |
 //! | `rebuild.rs` | brings a replica back online |
+//! | `unused_spills.rs` | deletes or keeps the spill logs that no checkpoint names |
 
 pub(crate) mod access;
 mod backfill;
@@ -28,9 +29,11 @@ mod replicas;
 mod spill;
 #[cfg(test)]
 mod tests;
+mod unused_spills;
 
 pub(crate) use backfill::backfill_spills;
 pub(crate) use monitor::start;
 pub(crate) use replicas::OfflineState;
 pub use replicas::OfflineTransitions;
-pub(crate) use spill::{OfflineCheckpoint, Spill};
+pub(crate) use spill::{OfflineCheckpoint, Spill, partition_of_spill};
+pub(crate) use unused_spills::clean_up_spills;

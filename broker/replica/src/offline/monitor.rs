@@ -4,20 +4,16 @@
 //! Lives on: every shard. Only the check of idle partitions runs while all replicas are online.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::{Sharded, private_dir};
-use futures_util::future::join_all;
 use metadata::{METADATA_SHARD, OfflineSet};
-use runtime::fs;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::{FileCheck, LogError, RenameReason, rename_dirs};
+use storage::log::FileCheck;
 
 use super::rebuild::run_rebuild_loop;
-use super::spill::SPILL_PREFIX;
+use super::unused_spills::clean_up_spills;
 use crate::hosting::replica_of;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -36,15 +32,9 @@ pub(crate) fn start(shard: &Rc<ReplicaShard>) {
     task::spawn(Class::Background, run_rebuild_loop(shard.clone())).detach();
     task::spawn(Class::Background, run_check_loop(shard.clone())).detach();
     if shard.id == METADATA_SHARD {
-        let shard = shard.clone();
-        let clean_up = async move {
-            for drive in shard.node.drives.online() {
-                if let Err(error) = remove_stale_spills(&shard, &drive.path).await {
-                    tracing::warn!(%error, "failed to remove unused spill logs");
-                }
-            }
-        };
-        task::spawn(Class::Background, clean_up).detach();
+        for drive in shard.node.drives.online() {
+            clean_up_spills(shard, &drive.path);
+        }
     }
 }
 
@@ -154,29 +144,4 @@ async fn run_check_loop(shard: Rc<ReplicaShard>) {
         }
         sleep(shard.node.config.checkpoint_interval.max(CHECK_INTERVAL_MIN)).await;
     }
-}
-
-/// Removes spill logs that a crash left behind and that no checkpoint refers to.
-async fn remove_stale_spills(shard: &Rc<ReplicaShard>, drive: &Path) -> Result<(), LogError> {
-    let dir = private_dir(drive);
-    let entries = fs::read_dir(&dir).await.unwrap_or_default();
-    let spills = entries.iter().filter(|entry| entry.name.starts_with(SPILL_PREFIX));
-    let mut stale: Vec<PathBuf> = spills.map(|entry| dir.join(&entry.name)).collect();
-    if stale.is_empty() {
-        return Ok(());
-    }
-    shard.strays().wait_checkpoints_pruned().await;
-    let used = shard.shards().map(|to| shard.on(to, |there| async move { used_spills(&there) }));
-    let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
-    stale.retain(|spill| !used.contains(spill));
-    rename_dirs(&stale, RenameReason::Deletion).await?;
-    shard.log_store.resume_deletions(&dir).await
-}
-
-fn used_spills(shard: &Rc<ReplicaShard>) -> Vec<PathBuf> {
-    let active =
-        shard.offline().offline_partitions().into_iter().map(|partition| partition.flush_log());
-    let retired = shard.offline.retired.borrow().clone();
-    let dirs = active.chain(retired).map(|log| log.dir().to_path_buf());
-    dirs.chain(shard.moves().departed_spills()).collect()
 }

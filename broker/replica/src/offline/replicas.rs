@@ -180,6 +180,14 @@ impl OfflineTransitions<'_> {
         }
     }
 
+    /// Like [`OfflineTransitions::restart_spill`], but leaves the old files alone, because their
+    /// batches may exist nowhere else (`unused_spills.rs`).
+    pub(crate) fn abandon_spill(self, partition: &Partition, offset: i64) {
+        let spill = Spill::create(self.shard, partition, offset);
+        partition.spill.replace(Some(spill)).inspect(|old| old.log.take_offline());
+        self.shard.segment_flush.schedule_checkpoint();
+    }
+
     fn retire(self, spill: Spill) {
         self.shard.offline.retired.borrow_mut().push(spill.log);
         self.shard.segment_flush.schedule_checkpoint();

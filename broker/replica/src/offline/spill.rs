@@ -12,10 +12,11 @@ use metadata::{Extensions, FormatError, PartitionId};
 use serde::{Deserialize, Serialize};
 use storage::log::{Log, LogConfig, LogState};
 
+use crate::checkpointing::parse_log_name;
 use crate::shard::{Partition, ReplicaShard};
 
 /// The prefix of every spill log's directory name.
-pub(super) const SPILL_PREFIX: &str = "spill-";
+const SPILL_PREFIX: &str = "spill-";
 /// Spill logs are trimmed by whole segments.
 const SEGMENT_BYTES_MAX: u32 = 16 << 20;
 /// Starts the checkpoint blob of an offline replica. Versions without offline replicas decode it
@@ -63,6 +64,12 @@ impl Spill {
             log: Log::open(&shard.log_store, dir, partition.topic.0, config.into(), state),
         }
     }
+}
+
+/// The partition of a spill log with this directory name, unless the directory was renamed.
+pub(crate) fn partition_of_spill(name: &str) -> Option<PartitionId> {
+    let (partition, id) = name.strip_prefix(SPILL_PREFIX)?.rsplit_once('-')?;
+    u64::from_str_radix(id, 16).ok().and_then(|_| parse_log_name(partition))
 }
 
 /// The checkpoint blob of an offline replica. The [`LogState`] beside it is the spill log's.

@@ -9,9 +9,10 @@
 
 use super::requests::REQUESTS;
 
-/// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::health`]). These
-/// rows take precedence over Kafka's.
+/// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::health`],
+/// [`crate::log_dirs`]). These rows take precedence over Kafka's.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
+    (35, 2, 5, "?<80;c<4;4>{}>{10000:1}"),
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (45, 1, 1, "4b<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (46, 0, 0, "4?<80;c<4;4>{}>{10000:1}"),

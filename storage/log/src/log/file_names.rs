@@ -8,8 +8,8 @@ pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 /// Suffix of a partition directory that is being deleted.
 pub(crate) const DELETED_DIR_SUFFIX: &str = "-delete";
-/// Suffix of a directory whose topic is unknown. It is kept for an operator to inspect.
-pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
+/// Suffix of a directory with records that no replica holds. It is kept for an operator.
+pub const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The file that holds the topic id of a partition directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";

@@ -56,6 +56,7 @@ impl Log {
             // Reads in flight retry. An odd generation would mean a replacement in progress.
             inner.generation = (old.generation | 1) + 1;
             inner.began_dir = old.began_dir;
+            inner.surplus_from = old.surplus_from;
         }
         self.delete_before(old.log_start_offset());
     }

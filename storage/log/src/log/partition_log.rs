@@ -9,7 +9,7 @@
 //! the first write or the first read of a closed segment (`prepare`). An idle log holds no
 //! descriptor, no timer and, after [`Log::hibernate`], a few hundred bytes.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -24,73 +24,12 @@ use super::error::LogError;
 use super::extents::WrittenAhead;
 use super::file_names::{FileKind, segment_path};
 use super::leader_epochs::LeaderEpochs;
-use super::open_files::OpenFiles;
 use super::partition_metadata::TopicId;
 use super::producers::Producers;
-use super::reaper::Reaper;
 use super::state::LogState;
-use super::sync_together::SYNCFS_LOGS_MIN;
+use super::store::LogStore;
 use super::time_index::TimestampOffset;
-use super::volumes::Volume;
 use crate::checkpoint::{ChangeMark, Tracked};
-
-/// State shared by the logs of one shard.
-pub struct LogStore {
-    pub(super) files: Rc<OpenFiles>,
-    pub(super) reaper: Rc<Reaper>,
-    next_log: Cell<u64>,
-    pub(super) syncfs_logs_min: usize,
-    /// The open data directories whose file system can be synced as a whole.
-    pub(super) volumes: RefCell<Vec<Rc<Volume>>>,
-    pub(super) has_several_drives: Cell<bool>,
-}
-
-/// Limits of a [`LogStore`].
-#[derive(Clone, Debug)]
-pub struct LogStoreOptions {
-    /// The maximum number of open segment files on the shard.
-    pub open_files_max: usize,
-    /// A file unused for this long is closed within twice this time. Must exceed the time that
-    /// writes wait for their sync: the kernel may forget a write error once the file is closed.
-    pub close_idle_after: Duration,
-    /// The number of dirty logs from which one `syncfs` is used ([`LogStore::sync_all`]).
-    pub syncfs_logs_min: usize,
-}
-
-impl Default for LogStoreOptions {
-    fn default() -> LogStoreOptions {
-        LogStoreOptions {
-            open_files_max: 1024,
-            close_idle_after: Duration::from_secs(30),
-            syncfs_logs_min: SYNCFS_LOGS_MIN,
-        }
-    }
-}
-
-impl LogStore {
-    /// Creates a shard's store, and starts the background tasks that remove deleted files and close
-    /// idle ones.
-    pub fn new(options: LogStoreOptions) -> Rc<LogStore> {
-        Rc::new(LogStore {
-            files: OpenFiles::start(options.open_files_max, options.close_idle_after),
-            reaper: Reaper::start(),
-            next_log: Cell::new(0),
-            syncfs_logs_min: options.syncfs_logs_min,
-            volumes: RefCell::default(),
-            has_several_drives: Cell::new(false),
-        })
-    }
-
-    /// The number of open segment files.
-    pub fn open_files(&self) -> usize {
-        self.files.len()
-    }
-
-    /// The number of files and directories waiting to be removed.
-    pub fn files_to_remove(&self) -> usize {
-        self.reaper.waiting()
-    }
-}
 
 impl ClosedSegment {
     /// The largest timestamp, for time-based retention and compaction lag.
@@ -179,6 +118,8 @@ pub(super) struct Inner {
     pub checkpointed_end: i64,
     /// The newest state that is durable in the files; an offline log reopens at it.
     pub synced: LogState,
+    /// Until the directory is reconciled: records in it from this offset on exist nowhere else.
+    pub surplus_from: Option<i64>,
 }
 
 /// One partition's log.
@@ -247,6 +188,7 @@ impl Log {
                 wanted_start: state.log_start_offset,
                 checkpointed_end: state.end_offset,
                 synced: state,
+                surplus_from: None,
             }),
             mutation: Semaphore::new(1),
             maintenance: Semaphore::new(1),

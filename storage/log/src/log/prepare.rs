@@ -2,7 +2,8 @@
 //!
 //! Writes after the last checkpoint may have left longer files, newer segments and unfinished
 //! renames. All such data is removed, because the WAL replays it, except the bytes that the WAL
-//! refers to (`extents.rs`). Segments may also be missing at the front (`missing.rs`).
+//! refers to (`extents.rs`) and records that it lacks (`surplus.rs`). Segments may also be missing
+//! at the front (`missing.rs`).
 //!
 //! [`LogState`]: super::LogState
 
@@ -27,6 +28,7 @@ use super::producers::Producers;
 use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
 use super::state::{ActiveState, LogState};
+use super::surplus::Surplus;
 
 /// Read size when indexes are rebuilt.
 pub(super) const REBUILD_READ_BYTES: usize = 1 << 20;
@@ -37,7 +39,7 @@ pub(super) type Listing = BTreeMap<(i64, FileKind), Listed>;
 /// The size and modification time of a listed file.
 #[derive(Clone, Copy)]
 pub(super) struct Listed {
-    bytes: u64,
+    pub bytes: u64,
     written_ms: i64,
 }
 
@@ -93,6 +95,7 @@ impl<'a> DirRecovery<'a> {
                 self.check_dir_owner().await?;
             }
             let mut listing = self.list().await?;
+            Surplus::of(self.log).set_aside(&mut listing).await?;
             self.remove_beyond(&state, &mut listing).await?;
             // Padding hides the truncation, so record it now in case a later step fails.
             if self.truncate_active(&state, &listing).await? {
@@ -105,11 +108,11 @@ impl<'a> DirRecovery<'a> {
         })
     }
 
-    /// Claims the directory for a log with no checkpointed data. If a crash left it over from a
-    /// deleted topic of the same name, it is deleted. If it is this log's, its name is synced,
+    /// Claims the directory for a log with no checkpointed data. One that another topic of the same
+    /// name has left is moved away. If it is this log's, its name is synced,
     /// since the process that created it may have exited before doing so.
     async fn take_over_dir(self) -> Result<(), LogError> {
-        match self.delete_foreign_dir().await? {
+        match self.move_foreign_dir().await? {
             true => self.sync_parent_dir().await,
             false => self.create_dir().await,
         }

@@ -176,8 +176,9 @@ impl Relocation {
         }
         fs::sync_dir(&self.future).await.map_err(LogError::io("sync", &self.future))?;
         let dir = self.future.with_file_name(log.dir().file_name().unwrap_or_default());
+        // The caller deletes the copies that it can prove obsolete before it begins.
         let earlier_copy = [(dir.clone(), log.topic_id())];
-        log.store.rename_topic_dirs(&earlier_copy, RenameReason::Deletion).await?;
+        log.store.rename_topic_dirs(&earlier_copy, RenameReason::Stray).await?;
         fs::rename(&self.future, &dir).await.map_err(LogError::io("rename", &self.future))?;
         // From here on, a failure has to remove the copy under its new name.
         self.future = dir.clone();
@@ -187,6 +188,11 @@ impl Relocation {
         log.set_dir(dir);
         log.forget_listing();
         Ok(true)
+    }
+
+    /// Keeps the unfinished copy as a stray directory, because its source has failed.
+    pub async fn keep(self) -> Result<(), LogError> {
+        self.log.store.dispose_of(&[self.future], RenameReason::Stray).await
     }
 
     /// Removes the unfinished copy.

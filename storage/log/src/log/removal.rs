@@ -17,9 +17,10 @@ use runtime::fs;
 
 use super::error::LogError;
 use super::file_names::{DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX};
-use super::partition_log::{Log, LogStore};
-use super::partition_metadata::{TopicId, topic_id_from_file};
+use super::partition_log::Log;
+use super::partition_metadata::{DirOwner, TopicId, owner_of_dir, topic_id_from_file};
 use super::prepare::DirRecovery;
+use super::store::LogStore;
 use super::sync_together::CONCURRENT_LOGS_MAX;
 
 /// The file name limit of Linux file systems.
@@ -30,8 +31,8 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 pub enum RenameReason {
     /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
     Deletion,
-    /// The directory belongs to no known partition and is left for an operator to handle. Kafka
-    /// renames stray partitions the same way.
+    /// Nothing proves the directory's records obsolete, so it is left for an operator to handle.
+    /// Kafka renames stray partitions the same way.
     Stray,
 }
 
@@ -39,6 +40,49 @@ impl LogStore {
     /// While set, deleted files are removed without `file.delete.delay.ms` and without pauses.
     pub fn remove_files_at_once(&self, at_once: bool) {
         self.reaper.set_urgent(at_once);
+    }
+
+    /// Supplies the proof that a topic was deleted. Without it, a directory of another topic that is
+    /// in a new log's way is kept as a stray.
+    pub fn know_deleted_topics(&self, is_deleted: impl Fn(TopicId) -> bool + 'static) {
+        let _ = self.is_deleted_topic.set(Box::new(is_deleted));
+    }
+
+    /// Waits until this store has kept or deleted a stray directory.
+    pub async fn strays_changed(&self) {
+        self.strays_changed.notified().await;
+    }
+
+    /// Wakes the task in [`LogStore::strays_changed`].
+    pub fn note_strays_changed(&self) {
+        self.strays_changed.notify_one();
+    }
+
+    pub(super) fn report_stray(&self, dir: &Path) {
+        tracing::warn!(
+            dir = %dir.display(),
+            "kept records that no replica of this node holds; `millrace drive delete-stray` \
+             deletes them"
+        );
+        self.strays_changed.notify_one();
+    }
+
+    /// Durably renames directories that no open log uses, whoever owns them. With
+    /// [`RenameReason::Deletion`], their files are removed in the background.
+    pub async fn dispose_of(&self, dirs: &[PathBuf], reason: RenameReason) -> Result<(), LogError> {
+        let renamed = rename_dirs(dirs, reason).await?.into_iter().flatten();
+        renamed.for_each(|dir| self.follow_rename(dir, reason));
+        if dirs.iter().any(|dir| dir.to_string_lossy().ends_with(STRAY_DIR_SUFFIX)) {
+            self.strays_changed.notify_one();
+        }
+        Ok(())
+    }
+
+    fn follow_rename(&self, renamed: PathBuf, reason: RenameReason) {
+        match reason {
+            RenameReason::Deletion => self.reaper.add_dir(renamed, Duration::ZERO),
+            RenameReason::Stray => self.report_stray(&renamed),
+        }
     }
 
     /// Deletes logs. Their directories are durably renamed at once, and their files are removed in
@@ -55,6 +99,7 @@ impl LogStore {
     /// durably renamed at once. Returns the new names of the directories that existed.
     pub async fn keep_as_strays(&self, logs: &[Rc<Log>]) -> Result<Vec<PathBuf>, LogError> {
         let (kept, failed) = close_and_rename(logs, RenameReason::Stray).await?;
+        kept.iter().for_each(|(dir, _)| self.report_stray(dir));
         failed.map_or(Ok(kept.into_iter().map(|(dir, _)| dir).collect()), Err)
     }
 
@@ -72,9 +117,7 @@ impl LogStore {
             renamed.extend(rename_if(dir, reason, move |owner| owner == Some(topic_id)).await?);
         }
         sync_parents(renamed.iter().map(PathBuf::as_path)).await?;
-        if reason == RenameReason::Deletion {
-            renamed.iter().for_each(|dir| self.reaper.add_dir(dir.clone(), Duration::ZERO));
-        }
+        renamed.iter().for_each(|dir| self.follow_rename(dir.clone(), reason));
         Ok(renamed)
     }
 
@@ -111,18 +154,34 @@ impl DirRecovery<'_> {
         rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
     }
 
-    /// Deletes the directory at this log's path if it belongs to another topic, such as a deleted
-    /// one of the same name. Returns whether the directory exists and belongs to this log.
-    pub(super) async fn delete_foreign_dir(self) -> Result<bool, LogError> {
-        let (dir, own) = (self.log.dir(), self.log.topic_id());
-        let Some(to_delete) =
-            rename_if(&dir, RenameReason::Deletion, move |owner| owner != Some(own)).await?
-        else {
-            return fs::exists(&**dir).await.map_err(LogError::io("stat", &dir));
-        };
-        sync_parents(std::iter::once(&*to_delete)).await?;
-        self.log.store.reaper.add_dir(to_delete, self.log.delete_delay());
-        Ok(false)
+    /// Moves the directory at this log's path away unless it is the log's own. It is deleted only if
+    /// it is empty or its topic was deleted. Returns whether the log's own directory exists.
+    pub(super) async fn move_foreign_dir(self) -> Result<bool, LogError> {
+        let (dir, store) = (self.log.dir(), &self.log.store);
+        loop {
+            let (found, is_obsolete) = match owner_of_dir(&dir).await {
+                Ok(DirOwner::Topic(id)) if id == self.log.topic_id() => return Ok(true),
+                Ok(DirOwner::Topic(id)) => (
+                    Some(id),
+                    store.is_deleted_topic.get().is_some_and(|is_deleted| is_deleted(id)),
+                ),
+                Ok(owner) => (None, owner == DirOwner::Unfinished),
+                Err(error) if error.is_not_found() => return Ok(false),
+                Err(error) => return Err(error),
+            };
+            let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+            // The shard that hosted the other topic may rename it meanwhile.
+            if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
+                sync_parents(std::iter::once(&*renamed)).await?;
+                match reason {
+                    RenameReason::Deletion => {
+                        store.reaper.add_dir(renamed, self.log.delete_delay())
+                    }
+                    RenameReason::Stray => store.report_stray(&renamed),
+                }
+                return Ok(false);
+            }
+        }
     }
 }
 

@@ -27,9 +27,10 @@ use runtime::Mutant;
 use runtime::fs;
 
 use super::error::LogError;
-use super::partition_log::{Log, LogStore};
+use super::partition_log::Log;
 use super::prepare::DirRecovery;
 use super::state::LogState;
+use super::store::LogStore;
 use super::sync::Syncer;
 use super::sync::Unsynced;
 use super::volumes::{Volume, VolumeLogs};

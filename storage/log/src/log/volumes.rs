@@ -11,7 +11,8 @@ use std::rc::Rc;
 use runtime::fs::{self, FileSystem};
 
 use super::error::LogError;
-use super::partition_log::{Log, LogStore};
+use super::partition_log::Log;
+use super::store::LogStore;
 
 /// Every drive has this file at its top.
 const DRIVE_MARKER: &str = "meta.properties";

@@ -1,0 +1,80 @@
+//! The stray directories that a node has kept because nothing proved their records obsolete: lists
+//! and counts them, and deletes one at an operator's request.
+//!
+//! Runs on any shard. The names on the drives are the only state.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use context::{Sharded, private_dir};
+use metadata::METADATA_SHARD;
+use runtime::fs;
+use runtime::task::Class;
+use storage::log::{LogError, RenameReason, STRAY_DIR_SUFFIX};
+
+use crate::shard::ReplicaShard;
+
+/// A stray directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stray {
+    /// Where it is.
+    pub path: PathBuf,
+    /// The size of its files.
+    pub bytes: u64,
+}
+
+/// The strays on a drive, former spill logs included.
+///
+/// # Errors
+/// If the drive cannot be listed.
+pub async fn list_strays(drive: &Path) -> std::io::Result<Vec<Stray>> {
+    let mut strays = Vec::new();
+    for parent in [drive.to_owned(), private_dir(drive)] {
+        for entry in fs::read_dir(&parent).await? {
+            if entry.is_dir && entry.name.ends_with(STRAY_DIR_SUFFIX) {
+                let path = parent.join(entry.name);
+                let files = fs::read_dir(&path).await.unwrap_or_default();
+                strays.push(Stray { path, bytes: files.iter().map(|file| file.len).sum() });
+            }
+        }
+    }
+    Ok(strays)
+}
+
+/// Deletes the stray with this file name from a drive. Returns whether there was one.
+///
+/// # Errors
+/// If the drive cannot be listed, or the directory cannot be renamed.
+pub async fn delete_stray(
+    shard: &ReplicaShard,
+    drive: &Path,
+    name: &str,
+) -> Result<bool, LogError> {
+    let strays =
+        list_strays(drive).await.map_err(|it| crate::stray_dirs::unreadable(drive, &it))?;
+    let is_named = |stray: &Stray| stray.path.file_name().is_some_and(|it| it == name);
+    let Some(Stray { path, bytes }) = strays.into_iter().find(is_named) else { return Ok(false) };
+    shard.log_store.dispose_of(std::slice::from_ref(&path), RenameReason::Deletion).await?;
+    tracing::info!(dir = %path.display(), bytes, "deleting a stray directory on request");
+    Ok(true)
+}
+
+/// Keeps the node's gauge current. One task counts, so that an older count never overwrites a newer.
+pub(crate) fn start_counting(shard: &Rc<ReplicaShard>) {
+    shard.spawn(Class::Background, |shard| async move {
+        loop {
+            if shard.id == METADATA_SHARD {
+                let mut count = 0;
+                for drive in shard.node.drives.online() {
+                    count += list_strays(&drive.path).await.map_or(0, |it| it.len() as u64);
+                }
+                shard.metrics.stray_dirs.set(count);
+            }
+            shard.log_store.strays_changed().await;
+            if shard.id != METADATA_SHARD {
+                let notify = |there: &Rc<ReplicaShard>| there.log_store.note_strays_changed();
+                shard.send_to(METADATA_SHARD, notify);
+            }
+        }
+    });
+}

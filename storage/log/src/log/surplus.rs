@@ -1,0 +1,250 @@
+//! Surplus records: those in a log's directory that lie beyond both its checkpoint and the WAL.
+//!
+//! Recovery truncates a directory to its checkpoint because the WAL replays the rest. If the WAL and
+//! the checkpoint were put back to a backup, it does not, and for a partition's only replica the
+//! directory has the last copy. Such records go to a stray directory, as valid segments, before
+//! anything is truncated. A crash meanwhile leaves the last segment in place, so they are found again.
+//!
+//! A crash leaves one kind of surplus too: extents that the WAL never came to refer to, and that
+//! were therefore never committed (`extents.rs`). They are truncated.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use record::BatchHeader;
+use runtime::Mutant;
+use runtime::fs::{self, File, OpenOptions};
+
+use super::corruption::read_small;
+use super::error::LogError;
+use super::extents::Extents;
+use super::file_names::{self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
+use super::offset_index;
+use super::partition_log::Log;
+use super::prepare::{DirRecovery, Listing};
+use super::read::SEARCH_BYTES;
+use super::removal::unique_path;
+use super::segment_scan::SegmentScan;
+use super::store::LogStore;
+
+const COPY_BYTES: usize = 1 << 20;
+
+/// Protects the surplus records of a log.
+#[derive(Clone, Copy)]
+pub struct Surplus<'a> {
+    log: &'a Log,
+}
+
+impl LogStore {
+    /// Declares that logs may hold extents, and that a smaller batch never begins a run of them.
+    pub fn expect_extents(&self, batch_bytes_min: usize) {
+        self.extent_batch_bytes_min.set(Some(batch_bytes_min));
+    }
+}
+
+impl<'a> Surplus<'a> {
+    /// The surplus of `log`.
+    pub fn of(log: &'a Log) -> Self {
+        Self { log }
+    }
+
+    /// Declares that records from `offset` on exist nowhere else, unless they are extents.
+    /// Takes effect when the directory is next reconciled.
+    pub fn begins_at(self, offset: i64) {
+        self.log.inner.borrow_mut().surplus_from = Some(offset);
+    }
+
+    /// Sets any surplus aside now, because the directory is about to be deleted.
+    pub async fn secure(self) -> Result<(), LogError> {
+        let dir = self.log.dir();
+        let is_unchecked = self.log.inner.borrow().surplus_from.is_some();
+        if is_unchecked && fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
+            let _permit = self.log.lock().await?;
+            self.log.prepare().await?;
+        }
+        Ok(())
+    }
+
+    /// Moves any surplus to a stray directory, and out of `listing`. The caller holds the lock.
+    pub(super) async fn set_aside(self, listing: &mut Listing) -> Result<(), LogError> {
+        let Some(from) = self.log.inner.borrow().surplus_from else { return Ok(()) };
+        let from = from.max(Extents::of(self.log).end().0);
+        if self.exists(from, listing).await? && !Mutant::NewerRecordsTruncated.is_on() {
+            self.keep(from, listing).await?;
+        }
+        self.log.inner.borrow_mut().surplus_from = None;
+        Ok(())
+    }
+
+    async fn exists(self, from: i64, listing: &Listing) -> Result<bool, LogError> {
+        let (active, dir) = (self.log.inner.borrow().state.active, self.log.dir());
+        let Some((&(last, _), listed)) = listing.iter().rfind(|(it, _)| it.1 == FileKind::Log)
+        else {
+            return Ok(false);
+        };
+        if (last, listed.bytes) <= (active.base_offset, u64::from(active.log_bytes)) {
+            return Ok(false);
+        }
+        if last > from {
+            return Ok(true);
+        }
+        if last_batch_of(&dir, last).await?.is_none_or(|batch| batch.next_offset() <= from) {
+            return Ok(false);
+        }
+        Ok(last > active.base_offset || !self.is_unreferenced_extent(from, listing).await?)
+    }
+
+    /// Whether the active segment ends, from `from` on, with batches that were only written ahead.
+    /// Only committed batches get index entries and producer snapshots.
+    async fn is_unreferenced_extent(self, from: i64, listing: &Listing) -> Result<bool, LogError> {
+        let Some(bytes_min) = self.log.store.extent_batch_bytes_min.get() else { return Ok(false) };
+        let base = self.log.inner.borrow().state.active.base_offset;
+        let indexed = last_index_entry(&self.log.dir(), base).await?;
+        if indexed.is_some_and(|(offset, _)| offset >= from)
+            || listing.keys().any(|(offset, kind)| *kind == FileKind::Snapshot && *offset > from)
+        {
+            return Ok(false);
+        }
+        let follows_extent = self.log.inner.borrow().ahead.is_some();
+        let first = self.first_in_active(from).await?;
+        Ok(first.is_some_and(|(_, batch)| follows_extent || batch.size >= bytes_min))
+    }
+
+    /// The position and the header of the batch at `from`, if it follows the checkpointed ones.
+    async fn first_in_active(self, from: i64) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let active = self.log.inner.borrow().state.active;
+        let mut scan = scan(&self.log.dir(), active.base_offset, active.log_bytes.into()).await?;
+        while let Some(header) = valid_header(&mut scan).await? {
+            if header.next_offset() > from {
+                return Ok((header.base_offset == from).then_some((scan.position, header)));
+            }
+            scan.skip(&header);
+        }
+        Ok(None)
+    }
+
+    async fn keep(self, from: i64, listing: &mut Listing) -> Result<(), LogError> {
+        let dir = self.log.dir();
+        let stray = unique_path(&dir, STRAY_DIR_SUFFIX);
+        if let Err(error) = self.copy_active(from, listing, &stray).await {
+            // On a full disk every attempt would leave a part behind.
+            let _ = fs::remove_dir_all(&stray).await;
+            return Err(error);
+        }
+        tracing::error!(
+            dir = %dir.display(), offset = from,
+            "the partition's files are newer than the WAL, which was put back to a backup or has \
+             lost writes; the partition continues at this offset without its later records"
+        );
+        self.log.store.report_stray(&stray);
+        let active = self.log.inner.borrow().state.active.base_offset;
+        let later = listing.keys().filter(|(base, kind)| *base > active && *kind == FileKind::Log);
+        for (base, kind) in later.copied().collect::<Vec<_>>() {
+            let path = self.log.path(base, kind);
+            let renamed = fs::rename(&path, segment_path(&stray, base, kind)).await;
+            renamed.map_err(LogError::io("rename", &path))?;
+            listing.remove(&(base, kind));
+        }
+        for dir in [&stray, &*dir] {
+            fs::sync_dir(dir).await.map_err(LogError::io("sync", dir))?;
+        }
+        Ok(())
+    }
+
+    /// Durably creates `stray`, with what a truncation would take from the active segment.
+    async fn copy_active(self, from: i64, listing: &Listing, stray: &Path) -> Result<(), LogError> {
+        self.log.store.create_log_dir(stray).await?;
+        let active = self.log.inner.borrow().state.active;
+        let bytes = listing.get(&(active.base_offset, FileKind::Log)).map_or(0, |it| it.bytes);
+        let next = (active.base_offset + 1, FileKind::Log);
+        let next = listing.range(next..).find(|(it, _)| it.1 == FileKind::Log).map(|(it, _)| it.0);
+        if bytes > u64::from(active.log_bytes) && next.is_none_or(|next| next > from) {
+            // Compaction may have moved the batches since the checkpoint.
+            let first = self.first_in_active(from).await?;
+            let (position, base) = first.map_or((0, active.base_offset), |(at, _)| (at, from));
+            let source = self.log.path(active.base_offset, FileKind::Log);
+            let target = segment_path(stray, base, FileKind::Log);
+            copy(&source, position, &target).await.map_err(LogError::io("write", &target))?;
+        }
+        let (path, (_, text)) =
+            (stray.join(PARTITION_METADATA), DirRecovery::of(self.log).owner_file());
+        fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
+        let parent = stray.parent().unwrap_or(stray);
+        fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))
+    }
+}
+
+/// The header of the last valid batch in a partition directory, whatever any checkpoint says.
+pub async fn last_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
+    let listed = match fs::read_dir(dir).await.map_err(LogError::io("list", dir)) {
+        Err(error) if error.is_not_found() => return Ok(None),
+        listed => listed?,
+    };
+    for entry in listed.iter().rev() {
+        if let Some((base, FileKind::Log)) = file_names::parse(&entry.name)
+            && let Some(batch) = last_batch_of(dir, base).await?
+        {
+            return Ok(Some(batch));
+        }
+    }
+    Ok(None)
+}
+
+async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchHeader>, LogError> {
+    let indexed = last_index_entry(dir, base).await?.map(|(_, position)| position);
+    for position in indexed.into_iter().chain([0]) {
+        let (mut scan, mut last) = (scan(dir, base, position).await?, None);
+        loop {
+            match scan.next_verified().await {
+                Ok(Some((header, _))) => last = Some(header),
+                Err(error) if !error.is_corruption() => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+            runtime::task::yield_if_needed().await;
+        }
+        if last.is_some() {
+            return Ok(last);
+        }
+    }
+    Ok(None)
+}
+
+/// The offset and the position in the last entry of a segment's index.
+async fn last_index_entry(dir: &Path, base: i64) -> Result<Option<(i64, u64)>, LogError> {
+    let index = read_small(&segment_path(dir, base, FileKind::Index)).await?.unwrap_or_default();
+    let entries = (0..index.len() / offset_index::ENTRY_BYTES).rev();
+    // A power loss may leave zeros, and no entry points to the first batch.
+    let last = entries.map(|at| offset_index::entry(&index, at)).find(|(_, at)| *at > 0);
+    Ok(last.map(|(relative, position)| (base + i64::from(relative), u64::from(position))))
+}
+
+async fn scan(dir: &Path, base: i64, position: u64) -> Result<SegmentScan, LogError> {
+    let path = segment_path(dir, base, FileKind::Log);
+    let file = File::open(&path, &OpenOptions::READ).await.map_err(LogError::io("open", &path))?;
+    let bytes = file.len().await.map_err(LogError::io("stat", &path))?;
+    Ok(SegmentScan::new(Rc::new(file), path, position, bytes, SEARCH_BYTES))
+}
+
+async fn valid_header(scan: &mut SegmentScan) -> Result<Option<BatchHeader>, LogError> {
+    runtime::task::yield_if_needed().await;
+    match scan.header().await {
+        Err(error) if error.is_corruption() => Ok(None),
+        header => header,
+    }
+}
+
+/// Copies a file from `start` on, and syncs the copy.
+async fn copy(source: &Path, start: u64, target: &Path) -> std::io::Result<()> {
+    let source = File::open(source, &OpenOptions::READ).await?;
+    let target = File::open(target, &OpenOptions::REPLACE).await?;
+    let mut copied = 0;
+    loop {
+        let bytes = source.read_at(start + copied, COPY_BYTES).await?;
+        if bytes.is_empty() {
+            return target.sync_data().await;
+        }
+        let position = copied;
+        copied += bytes.len() as u64;
+        target.write_all_at(position, bytes).await?;
+    }
+}
