@@ -19,7 +19,7 @@ pub fn start(run: &Run) {
 
 /// Starts the node with this number of shards.
 pub fn start_with(run: &Run, shards: usize) {
-    let text = run.plan.properties(run.address, shards);
+    let text = run.plan.properties(run.address, shards) + run.settings.get();
     let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
     check_last_exit(run);
     let context = NodeContext::new(config, shards, |_| ());

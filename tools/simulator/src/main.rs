@@ -24,6 +24,8 @@ mod group;
 #[cfg(simulation)]
 mod kept;
 #[cfg(simulation)]
+mod last_copy;
+#[cfg(simulation)]
 mod log;
 #[cfg(simulation)]
 mod mutants;
@@ -33,6 +35,8 @@ mod plan;
 mod producer;
 #[cfg(simulation)]
 mod requests;
+#[cfg(simulation)]
+mod rollback;
 #[cfg(simulation)]
 mod scale;
 #[cfg(simulation)]

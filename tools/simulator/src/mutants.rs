@@ -39,10 +39,16 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::WalWriteNotSynced, "the WAL is written without a sync"),
     in_cluster(Mutant::WalCopyNotWritten, "the second copy of a WAL misses its frames")
         .with(&[Feature::Drives, Feature::Progress]),
-    in_cluster(Mutant::StaleWalCopyStaysCurrent, "a dropped copy of a WAL is not superseded")
-        .with(&[Feature::Drives, Feature::Progress]),
+    in_cluster(
+        Mutant::StaleWalCopyStaysCurrent,
+        "a dropped copy of a WAL passes for a current one",
+    )
+    .with(&[Feature::Drives, Feature::Progress]),
     in_cluster(Mutant::ReplacementNotRefilled, "a replica on a new drive gets only its spill log")
         .with(&[Feature::Drives, Feature::Complete]),
+    mutant(Mutant::FirstWalCopyWins, "the copies of a WAL are not compared"),
+    mutant(Mutant::NewerRecordsTruncated, "records that the WAL lacks are truncated"),
+    mutant(Mutant::UnknownTopicDeleted, "the directory of an unknown topic is deleted"),
     mutant(Mutant::WalWriteNotAwaited, "entries are committed before their write ended"),
     mutant(Mutant::WalErrorIgnored, "a WAL write that failed counts as written"),
     mutant(Mutant::CorruptionTakenForTheEnd, "a corrupt frame ends the replay"),

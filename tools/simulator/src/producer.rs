@@ -239,6 +239,7 @@ impl Producer {
             history.acknowledged(batch.op, partition, *value, offset);
         }
         drop(history);
+        self.run.last_copies.acknowledged(&batch.at, base, &batch.values, &batch.records);
         self.run.end(batch.op, Outcome::Ok);
         self.run.acknowledged.set(self.run.acknowledged.get() + batch.values.len() as u64);
         if self.id.is_some() {

@@ -12,6 +12,7 @@ use runtime::sim::{DiskFaults, World};
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -96,9 +97,11 @@ async fn live(run: Rc<Run>) -> Result<(), String> {
     };
     let stuck = |what: &str| format!("{what} in {FINISH_TIMEOUT:?} after healing");
     timeout(FINISH_TIMEOUT, ended).await.map_err(|_| stuck("clients did not finish"))?;
-    timeout(FINISH_TIMEOUT, final_checks(run))
+    timeout(FINISH_TIMEOUT, final_checks(run.clone()))
         .await
-        .map_err(|_| stuck("the last read did not end"))?
+        .map_err(|_| stuck("the last read did not end"))??;
+    let late = |_| format!("the node did not get over a snapshot in {FINISH_TIMEOUT:?}");
+    timeout(FINISH_TIMEOUT, crate::rollback::run(&run)).await.map_err(late)?
 }
 
 async fn final_checks(run: Rc<Run>) -> Result<(), String> {
@@ -118,6 +121,14 @@ async fn final_checks(run: Rc<Run>) -> Result<(), String> {
         if let Some(path) = found.first() {
             run.violation(format!("{} was deleted but still exists", path.display()));
         }
+    }
+    // Small batches that were written ahead of a crash cannot always be told from committed ones.
+    let strays = run.node.with_disk(|disk| disk.files("-stray/"));
+    let is_extent = |path: &&PathBuf| {
+        run.plan.extent_bytes_min > 1 && !path.to_string_lossy().contains("/churn")
+    };
+    if let Some(path) = strays.iter().find(|path| !is_extent(path)) {
+        run.violation(format!("{} was kept although nothing went back in time", path.display()));
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The state that the clients of one run share: the history, counters and record values.
 
+use crate::last_copy::{Host, LastCopies, Watched};
 use crate::plan::{Client, Plan, ProducerFeature};
 use crate::wire::{Connection, Lost};
 use checker::{HistoryBuilder, OpId, OpKind, Outcome};
@@ -55,6 +56,9 @@ pub struct Run {
     pub corruption_changed: Cell<u64>,
     /// The owner of each partition in each generation of the group.
     pub owners: RefCell<BTreeMap<(i32, TopicPartition), String>>,
+    pub last_copies: LastCopies,
+    /// Settings that override the plan's from the next start on.
+    pub settings: Cell<&'static str>,
     next_process: Cell<u32>,
     next_value: Cell<u64>,
 }
@@ -63,7 +67,7 @@ impl Run {
     pub fn new(world: World, node: NodeHandle, plan: Plan) -> Rc<Run> {
         let address = SocketAddr::new(node.ip(), 9092);
         let topics = plan.topics.clone();
-        Rc::new(Run {
+        let run = Rc::new(Run {
             world,
             node,
             address,
@@ -82,9 +86,13 @@ impl Run {
             corrupted: Cell::default(),
             corruption_changed: Cell::default(),
             owners: RefCell::default(),
+            last_copies: LastCopies::default(),
+            settings: Cell::default(),
             next_process: Cell::default(),
             next_value: Cell::default(),
-        })
+        });
+        LastCopies::watch(&run);
+        run
     }
 
     pub fn has(&self, feature: ProducerFeature) -> bool {
@@ -163,6 +171,33 @@ impl Run {
         let named = topics.iter().enumerate();
         let named = named.flat_map(|(t, count)| (0..*count).map(move |i| (format!("t{t}"), i)));
         named.collect()
+    }
+}
+
+impl Host for Run {
+    fn last_copies(&self) -> &LastCopies {
+        &self.last_copies
+    }
+
+    fn nodes(&self) -> &[NodeHandle] {
+        std::slice::from_ref(&self.node)
+    }
+
+    fn is_released(&self, batch: &Watched) -> bool {
+        let deleted = self.deletions.borrow().get(&batch.at).map_or(0, |it| it.requested);
+        batch.next_offset() <= deleted || self.is_retained(&batch.at)
+    }
+
+    fn is_kept_otherwise(&self, _: &Watched) -> bool {
+        false
+    }
+
+    fn may_be_damaged(&self, _: &Watched) -> bool {
+        self.corrupted.get()
+    }
+
+    fn report(&self, violation: String) {
+        self.violation(violation);
     }
 }
 

@@ -14,6 +14,7 @@ use super::bit_flip::BitFlip;
 use super::disk_faults::{DiskFaults, DiskOperation, FaultRule, matches};
 use super::file_data::FileData;
 use super::node::Crash;
+use super::observer::DiskObserver;
 use super::rng::Rng;
 use super::unsynced::Unsynced;
 
@@ -55,6 +56,7 @@ pub struct Disk {
     rules: Vec<FaultRule>,
     operations: u64,
     crash_at: Option<(u64, Crash)>,
+    pub(super) observer: Option<Rc<dyn DiskObserver>>,
 }
 
 impl Disk {
@@ -67,6 +69,7 @@ impl Disk {
             rules: Vec::new(),
             operations: 0,
             crash_at: None,
+            observer: None,
         }
     }
 

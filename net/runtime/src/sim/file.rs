@@ -11,6 +11,7 @@ use super::disk::{Disk, Inode};
 use super::disk_faults::DiskOperation;
 use super::file_data::FileData;
 use super::kernel::Kernel;
+use super::observer::change_bytes;
 use super::rng::mix;
 use crate::fs::OpenOptions;
 
@@ -87,7 +88,7 @@ impl Handle {
             *name = path.to_owned();
         }
         if options.truncate {
-            handle.data().borrow_mut().set_len(0);
+            handle.set_len(0);
         }
         Ok(handle)
     }
@@ -115,16 +116,24 @@ impl Handle {
         self.disk.borrow_mut().file_synced();
     }
 
+    fn set_len(&self, len: usize) {
+        let file = (&*self.path, self.data());
+        change_bytes(&self.disk, file, len..usize::MAX, |data| data.set_len(len));
+    }
+
     /// Writes to the page cache.
     pub fn store(&self, pos: u64, bufs: &[Bytes]) -> io::Result<()> {
         let total: u64 = bufs.iter().map(|b| b.len() as u64).sum();
         let growth = (pos + total).saturating_sub(self.data().borrow().len() as u64);
         self.room_for(if total == 0 { 0 } else { growth })?;
-        let mut pos = pos;
-        for buf in bufs {
-            self.data().borrow_mut().write(pos, buf);
-            pos += buf.len() as u64;
-        }
+        let range = pos as usize..(pos + total) as usize;
+        change_bytes(&self.disk, (&self.path, self.data()), range, |data| {
+            let mut pos = pos;
+            for buf in bufs {
+                data.write(pos, buf);
+                pos += buf.len() as u64;
+            }
+        });
         self.data().borrow_mut().modified_ms = super::time::wall_clock_ms();
         Ok(())
     }
@@ -174,7 +183,7 @@ impl File {
         self.handle.operate(DiskOperation::Name, len).await?;
         let grown = len.saturating_sub(self.handle.data().borrow().len() as u64);
         self.handle.room_for(grown)?;
-        self.handle.data().borrow_mut().set_len(len as usize);
+        self.handle.set_len(len as usize);
         Ok(())
     }
 

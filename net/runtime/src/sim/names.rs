@@ -6,6 +6,7 @@ use std::path::Path;
 use super::disk::Inode;
 use super::disk_faults::DiskOperation;
 use super::file::{disk, operate};
+use super::observer::change_names;
 use crate::fs::{DirEntry, DiskSpace};
 
 pub async fn create_dir_all(path: &Path) -> io::Result<()> {
@@ -17,19 +18,19 @@ pub async fn create_dir_all(path: &Path) -> io::Result<()> {
 pub async fn remove_file(path: &Path) -> io::Result<()> {
     let disk = disk();
     operate(&disk, DiskOperation::Name, path, 3).await?;
-    disk.borrow_mut().remove(path, false)
+    change_names(&disk, &[path], |disk| disk.remove(path, false))
 }
 
 pub async fn remove_dir_all(path: &Path) -> io::Result<()> {
     let disk = disk();
     operate(&disk, DiskOperation::Name, path, 4).await?;
-    disk.borrow_mut().remove(path, true)
+    change_names(&disk, &[path], |disk| disk.remove(path, true))
 }
 
 pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
     let disk = disk();
     operate(&disk, DiskOperation::Name, to, 5).await?;
-    disk.borrow_mut().rename(from, to)
+    change_names(&disk, &[from, to], |disk| disk.rename(from, to))
 }
 
 pub async fn rename_if(
@@ -44,7 +45,7 @@ pub async fn rename_if(
     if !predicate(content.as_deref()) || disk.borrow().find(from).is_err() {
         return Ok(false);
     }
-    disk.borrow_mut().rename(from, to).map(|()| true)
+    change_names(&disk, &[from, to], |disk| disk.rename(from, to)).map(|()| true)
 }
 
 pub async fn sync_dir(path: &Path) -> io::Result<()> {

@@ -1,5 +1,5 @@
-//! Nodes with several drives: moves between them, outages during the rounds of faults, and a
-//! scenario in which a drive is destroyed and replaced.
+//! Nodes with several drives: moves between them, outages during the rounds of faults, and
+//! scenarios in which a drive is destroyed and replaced, or put back to a snapshot.
 //!
 //! One drive of the weak node is out at a time, and the next outage waits until that node has all
 //! its drives and WAL copies again.
@@ -141,8 +141,7 @@ pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
     wait_until_redundant(cluster, index).await?;
     isr::wait_until_full(cluster).await?;
     crash_during_a_move(cluster, index).await?;
-    let known = view(Client::new(cluster).metadata().await);
-    if known.values().flatten().any(|partition| partition.replicas == [index as i32 + 1]) {
+    if has_a_sole_replica(cluster, index).await {
         return Ok(());
     }
     progress::check(cluster, &Trouble::default()).await;
@@ -170,6 +169,35 @@ pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
     isr::wait_until_full(cluster).await?;
     cluster.mark("a replacement drive was refilled");
     Ok(())
+}
+
+/// Puts a drive back to a snapshot that was taken while its node ran. The node must continue from the
+/// other copies of its WALs, and the scrubber must find what the drive's replicas have lost.
+pub async fn put_a_drive_back(cluster: &Rc<Cluster>) -> Result<(), String> {
+    let (index, node) = (cluster.plan.weak_node(), &cluster.nodes[cluster.plan.weak_node()]);
+    let is_drawn = cluster.has(Feature::DriveSnapshot) && cluster.has(Feature::Scrubber);
+    if !is_drawn || !has_several(cluster) || has_a_sole_replica(cluster, index).await {
+        return Ok(());
+    }
+    wait_until_redundant(cluster, index).await?;
+    let dir = cluster.pick(dirs(&cluster.plan)).expect("a node has a drive");
+    let snapshot = node.with_disk(|disk| disk.back_up(dir));
+    progress::check(cluster, &Trouble::default()).await;
+    sleep(Duration::from_millis(cluster.below(3_000))).await;
+    node.crash(faults::any_crash(cluster));
+    node.ended().await;
+    node.with_disk(|disk| disk.restore(dir, &snapshot)).expect("the drive is mounted");
+    cluster.partitions.borrow().iter().for_each(|at| cluster.lasting.note_corrupt(at, index));
+    cluster.mark("a drive was put back to a snapshot");
+    cluster.start(index);
+    liveness::wait_for_leaders(cluster).await?;
+    wait_until_redundant(cluster, index).await?;
+    liveness::read_everything(cluster).await
+}
+
+async fn has_a_sole_replica(cluster: &Rc<Cluster>, index: usize) -> bool {
+    let known = view(Client::new(cluster).metadata().await);
+    known.values().flatten().any(|partition| partition.replicas == [index as i32 + 1])
 }
 
 async fn crash_during_a_move(cluster: &Rc<Cluster>, index: usize) -> Result<(), String> {

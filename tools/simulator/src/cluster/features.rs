@@ -55,6 +55,8 @@ pub enum Feature {
     Link,
     /// Two or three drives on each node, with moves, outages and a replacement
     Drives,
+    /// With `drives` and `scrubber`: a drive is put back to a snapshot
+    DriveSnapshot,
     /// Topics are tiered to an object store that delays, fails and loses responses
     Tiered,
     /// Client connections move to the shard that owns their traffic
@@ -93,6 +95,7 @@ impl Feature {
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
             Feature::Isolation | Feature::Recovery => 30,
             Feature::Drives => 25,
+            Feature::DriveSnapshot => 60,
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,

@@ -175,6 +175,13 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
             }
         }
         let known = view(client.metadata().await);
+        for path in node.with_disk(|disk| disk.files("-stray/")) {
+            // A failed drive or an extent may leave records that a node cannot prove obsolete.
+            match cluster.has(Feature::Drives) || cluster.has(Feature::Extents) {
+                true => cluster.mark("a node kept a stray file"),
+                false => cluster.violation(format!("node {index} kept {}", path.display())),
+            }
+        }
         let id = index as i32 + 1;
         for path in node.with_disk(|disk| disk.files("/data/")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };

@@ -25,6 +25,7 @@ mod full_disks;
 mod isolation;
 mod isr;
 mod lagging;
+mod last_copy;
 mod lasting;
 mod ledger;
 mod link;

@@ -281,6 +281,7 @@ impl Producer {
             self.last.insert(at.clone(), (batch.records.clone(), base));
         }
         let Batch { values, records, created, .. } = batch;
+        super::last_copy::watch(&self.cluster, at, base, &values, &records);
         let acknowledged = Instant::now();
         let batch = Acknowledged { base_offset: base, values, records, created, acknowledged };
         self.cluster.ledger.borrow_mut().entry(at.clone()).or_default().batches.push(batch);

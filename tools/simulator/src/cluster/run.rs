@@ -13,6 +13,7 @@ use super::{
     churn, client, committer, consume, elect, faults, liveness, member, produce, raft_rules,
     reassign, replicas, rot, unregistered, voters,
 };
+use crate::last_copy::LastCopies;
 use crate::scenario::Verdict;
 use crate::shared::TopicPartition;
 use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
@@ -72,6 +73,7 @@ pub struct Cluster {
     pub(super) ledger: RefCell<Ledger>,
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
+    pub(super) last_copies: LastCopies,
     pub(super) corrupt_batches: CorruptBatches,
     pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
@@ -169,6 +171,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         ledger: RefCell::default(),
         commits: RefCell::default(),
         lasting: Lasting::default(),
+        last_copies: LastCopies::default(),
         corrupt_batches: CorruptBatches::default(),
         store: Default::default(),
         acknowledgement: Notify::new(),
@@ -192,6 +195,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         world,
         plan,
     });
+    LastCopies::watch(&cluster);
     (cluster, elections)
 }
 
@@ -220,6 +224,8 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     }
     super::share::prepare(&cluster).await?;
     super::registry::prepare(&cluster).await?;
+    let watch_bucket = || spawn(Class::Latency, super::last_copy::watch_bucket(cluster.clone()));
+    let _bucket_monitor = cluster.has(Feature::Tiered).then(watch_bucket);
     let mut clients = start_clients(&cluster);
     let access = access::start(&cluster, &mut clients);
     let tombstones = super::tombstones::start(&cluster);
@@ -256,6 +262,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     run_idle_scenarios(&cluster).await?;
     drop(isr_monitors);
     super::tombstones::finish(&cluster, tombstones).await?;
+    super::drives::put_a_drive_back(&cluster).await?;
     complete::wait_for_repairs(&cluster).await?;
     rot::one_replica_rots(&cluster).await?;
     unregistered::unregisters_a_node(&cluster).await?;

@@ -106,6 +106,11 @@ impl TopicKind {
         configs
     }
 
+    /// Whether no other record has the key of the one for `value`.
+    pub fn has_unique_key(self, value: u64) -> bool {
+        self.key(value).is_some_and(|key| key >= HOT_KEYS)
+    }
+
     /// The key of the record for `value`. A third of the keys are unique, so that a segment that is
     /// lost always held the newest record of some key.
     pub fn key(self, value: u64) -> Option<u64> {

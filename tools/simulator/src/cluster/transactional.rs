@@ -121,6 +121,7 @@ impl TransactionalProducer {
         for _ in 0..PRODUCE_ATTEMPTS_MAX {
             match self.produce(at, &batch).await {
                 Ok((Some(ErrorCode::None), base_offset)) => {
+                    super::last_copy::watch(&self.cluster, at, base_offset, &values, &batch);
                     let mut history = self.cluster.history.borrow_mut();
                     let partition = history.partition(&format!("{}-{}", at.0, at.1));
                     for (offset, value) in (base_offset..).zip(values) {

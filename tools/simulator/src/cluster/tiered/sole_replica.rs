@@ -88,11 +88,13 @@ impl SoleReplica<'_> {
         let all = self.read(Isolation::Uncommitted).await?;
         let committed = self.read(Isolation::Committed).await?;
 
-        let (node, flips) = (&cluster.nodes[self.client.leader(&self.at).await], cluster.below(4));
+        let index = self.client.leader(&self.at).await;
+        let (node, flips) = (&cluster.nodes[index], cluster.below(4));
         faults::stop(cluster, node).await;
         for _ in 0..flips {
             let (files, below) = (stored::segments(node, &self.at), |bound| cluster.below(bound));
             let _stays = corruption::flip_a_batch_of(node, &files, &below);
+            cluster.lasting.note_corrupt(&self.at, index);
         }
         self.heal().await?;
         let readable = self.read(Isolation::Uncommitted).await?;

@@ -42,6 +42,8 @@ pub struct State {
     pub earlier: BTreeMap<String, Bytes>,
     /// What the writes of parts have to pass first.
     pub link: Option<NarrowLink>,
+    /// The objects that requests have deleted or replaced, until they are checked.
+    pub destroyed: Vec<(String, Bytes)>,
 }
 
 impl State {
@@ -98,7 +100,8 @@ impl ObjectStore for Store {
                 state.late.push((key, bytes));
                 return failed("the request timed out");
             }
-            state.objects.insert(key, bytes);
+            let replaced = state.objects.insert(key.clone(), bytes);
+            state.destroyed.extend(replaced.map(|bytes| (key, bytes)));
             Ok(())
         });
         let Some(link) = link else { return request };
@@ -132,7 +135,9 @@ impl ObjectStore for Store {
         self.request(move |state| {
             let is_partial = state.weather == Weather::Flaky && below(8) == 0;
             let is_spared = || is_partial && below(2) == 0;
-            state.objects.retain(|key, _| !key.starts_with(&prefix) || is_spared());
+            let deleted =
+                state.objects.extract_if(.., |key, _| key.starts_with(&prefix) && !is_spared());
+            state.destroyed.extend(deleted);
             if is_partial { failed("some objects were not deleted") } else { Ok(()) }
         })
     }
