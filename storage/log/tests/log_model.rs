@@ -9,9 +9,7 @@ use crate::scratch::Scratch;
 use bytes::Bytes;
 use proptest::prelude::*;
 use record::{BatchBuilder, Codec, ProducerFields};
-use storage::log::{
-    AbortedTransaction, Log, LogConfig, LogError, LogState, LogStore, ReadRequest, Retained,
-};
+use storage::log::{Log, LogConfig, LogError, LogState, LogStore, ReadRequest, Retained};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -288,34 +286,6 @@ fn deleted_files_are_removed_in_the_background() {
             runtime::time::sleep(std::time::Duration::from_millis(10)).await;
         }
         panic!("{:?} is still there", runtime::fs::read_dir(scratch.path()).await.unwrap());
-    });
-}
-
-#[test]
-fn aborted_transactions_are_found_across_segments_and_restarts() {
-    runtime::block_on(async {
-        let scratch = Scratch::new();
-        let store = store();
-        let dir = scratch.path().join("t-0");
-        let log = open(&store, &dir, small(), LogState::new(0, NOW));
-        let mut model = Model::default();
-        let mut expected = Vec::new();
-        for at in 0..20i64 {
-            let bytes = model.append(&[at, at], 300, Codec::None);
-            let aborted = AbortedTransaction {
-                producer_id: at,
-                first_offset: at * 2,
-                last_offset: at * 2 + 1,
-                last_stable_offset: at * 2 + 2,
-            };
-            expected.push(aborted);
-            log.append(&[bytes], &[aborted]).await.unwrap();
-        }
-        assert_eq!(log.aborted_transactions(0, 40).await.unwrap(), expected);
-        assert_eq!(log.aborted_transactions(9, 20).await.unwrap(), expected[4..10]);
-        let state = log.sync().await.unwrap();
-        let log = open(&store, &dir, small(), state);
-        assert_eq!(log.aborted_transactions(30, 40).await.unwrap(), expected[15..]);
     });
 }
 

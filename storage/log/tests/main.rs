@@ -5,6 +5,7 @@ mod compaction;
 mod compaction_corruption;
 mod compaction_cost;
 mod corruption;
+mod derived_files;
 mod idle_files;
 mod kafka_files;
 mod log_model;

@@ -148,6 +148,24 @@ fn a_scrub_rebuilds_indexes_that_are_missing_or_corrupt() {
 }
 
 #[test]
+fn a_lookup_by_timestamp_rebuilds_a_missing_or_truncated_time_index() {
+    runtime::block_on(async {
+        let written = Written::new().await;
+        let (name, last) = (written.name(1, "timeindex"), written.bases[2] - 3);
+        for length in [None, Some(0), Some(12), Some(17)] {
+            let change = |image: &mut Image| match length {
+                Some(length) => image.get_mut(&name).unwrap().truncate(length),
+                None => _ = image.remove(&name),
+            };
+            let log = written.open(change).await;
+            let found = log.offset_for_timestamp(last / 3).await.unwrap();
+            assert_eq!(found.map(|hit| hit.offset), Some(last), "{length:?}");
+            assert_eq!(take_image(&log.dir()).await, written.image, "{length:?}");
+        }
+    });
+}
+
+#[test]
 fn a_flipped_bit_in_an_offset_index_neither_fails_a_read_nor_skips_a_batch() {
     runtime::block_on(async {
         let written = Written::new().await;

@@ -15,15 +15,15 @@ use crate::model::everything;
 use crate::scratch::{Image, Scratch, put_image, take_image};
 
 /// A log, and everything that was written to it.
-struct Writer {
-    scratch: Scratch,
-    log: Rc<Log>,
+pub struct Writer {
+    pub scratch: Scratch,
+    pub log: Rc<Log>,
     open: OpenTransactions,
-    written: RepairChunk,
+    pub written: RepairChunk,
 }
 
 impl Writer {
-    fn new() -> Writer {
+    pub fn new() -> Writer {
         let scratch = Scratch::new();
         let log = open(&scratch.path().join("t-0"), LogState::new(0, NOW));
         Writer { scratch, log, open: OpenTransactions::default(), written: RepairChunk::default() }
@@ -40,20 +40,20 @@ impl Writer {
     }
 
     /// Writes one record; in a transaction unless `producer_id` is -1.
-    async fn record(&mut self, producer_id: i64, key: &str) {
+    pub async fn record(&mut self, producer_id: i64, key: &str) {
         let producer = ProducerFields { producer_id, producer_epoch: 0, base_sequence: 0 };
         let mut batch = BatchBuilder::new().producer(producer).transactional(producer_id >= 0);
         batch.push(NOW, Some(key.as_bytes()), Some(b"v"), &[]).expect("the record fits");
         self.append(batch.finish().expect("a batch").to_vec()).await;
     }
 
-    async fn end(&mut self, producer_id: i64, commit: bool) {
+    pub async fn end(&mut self, producer_id: i64, commit: bool) {
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
         self.append(marker.batch(producer_id, 1, NOW).expect("a batch")).await;
     }
 
     /// Writes enough to close the active segment, and checkpoints.
-    async fn fill(&mut self) -> LogState {
+    pub async fn fill(&mut self) -> LogState {
         for _ in 0..20 {
             self.record(-1, "filler").await;
         }
@@ -69,7 +69,7 @@ impl Writer {
     }
 
     /// The offsets below `end` that hold a record or a marker.
-    async fn offsets(&self, end: i64) -> Vec<i64> {
+    pub async fn offsets(&self, end: i64) -> Vec<i64> {
         let (mut found, mut offset) = (Vec::new(), 0);
         while offset < end {
             let read = self.log.read(everything(offset)).await.expect("read succeeds");
@@ -81,7 +81,7 @@ impl Writer {
         found
     }
 
-    async fn restart_after(&mut self, change: impl FnOnce(&mut Image)) {
+    pub async fn restart_after(&mut self, change: impl FnOnce(&mut Image)) {
         let (state, dir) = (self.fill().await, self.scratch.path().join("t-0"));
         let mut image = take_image(&dir).await;
         change(&mut image);
@@ -95,7 +95,7 @@ impl Writer {
         Ok(())
     }
 
-    async fn repair(&self, base_offset: i64) {
+    pub async fn repair(&self, base_offset: i64) {
         let repair = self.log.begin_repair(base_offset).await.expect("the log is readable");
         self.log.mark_checkpointed(&self.log.sync().await.expect("sync succeeds"));
         let source = async |at: Range<i64>| {
@@ -151,7 +151,7 @@ fn a_marker_expires_after_its_transaction_and_only_if_no_replica_needs_it() {
 }
 
 #[test]
-fn the_scrubber_finds_a_wrong_index_and_a_repair_replaces_it() {
+fn the_scrubber_rebuilds_a_wrong_index() {
     const INDEX: &str = "00000000000000000000.txnindex";
     runtime::block_on(async {
         // The last bytes of the producer id, the first offset and the last offset; or no file.
@@ -164,12 +164,10 @@ fn the_scrubber_finds_a_wrong_index_and_a_repair_replaces_it() {
                 None => drop(image.remove(INDEX)),
             };
             writer.restart_after(corrupt).await;
-            let error = writer.scrub_first_segment().await.unwrap_err();
-            assert_eq!(error.corrupt_segment(), Some(0), "{byte:?}: {error}");
-            writer.repair(0).await;
             writer.scrub_first_segment().await.unwrap();
-            let found = writer.log.aborted_transactions(0, 1).await.unwrap();
-            assert_eq!(found, writer.written.aborted);
+            let rebuilt = take_image(&writer.log.dir()).await.remove(INDEX).unwrap();
+            let fields = [1_i64, 0, 1, 2].map(i64::to_be_bytes).concat();
+            assert_eq!(rebuilt, [&[0, 0], &fields[..]].concat(), "{byte:?}");
         }
     });
 }
@@ -186,6 +184,22 @@ fn a_search_fails_if_the_segment_with_the_marker_is_missing() {
         let error = writer.log.aborted_transactions(0, 1).await.unwrap_err();
         writer.repair(error.corrupt_segment().unwrap()).await;
         assert_eq!(writer.log.aborted_transactions(0, 1).await.unwrap(), writer.written.aborted);
+    });
+}
+
+#[test]
+fn aborted_transactions_are_found_across_segments_and_restarts() {
+    runtime::block_on(async {
+        let mut writer = Writer::new();
+        for producer_id in 0..20 {
+            writer.record(producer_id, "k").await;
+            writer.end(producer_id, false).await;
+        }
+        let expected = writer.written.aborted.clone();
+        assert_eq!(writer.log.aborted_transactions(0, 40).await.unwrap(), expected);
+        assert_eq!(writer.log.aborted_transactions(9, 20).await.unwrap(), expected[4..10]);
+        writer.restart_after(|_| {}).await;
+        assert_eq!(writer.log.aborted_transactions(30, 40).await.unwrap(), expected[15..]);
     });
 }
 

@@ -2,8 +2,8 @@
 //! `UnifiedLog.collectAbortedTransactions`).
 //!
 //! A transaction is listed in the segment of its marker, so a search continues past the requested
-//! range until an entry shows that the range was stable. It fails at a missing segment, whose
-//! markers are unknown. Segments without an index cost no I/O after the first search.
+//! range until an entry shows that the range was stable. Segments without an index cost no I/O.
+//! Entries that this process did not derive are verified first (`txn_verification.rs`).
 
 use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
@@ -11,25 +11,48 @@ use std::ops::Range;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::Log;
-use super::read::{SEARCH_BYTES, SegmentReader};
+use super::read::SegmentReader;
 use super::replacement::SegmentSwap;
 use super::segment_check::missing_file;
 use super::txn_index::{AbortedTransaction, ENTRY_BYTES};
+use super::txn_index_rebuild::rebuild_txn_index;
+use super::txn_verification::{Verdict, verify};
 
 /// Entries per read of an index file.
 const BLOCK_ENTRIES: usize = 256;
+/// How often one lookup rebuilds the index of one segment. A rebuild starts from the evidence of
+/// the mismatch, and the next mismatch may reach further back.
+const REBUILDS_MAX: usize = 8;
 
 impl Log {
-    /// The aborted transactions that overlap `offset..offset_end`, in the order of their markers.
-    /// A transaction whose marker is not in the log yet is not among them.
-    pub async fn aborted_transactions(
+    /// The aborted transactions with a batch in `offset..offset_end`, in the order of their
+    /// markers. Others that overlap these offsets may be among them; one whose marker is not in the
+    /// log yet is not.
+    ///
+    /// # Errors
+    /// [`LogError::Corrupt`] if lost batches leave the outcome of such a transaction unknown.
+    pub fn aborted_transactions(
         &self,
         offset: i64,
         offset_end: i64,
-    ) -> Result<Vec<AbortedTransaction>, LogError> {
-        TxnIndexReader::of(self)
-            .aborted_from(|| offset.max(self.log_start_offset()), offset_end)
-            .await
+    ) -> LocalBoxFuture<'_, Result<Vec<AbortedTransaction>, LogError>> {
+        Box::pin(async move {
+            let (reader, mut rebuilt) = (TxnIndexReader::of(self), Vec::new());
+            loop {
+                let generation = SegmentSwap::of(self).generation().await?;
+                let start = self.log_start_offset();
+                let range = offset.max(start)..offset_end;
+                let found = reader.try_lookup(range, generation, &mut rebuilt).await;
+                // Segments that were replaced or deleted meanwhile make the search unreliable.
+                let was_deleted = found.is_err() && self.log_start_offset() > start;
+                if self.inner.borrow().generation == generation
+                    && !was_deleted
+                    && let Some(found) = found?
+                {
+                    return Ok(found);
+                }
+            }
+        })
     }
 }
 
@@ -44,29 +67,45 @@ impl<'a> TxnIndexReader<'a> {
         Self { log }
     }
 
-    /// Like [`Log::aborted_transactions`], from an offset that may precede the log start offset.
-    pub(super) async fn aborted_from(
+    /// Returns `None` if the lookup must be repeated. `rebuilt` lists the segments whose indexes
+    /// its earlier attempts have rebuilt.
+    async fn try_lookup(
         self,
-        offset: impl Fn() -> i64,
-        offset_end: i64,
-    ) -> Result<Vec<AbortedTransaction>, LogError> {
-        loop {
-            let generation = SegmentSwap::of(self.log).generation().await?;
-            let start = self.log.log_start_offset();
-            let found = self.search_aborted(offset()..offset_end).await;
-            // Segments that were replaced or deleted meanwhile make the search unreliable.
-            let was_deleted = found.is_err() && self.log.log_start_offset() > start;
-            if self.log.inner.borrow().generation == generation && !was_deleted {
-                return found;
+        range: Range<i64>,
+        generation: u64,
+        rebuilt: &mut Vec<i64>,
+    ) -> Result<Option<Vec<AbortedTransaction>>, LogError> {
+        let is_trusted = || self.log.inner.borrow().indexes.trust.covers(range.start);
+        if is_trusted() {
+            match self.search_aborted(&range, i64::MAX).await {
+                Err(error) if error.is_corruption() => self.log.inner.borrow_mut().forget_indexes(),
+                found if is_trusted() => return found.map(Some),
+                // The search has listed the directory again.
+                _ => {}
+            }
+        }
+        match verify(self.log, &range).await? {
+            Verdict::VerifiedUntil(until) => self.search_aborted(&range, until).await.map(Some),
+            Verdict::Invalid(base, mismatch) => {
+                if rebuilt.iter().filter(|it| **it == base).count() >= REBUILDS_MAX {
+                    return Err(self.invalid_txn_index(base, mismatch.reason()));
+                }
+                rebuilt.push(base);
+                rebuild_txn_index(self.log, base, mismatch, generation).await.map(|_| None)
             }
         }
     }
 
-    async fn search_aborted(self, range: Range<i64>) -> Result<Vec<AbortedTransaction>, LogError> {
+    /// Searches the entries whose markers lie before `until`.
+    async fn search_aborted(
+        self,
+        range: &Range<i64>,
+        until: i64,
+    ) -> Result<Vec<AbortedTransaction>, LogError> {
         let mut found = Vec::new();
         let mut at = range.start;
-        while at < self.log.end_offset() {
-            let place = SegmentReader::of(self.log).find(at).await?;
+        while at < self.log.end_offset().min(until) {
+            let place = SegmentReader::of(self.log).locate(at).await?;
             let mut is_stable = false;
             let visit = |entry: AbortedTransaction| {
                 if entry.first_offset < range.end {
@@ -75,11 +114,10 @@ impl<'a> TxnIndexReader<'a> {
                 is_stable = entry.last_stable_offset >= range.end;
                 !is_stable
             };
-            self.visit_txn_index(place.base_offset, at..place.end_offset, visit).await?;
+            self.visit_txn_index(place.base_offset, at..place.end_offset.min(until), visit).await?;
             if is_stable {
                 break;
             }
-            self.verify_segment_end(place.base_offset).await?;
             at = place.end_offset;
         }
         Ok(found)
@@ -98,6 +136,22 @@ impl<'a> TxnIndexReader<'a> {
         };
         self.visit_txn_index(base, offsets, collect).await?;
         Ok(entries)
+    }
+
+    /// Fails unless all entries of segment `base` are in order, which a search relies on.
+    pub(super) async fn check_order(self, base: i64) -> Result<(), LogError> {
+        let (mut next, mut is_ordered) = (base, true);
+        let follows = |entry: AbortedTransaction| {
+            is_ordered = entry.last_offset >= next;
+            next = entry.last_offset + 1;
+            is_ordered
+        };
+        self.visit_txn_index(base, i64::MIN..i64::MAX, follows).await?;
+        let end_offset = self.log.inner.borrow().segment_after(base);
+        match is_ordered && next <= end_offset.unwrap_or(self.log.end_offset()) {
+            true => Ok(()),
+            false => Err(self.invalid_txn_index(base, "entries are out of order".to_owned())),
+        }
     }
 
     /// Passes the entries of segment `base` whose markers are at `offsets` to `visit`, in order,
@@ -172,32 +226,5 @@ impl<'a> TxnIndexReader<'a> {
 
     pub(super) fn invalid_txn_index(self, base: i64, reason: String) -> LogError {
         LogError::Corrupt { file: self.log.path(base, FileKind::TxnIndex), position: 0, reason }
-    }
-
-    /// Fails if a closed segment is a placeholder, or if segments are missing after it.
-    async fn verify_segment_end(self, base: i64) -> Result<(), LogError> {
-        let (segment, place) = {
-            let inner = self.log.inner.borrow();
-            let Some(segment) = inner.closed_segment(base).filter(|it| !it.is_end_verified) else {
-                return Ok(());
-            };
-            (*segment, inner.place_of(inner.end_of(segment) - 1))
-        };
-        let last = place.end_offset - 1;
-        if segment.is_placeholder() {
-            return Err(SegmentReader::of(self.log).ends_before(&place, last));
-        }
-        match SegmentReader::of(self.log).scan_from(&place, last, SEARCH_BYTES).await {
-            Ok(None) => return Err(SegmentReader::of(self.log).ends_before(&place, last)),
-            Err(error) if !error.is_corruption() => return Err(error),
-            // Corrupt batches do not affect the index.
-            Ok(Some(_)) | Err(_) => {}
-        }
-        let mut inner = self.log.inner.borrow_mut();
-        let closed = inner.closed.as_deref_mut().unwrap_or_default();
-        if let Ok(at) = closed.binary_search_by_key(&base, |it| it.base_offset) {
-            closed[at].is_end_verified = true;
-        }
-        Ok(())
     }
 }

@@ -81,6 +81,20 @@ impl Log {
     }
 }
 
+/// Like [`Log::append`], for batches from another replica. A copy may have skipped batches,
+/// so `aborted` is verified before a lookup relies on it.
+pub async fn append_copied(
+    log: &Log,
+    batches: &[Bytes],
+    aborted: &[AbortedTransaction],
+) -> Result<Appended, LogError> {
+    if let Some(last) = batches.last() {
+        let end_offset = parse(last, log.end_offset())?.next_offset();
+        log.inner.borrow_mut().indexes.distrust_before(end_offset);
+    }
+    log.append(batches, aborted).await
+}
+
 /// Writes batches and placeholders to a log, and rolls its active segment.
 #[derive(Clone, Copy)]
 pub(super) struct SegmentWriter<'a> {
@@ -138,7 +152,6 @@ impl<'a> SegmentWriter<'a> {
                 max_timestamp: Some(active.last_time_entry),
                 written_ms: now_ms,
                 txn_index_bytes: active.txn_index_bytes.into(),
-                is_end_verified: true,
             };
             inner.closed.as_mut().expect("the log is prepared").push(closed);
             inner.state.closed_bytes += closed.bytes;

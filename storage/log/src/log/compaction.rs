@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use record::{BatchError, BatchHeader, BatchView, Decompressor, layout};
 
-use super::aborted::TxnIndexReader;
 use super::append::SegmentWriter;
 use super::cleaner_chunks::{Batch, Chunk};
 use super::cleaner_output::CleanerOutput;
@@ -180,11 +179,8 @@ impl<'a> Compactor<'a> {
         let (segments, is_corrupt) = self.log.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
         let end_offset = self.log.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
-        let start = segments[0].base_offset;
-        let aborted = TxnIndexReader::of(self.log).aborted_from(|| start, end_offset).await?;
+        let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
-        let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
-        let producers = self.scan_producers(&segments, &aborted, active_since_ms).await?;
         let map = self.build_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
         let (cleaned_offset, map) = (map.end_offset(), Arc::new(map));
         let delete_retention_ms = self.log.config().delete_retention_ms;
@@ -215,9 +211,7 @@ impl<'a> Compactor<'a> {
         self,
         segment: &ClosedSegment,
     ) -> Result<SegmentScan, LogError> {
-        let path = self.log.path(segment.base_offset, FileKind::Log);
-        let file = SegmentReader::of(self.log).open_segment(segment.base_offset).await?;
-        Ok(SegmentScan::new(file, path, 0, segment.bytes, READ_BYTES))
+        SegmentReader::of(self.log).scan(segment.base_offset, 0..segment.bytes, READ_BYTES).await
     }
 
     /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.

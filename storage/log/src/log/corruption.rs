@@ -13,8 +13,8 @@
 //!   is checked here; other corruption is detected when it is read.
 //! - Indexes are rebuilt up to the corruption. Producer state is rebuilt without the batches that
 //!   follow the corruption in the same segment.
-//! - A truncated transaction index is padded with an invalid entry. `read_committed` reads of that
-//!   range fail, because it is unknown which records were aborted.
+//! - A truncated transaction index is padded with an invalid entry, and its segment is rolled. The
+//!   next lookup or scrub rebuilds it (`txn_index_rebuild.rs`).
 //! - A corrupt compacted segment that waits to be swapped in (`.log.swap`) is swapped in as a
 //!   corrupt segment. Remaining old segments that begin after the corruption are kept.
 //! - An unreadable leader epoch checkpoint is reset.
@@ -107,10 +107,7 @@ impl DirRecovery<'_> {
         found: u64,
     ) -> Result<(), LogError> {
         let file = self.log.path(base, FileKind::TxnIndex);
-        tracing::error!(
-            file = %file.display(), expected, found,
-            "transaction index is truncated; read_committed reads fail with CORRUPT_MESSAGE"
-        );
+        tracing::warn!(file = %file.display(), expected, found, "transaction index is truncated");
         let entries = found - found % ENTRY_BYTES as u64;
         let mark = vec![Bytes::from_static(&NO_ENTRY)];
         self.log.write(base, FileKind::TxnIndex, entries, mark).await?;

@@ -63,6 +63,7 @@ impl Log {
         let mut inner = self.inner.borrow_mut();
         inner.state.closed_bytes += placeholder.bytes;
         inner.state.end_offset = offsets.end;
+        inner.indexes.distrust_before(offsets.end);
         inner.state.active = ActiveState::new(offsets.end, now_ms);
         if let Some(closed) = &mut inner.closed {
             closed.push(placeholder);
@@ -104,7 +105,6 @@ impl SegmentWriter<'_> {
             max_timestamp: None,
             written_ms,
             txn_index_bytes: 0,
-            is_end_verified: false,
         })
     }
 

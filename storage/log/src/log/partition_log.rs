@@ -23,6 +23,7 @@ use super::config::LogConfig;
 use super::error::LogError;
 use super::extents::WrittenAhead;
 use super::file_names::{FileKind, segment_path};
+use super::index_rebuild::IndexState;
 use super::leader_epochs::LeaderEpochs;
 use super::partition_metadata::TopicId;
 use super::producers::Producers;
@@ -52,8 +53,6 @@ pub(super) struct ClosedSegment {
     /// The modification time, used in place of a timestamp if the segment has none.
     pub written_ms: i64,
     pub txn_index_bytes: u64,
-    /// Its last batch is known to end where the next segment begins.
-    pub is_end_verified: bool,
 }
 
 /// The file position at which a sequential reader continues.
@@ -74,6 +73,7 @@ pub(super) struct Inner {
     pub pending: PendingIndexes,
     /// Oldest first; `None` until the directory was listed.
     pub closed: Option<Vec<ClosedSegment>>,
+    pub indexes: IndexState,
     pub epochs: Option<LeaderEpochs>,
     pub epochs_dirty: bool,
     /// The producer state at `state.end_offset`.
@@ -132,6 +132,8 @@ pub struct Log {
     pub(super) mutation: Semaphore,
     /// Held while closed segments are removed or replaced.
     pub(super) maintenance: Semaphore,
+    /// Held while a transaction index is rebuilt.
+    pub(super) rebuilding: Semaphore,
 }
 
 impl Log {
@@ -163,6 +165,7 @@ impl Log {
                 state,
                 pending: PendingIndexes::default(),
                 closed: None,
+                indexes: IndexState::new(state.end_offset),
                 epochs: None,
                 epochs_dirty: false,
                 producers,
@@ -192,6 +195,7 @@ impl Log {
             }),
             mutation: Semaphore::new(1),
             maintenance: Semaphore::new(1),
+            rebuilding: Semaphore::new(1),
         })
     }
 
@@ -308,6 +312,7 @@ impl Log {
         inner.hints = Box::default();
         if inner.dirty.is_empty() && !inner.epochs_dirty {
             inner.closed = None;
+            inner.forget_indexes();
             inner.epochs = None;
             // Makes lookups that are using the segment list retry.
             inner.generation += 2;

@@ -68,6 +68,21 @@ impl Log {
     }
 }
 
+/// Replaces the leader epochs with `known`, those of the partition, if their file was lost.
+/// Returns whether it did; the next sync writes the file.
+pub async fn restore_epochs(log: &Log, mut known: LeaderEpochs) -> Result<bool, LogError> {
+    let (stored, start) = (log.leader_epochs().await?, log.log_start_offset());
+    known.truncate_from_end(log.end_offset());
+    known.truncate_from_start(start);
+    if stored.epoch_of(start).is_some() || known.epoch_of(start).is_none() {
+        return Ok(false);
+    }
+    stored.entries().iter().for_each(|it| _ = known.assign(it.epoch, it.start_offset));
+    let mut inner = log.inner.borrow_mut();
+    (inner.epochs, inner.epochs_dirty) = (Some(known), true);
+    Ok(true)
+}
+
 /// Brings a log's directory to the state that its checkpoint records.
 #[derive(Clone, Copy)]
 pub(super) struct DirRecovery<'a> {
@@ -128,8 +143,18 @@ impl<'a> DirRecovery<'a> {
                 self.log.inner.borrow_mut().failed = Some(deleted.clone());
                 Err(deleted)
             }
-            _ => Ok(()),
+            DirOwner::Unknown => self.restore_owner_file().await,
+            DirOwner::Topic(_) | DirOwner::Unfinished => Ok(()),
         }
+    }
+
+    /// Writes `partition.metadata` if it was removed; the checkpoint shows who owns the directory.
+    async fn restore_owner_file(self) -> Result<(), LogError> {
+        let (path, text) = self.owner_file();
+        if !fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
+            fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
+        }
+        Ok(())
     }
 
     async fn create_dir(self) -> Result<(), LogError> {
@@ -260,8 +285,8 @@ impl<'a> DirRecovery<'a> {
                         is_corrupt = true;
                     }
                     FileKind::TxnIndex => {
+                        self.log.inner.borrow_mut().needs_roll = true;
                         self.pad_txn_index(base, expected, found).await?;
-                        is_corrupt = true;
                     }
                     _ => {
                         let file = self.log.path(base, kind);
@@ -342,7 +367,6 @@ impl<'a> DirRecovery<'a> {
                 txn_index_bytes: listing
                     .get(&(*base_offset, FileKind::TxnIndex))
                     .map_or(0, |it| it.bytes),
-                is_end_verified: false,
             })
             .collect();
         let first = closed.first().map_or(active, |segment| segment.base_offset);
@@ -353,6 +377,11 @@ impl<'a> DirRecovery<'a> {
             None => inner.state.log_start_offset = inner.state.log_start_offset.max(first),
         }
         inner.state.closed_bytes = closed.iter().map(|segment| segment.bytes).sum();
+        inner.forget_indexes();
+        let lacks = |base, kind| !listing.contains_key(&(base, kind));
+        inner.indexes.unindexed = (closed.iter().map(|segment| segment.base_offset))
+            .filter(|base| lacks(*base, FileKind::Index) || lacks(*base, FileKind::TimeIndex))
+            .collect();
         inner.closed = Some(closed);
         Ok(())
     }

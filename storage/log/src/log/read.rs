@@ -8,6 +8,8 @@
 //! does not cover the base offset; a wrong one is detected when the batch overlaps a neighbour or
 //! falls outside its segment.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView, layout};
@@ -15,6 +17,7 @@ use runtime::Mutant;
 
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::index_rebuild::rebuild_if_unindexed;
 use super::index_search::offset_entry_for;
 use super::offset_index;
 use super::partition_log::{Hint, Inner, Log};
@@ -148,8 +151,15 @@ impl<'a> SegmentReader<'a> {
         Ok(())
     }
 
-    /// The segment that holds `offset`, which lies before the end.
+    /// Like [`SegmentReader::locate`], for a caller that reads the segment.
     pub(super) async fn find(self, offset: i64) -> Result<Place, LogError> {
+        let place = self.locate(offset).await?;
+        rebuild_if_unindexed(self.log, place.base_offset).await?;
+        Ok(place)
+    }
+
+    /// The segment that holds `offset`, which lies before the end.
+    pub(super) async fn locate(self, offset: i64) -> Result<Place, LogError> {
         let needs_listing = {
             let inner = self.log.inner.borrow();
             inner.closed.is_none() && offset < inner.state.active.base_offset
@@ -196,6 +206,17 @@ impl<'a> SegmentReader<'a> {
             }
         }
         Ok(found.map(|header| (scan, header)))
+    }
+
+    /// A cursor over these bytes of segment `base`.
+    pub(super) async fn scan(
+        self,
+        base: i64,
+        bytes: Range<u64>,
+        read_bytes: usize,
+    ) -> Result<SegmentScan, LogError> {
+        let (file, path) = (self.open_segment(base).await?, self.log.path(base, FileKind::Log));
+        Ok(SegmentScan::new(file, path, bytes.start, bytes.end, read_bytes))
     }
 
     /// The position in the segment file to start scanning from.

@@ -128,6 +128,7 @@ impl Repair<'_> {
                     log.inner.borrow_mut().replace(&[], segment);
                 }
                 SegmentSwap::of(log).swap_in(&[replaced], written).await?;
+                log.inner.borrow_mut().indexes.distrust_before(*end_offset);
                 bytes += written.bytes;
             }
             log.inner.borrow_mut().corrupted.take_if(|corrupted| *corrupted == base);

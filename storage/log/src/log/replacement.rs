@@ -86,7 +86,6 @@ impl<'a> SegmentSwap<'a> {
             max_timestamp: Some(cleaned.active.last_time_entry),
             written_ms,
             txn_index_bytes,
-            is_end_verified: true,
         })
     }
 
@@ -185,7 +184,7 @@ async fn rename(from: &PathBuf, to: &PathBuf) -> Result<(), LogError> {
 }
 
 /// Keeps the generation odd until dropped, so that concurrent reads retry.
-struct Replacement<'a> {
+pub(super) struct Replacement<'a> {
     log: &'a Log,
     done: bool,
 }
@@ -194,6 +193,13 @@ impl Replacement<'_> {
     fn begin(log: &Log) -> Replacement<'_> {
         log.inner.borrow_mut().generation += 1;
         Replacement { log, done: false }
+    }
+
+    /// For one atomic rename, which leaves nothing to complete.
+    pub fn of_one_file(log: &Log) -> Replacement<'_> {
+        let mut replacement = Replacement::begin(log);
+        replacement.done = true;
+        replacement
     }
 }
 
@@ -267,6 +273,8 @@ impl Inner {
         let before: u64 = group.iter().map(|segment| segment.bytes).sum();
         self.state.closed_bytes = self.state.closed_bytes - before + cleaned.bytes;
         self.hints = Default::default();
+        self.indexes.unindexed.remove(&cleaned.base_offset);
+        self.indexes.last_rebuild = None;
         self.scrubbed_segment.take_if(|base| bases.contains(base));
         self.dirty.retain(|(base, kind), _| {
             *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)

@@ -1,4 +1,4 @@
-//! Verifies one segment in small steps: checksums, offsets, and the indexes of a closed segment.
+//! Verifies one segment in small steps: checksums, offsets and indexes. Rebuilds invalid indexes.
 //!
 //! The caller sets the pace. A scrub holds no lock between steps, so appends, retention and
 //! compaction continue; it ends without a finding if its segment is replaced or deleted. It uses a
@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs::{File, OpenOptions};
 
 use super::aborted::TxnIndexReader;
 use super::active_segment::PendingIndexes;
@@ -17,11 +17,14 @@ use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_check::IndexCheck;
+use super::index_rebuild::replace_indexes;
 use super::partition_log::Log;
 use super::read::SegmentReader;
+use super::replacement::SegmentSwap;
 use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
 use super::segment_scan::SegmentScan;
-use super::txn_index_check::TxnIndexCheck;
+use super::txn_index_check::{Mismatch, TxnIndexCheck};
+use super::txn_index_rebuild::rebuild_txn_index;
 
 /// A step reads about this much, or one batch if that is larger.
 pub const SCRUB_STEP_BYTES: u64 = 128 << 10;
@@ -56,6 +59,8 @@ struct Cursor {
     /// Present for a closed segment that is read from its first batch.
     indexes: Option<IndexCheck>,
     txn_index: TxnIndexCheck,
+    /// The first fault of the transaction index.
+    mismatch: Option<Mismatch>,
 }
 
 impl Log {
@@ -125,9 +130,7 @@ impl SegmentScrub<'_> {
                 cursor.scan.skip(&header);
             } else if let Some((_, batch)) = cursor.scan.next_verified().await? {
                 let checked = cursor.txn_index.accept(&header, &batch);
-                checked.map_err(|reason| {
-                    TxnIndexReader::of(self.log).invalid_txn_index(self.base_offset, reason)
-                })?;
+                cursor.mismatch = cursor.mismatch.or(checked.err());
             }
             if let Some(indexes) = &mut cursor.indexes {
                 indexes.accept(&header);
@@ -149,6 +152,14 @@ impl SegmentScrub<'_> {
         if let Some(rebuilt) = cursor.indexes.and_then(IndexCheck::finish) {
             step.rebuilt_indexes = self.replace_indexes(rebuilt).await?;
         }
+        if let Some(mismatch) = cursor.mismatch {
+            let generation = SegmentSwap::of(self.log).generation().await?;
+            step.rebuilt_indexes |= self.is_current()
+                && rebuild_txn_index(self.log, self.base_offset, mismatch, generation).await?;
+        }
+        let is_continued = self.is_closed && cursor.txn_index.first_unstable_offset().is_some();
+        self.log.inner.borrow_mut().indexes.last_scrub =
+            is_continued.then(|| Box::new((self.offsets.end, cursor.txn_index)));
         Ok(ScrubStep { is_done: true, ..step })
     }
 
@@ -174,11 +185,22 @@ impl SegmentScrub<'_> {
         let file = Rc::new(file);
         let read_bytes = SCRUB_STEP_BYTES as usize;
         let scan = SegmentScan::new(file.clone(), path, position, self.bytes, read_bytes);
-        let txn_index = TxnIndexCheck::new(
-            TxnIndexReader::of(log).txn_entries(base, self.offsets.clone()).await?,
-        );
+        let last_scrub = log.inner.borrow_mut().indexes.last_scrub.take();
+        let continued = last_scrub.filter(|last| last.0 == self.offsets.start);
+        let (mut txn_index, mut mismatch) = (continued.map(|it| it.1).unwrap_or_default(), None);
+        let reader = TxnIndexReader::of(log);
+        let listed = async {
+            reader.check_order(base).await?;
+            reader.txn_entries(base, self.offsets.clone()).await
+        };
+        match listed.await {
+            Err(error) if error.is_corruption() => {
+                mismatch = Some(Mismatch::at(self.offsets.start))
+            }
+            listed => txn_index.list(&listed?),
+        }
         let offsets = OffsetCheck::new(base..self.offsets.end);
-        Ok(Cursor { file, scan, offsets, indexes, txn_index })
+        Ok(Cursor { file, scan, offsets, indexes, txn_index, mismatch })
     }
 
     async fn read(&self, kind: FileKind) -> Result<Bytes, LogError> {
@@ -187,24 +209,7 @@ impl SegmentScrub<'_> {
 
     /// Returns false if the segment is busy or gone; the next pass checks it again.
     async fn replace_indexes(&self, rebuilt: PendingIndexes) -> Result<bool, LogError> {
-        let (log, base) = (self.log, self.base_offset);
-        let Some(_maintenance) = log.maintenance.try_acquire(1) else { return Ok(false) };
-        let _permit = log.lock().await?;
-        // After a crash a segment that no checkpoint knows as closed is the active one again.
-        if !self.is_current() || base >= log.inner.borrow().checkpointed_base {
-            return Ok(false);
-        }
-        for (kind, bytes) in
-            [(FileKind::Index, rebuilt.index), (FileKind::TimeIndex, rebuilt.time_index)]
-        {
-            let path = log.path(base, kind);
-            fs::write_atomic(&path, &bytes).await.map_err(LogError::io("write", &path))?;
-        }
-        log.store.files.close_segment(log.id, base);
-        let mut inner = log.inner.borrow_mut();
-        if let Some(segment) = inner.closed.iter_mut().flatten().find(|it| it.base_offset == base) {
-            segment.max_timestamp = None;
-        }
-        Ok(true)
+        let Some(_maintenance) = self.log.maintenance.try_acquire(1) else { return Ok(false) };
+        replace_indexes(self.log, self.base_offset, rebuilt, || self.is_current()).await
     }
 }

@@ -6,6 +6,7 @@ use record::{BatchError, BatchHeader, BatchView, Decompressor};
 use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::index_rebuild::{rebuild_if_unindexed, verified_largest_timestamp};
 use super::index_search::time_entry_for;
 use super::partition_log::Log;
 use super::read::SegmentReader;
@@ -110,10 +111,10 @@ impl<'a> TimeSearch<'a> {
                 .collect()
         };
         for base in unknown {
+            rebuild_if_unindexed(self.log, base).await?;
             let Some(last) = self.last_time_entry(base).await? else { continue };
-            let mut inner = self.log.inner.borrow_mut();
-            let mut closed = inner.closed.iter_mut().flatten();
-            if let Some(segment) = closed.find(|segment| segment.base_offset == base) {
+            let last = verified_largest_timestamp(self.log, base, last).await?;
+            if let Some(segment) = self.log.inner.borrow_mut().closed_segment_mut(base) {
                 segment.max_timestamp = Some(last);
             }
         }

@@ -1,7 +1,7 @@
 //! Finds the segments that compaction must skip: corrupt closed segments and all before them.
 //!
-//! The keys of lost records are unknown, and with a corrupt transaction index it is unknown which
-//! earlier records were aborted. Those segments are left unchanged, so that reads keep reporting
+//! The keys of lost records are unknown, and so is the outcome of an earlier transaction whose
+//! marker was among them. Those segments are left unchanged, so that reads keep reporting
 //! the corruption (`corruption.rs`). Later segments are compacted among themselves, or the log
 //! would grow without bound. Their tombstones are retained, since the records they delete may
 //! precede the corruption. Normal compaction resumes when the corrupt segment is repaired
@@ -30,18 +30,43 @@ impl Log {
 }
 
 impl Compactor<'_> {
+    /// Returns the aborted transactions of `segments`, which end at `end_offset`, and the result
+    /// of [`Compactor::scan_producers`].
+    pub(super) async fn scan_transactions(
+        self,
+        segments: &[ClosedSegment],
+        end_offset: i64,
+        now_ms: i64,
+    ) -> Result<(Vec<AbortedTransaction>, BTreeMap<i64, i64>), LogError> {
+        let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
+        let scan = async || {
+            let aborted =
+                self.log.aborted_transactions(segments[0].base_offset, end_offset).await?;
+            let producers = self.scan_producers(segments, &aborted, active_since_ms).await?;
+            Ok::<_, LogError>((aborted, producers))
+        };
+        match scan().await {
+            // If a trusted index is at fault, the second lookup rebuilds it.
+            Err(error) if error.is_corruption() => self.log.inner.borrow_mut().forget_indexes(),
+            scanned => return scanned,
+        }
+        scan().await
+    }
+
     /// Returns the last batch of each producer active since `active_since_ms`; compaction keeps its
     /// header to preserve the sequence. An abort that is missing from `aborted` is reported as
     /// corruption. So is a segment that ends before the next one begins: merging the two would hide
     /// the missing records permanently.
-    pub(super) async fn scan_producers(
+    async fn scan_producers(
         self,
         segments: &[ClosedSegment],
         aborted: &[AbortedTransaction],
         active_since_ms: i64,
     ) -> Result<BTreeMap<i64, i64>, LogError> {
-        let mut last = BTreeMap::new();
-        let mut index = TxnIndexCheck::new(aborted.to_vec());
+        let (mut last, mut index) = (BTreeMap::new(), TxnIndexCheck::default());
+        // The outcome of deleted records does not matter: they supersede only deleted ones.
+        let log_start = self.log.log_start_offset();
+        index.list(&aborted[aborted.partition_point(|it| it.last_offset < log_start)..]);
         for segment in segments {
             let mut scan = self.scan_closed(segment).await?;
             let end_offset = self.log.inner.borrow().end_of(segment);
@@ -52,10 +77,12 @@ impl Compactor<'_> {
                     true => scan.peek(header.size).await?,
                     false => Bytes::new(),
                 };
-                let checked = index.accept(&header, &marker);
-                checked.map_err(|reason| {
-                    TxnIndexReader::of(self.log).invalid_txn_index(segment.base_offset, reason)
-                })?;
+                if header.last_offset() >= log_start {
+                    index.accept(&header, &marker).map_err(|mismatch| {
+                        let index = TxnIndexReader::of(self.log);
+                        index.invalid_txn_index(segment.base_offset, mismatch.reason())
+                    })?;
+                }
                 if header.has_producer_id() && header.max_timestamp >= active_since_ms {
                     let known = last.entry(header.producer_id).or_insert((-1, -1));
                     // A marker matters only if it begins an epoch.
