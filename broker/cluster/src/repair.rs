@@ -201,7 +201,7 @@ impl Repairer<'_> {
             return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
         }
         sleep(began.elapsed() * PAUSE).await;
-        let aborted = self.shard.replicas.aborts().for_copy(partition, &copied).await?;
+        let aborted = self.shard.replicas.aborts().for_copy(partition, &copied).await;
         Ok(RepairChunk {
             batches: copied.drain().into_iter().map(|(_, batch)| batch).collect(),
             aborted,

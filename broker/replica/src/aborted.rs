@@ -2,7 +2,8 @@
 //!
 //! Lives on: the shard that owns the partition. Recent aborts are in memory, older ones in the
 //! transaction indexes of the segments or of the spill log. If those cannot be read, another
-//! replica is asked. A read without transactional batches needs no lookup.
+//! replica is asked. A read without transactional batches needs no lookup, and one that reaches a
+//! transaction whose outcome is lost ends before it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,12 +11,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use metadata::PartitionId;
+use record::BatchHeader;
 use runtime::Mutant;
 use storage::log::AbortedTransaction;
 
 use crate::copy_buffer::CopyBuffer;
-use crate::copy_error::CopyError;
-use crate::read::ReadError;
+use crate::read::{Read, ReadError};
 use crate::shard::{Partition, ReplicaShard};
 
 /// A request for the aborted transactions that overlap some offsets.
@@ -27,6 +28,14 @@ pub struct AbortQuery {
     pub must_be_stable: bool,
 }
 
+impl AbortQuery {
+    /// The query for the transactional `batches` of a read from `offset` on, if it has any.
+    fn for_batches(offset: i64, batches: &[BatchHeader]) -> Option<AbortQuery> {
+        let offsets = batches.first()?.base_offset.max(offset)..batches.last()?.next_offset();
+        Some(AbortQuery { offsets, must_be_stable: true })
+    }
+}
+
 /// Looks up aborted transactions.
 #[derive(Clone, Copy)]
 pub struct AbortLookup<'a> {
@@ -34,7 +43,8 @@ pub struct AbortLookup<'a> {
 }
 
 impl AbortLookup<'_> {
-    /// The aborted transactions that have a batch among `records`, which were read from `offset` on.
+    /// Sets the aborted transactions that have a batch in `read`, which was read from `offset` on.
+    /// Shortens the read if only its first batches have known outcomes.
     ///
     /// Others are left out: a consumer skips a producer's batches until it sees the abort marker,
     /// which may be missing from records that another replica has supplied and compacted.
@@ -42,64 +52,64 @@ impl AbortLookup<'_> {
         self,
         partition: &Partition,
         offset: i64,
-        records: &[Bytes],
-    ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let batches = records.iter().flat_map(|bytes| record::batches(bytes).map_while(Result::ok));
-        let (mut present, mut offsets) = (BTreeSet::new(), None::<Range<i64>>);
-        for header in batches.map(|batch| batch.header).filter(|header| header.is_transactional()) {
-            present.insert((header.producer_id, header.base_offset));
-            offsets.get_or_insert(header.base_offset.max(offset)..0).end = header.next_offset();
-        }
-        let Some(offsets) = offsets else { return Ok(Vec::new()) };
-        let query = AbortQuery { offsets, must_be_stable: true };
-        let mut aborted = match self.in_replica(partition, &query).await {
+        read: &mut Read,
+    ) -> Result<(), ReadError> {
+        let batches = read.records.iter().flat_map(headers);
+        let mut batches: Vec<_> = batches.filter(BatchHeader::is_transactional).collect();
+        let Some(query) = AbortQuery::for_batches(offset, &batches) else { return Ok(()) };
+        let mut found = match self.in_replica(partition, &query).await {
             Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                self.shard.events().aborted_elsewhere(partition.id, query, failed).await?
+                self.shard.events().aborted_elsewhere(partition.id, query, failed).await
             }
-            found => found?,
+            found => found,
         };
+        let mut aborted = loop {
+            let failed = match found {
+                Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => failed,
+                found => break found?,
+            };
+            // The next fetch continues after this half, so a consumer reaches the exact offset.
+            let half = batches.len() / 2;
+            truncate(read, batches[half].base_offset);
+            batches.truncate(half);
+            found = match AbortQuery::for_batches(offset, &batches) {
+                Some(query) => self.in_replica(partition, &query).await.map_err(|_| failed),
+                None if read.bytes > 0 => Ok(Vec::new()),
+                None => return Err(failed),
+            };
+        };
+        let present: BTreeSet<_> =
+            batches.iter().map(|it| (it.producer_id, it.base_offset)).collect();
         aborted.retain(|it| {
             let mut own = present.range((it.producer_id, it.first_offset)..);
             own.next().is_some_and(|batch| *batch <= (it.producer_id, it.last_offset))
         });
-        Ok(aborted)
+        read.aborted = aborted;
+        Ok(())
     }
 
-    /// The index entries for the abort markers that `copied` holds.
-    ///
-    /// # Errors
-    /// No replica has them, and they cannot be derived from the batches.
+    /// The index entries for the abort markers that `copied` holds. They may lack a transaction
+    /// that began before the copy, which the log makes up for (`storage::log::append_copied`).
     pub async fn for_copy(
         self,
         partition: &Partition,
         copied: &CopyBuffer,
-    ) -> Result<Vec<AbortedTransaction>, CopyError> {
+    ) -> Vec<AbortedTransaction> {
         let Some(offsets) = copied.abort_markers().filter(|_| !Mutant::CopyForgetsAborts.is_on())
         else {
-            return Ok(Vec::new());
+            return Vec::new();
         };
-        let query = AbortQuery { offsets: offsets.clone(), must_be_stable: false };
+        let query = AbortQuery { offsets, must_be_stable: false };
         // An offline replica copies from its own spill log. Any other local index is being replaced.
         let spilled = match partition.is_offline() {
             true => self.in_replica(partition, &query).await,
             false => Err(ReadError::Storage),
         };
-        let found = match spilled {
-            Err(failed) => {
-                self.shard.events().aborted_elsewhere(partition.id, query.clone(), failed).await
-            }
-            found => found,
+        let listed = match spilled {
+            Err(failed) => self.shard.events().aborted_elsewhere(partition.id, query, failed).await,
+            listed => listed,
         };
-        let found = match (found, copied.derived_aborts()) {
-            (Err(_), Some(derived)) => Ok(derived.to_vec()),
-            (Err(_), None) => self.in_replica(partition, &query).await,
-            (found, _) => found,
-        };
-        let unknown =
-            |error| CopyError::Invalid(format!("no transaction index for {offsets:?}: {error}"));
-        let mut found = found.map_err(unknown)?;
-        found.retain(|aborted| offsets.contains(&aborted.last_offset));
-        Ok(found)
+        copied.index_entries(&listed.unwrap_or_default())
     }
 
     /// Serves another replica's query from this replica alone.
@@ -159,4 +169,19 @@ impl AbortLookup<'_> {
         found.extend(listed);
         Ok(found)
     }
+}
+
+fn headers(records: &Bytes) -> impl Iterator<Item = BatchHeader> {
+    record::batches(records).map_while(Result::ok).map(|batch| batch.header)
+}
+
+/// Drops the batches from `end_offset` on.
+fn truncate(read: &mut Read, end_offset: i64) {
+    for records in &mut read.records {
+        let kept = headers(records).take_while(|header| header.base_offset < end_offset);
+        let bytes = kept.map(|header| header.size).sum();
+        records.truncate(bytes);
+    }
+    read.records.retain(|records| !records.is_empty());
+    (read.bytes, read.has_more) = (read.records.iter().map(Bytes::len).sum(), true);
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use record::{BatchBuilder, BatchError, BatchHeader, BatchView, EndTxnMarker};
-use storage::log::{AbortedTransaction, OpenTransactions};
+use storage::log::{AbortedTransaction, OpenTransactions, TxnIndexCheck};
 
 use crate::partition::PartitionState;
 
@@ -23,24 +23,22 @@ pub struct CopyBuffer {
     epoch: i32,
     batches: Vec<(BatchHeader, Bytes)>,
     bytes: usize,
-    /// The open transactions at `end`, if those at the start of the copy are known.
-    open: Option<OpenTransactions>,
-    /// The index entries that follow from `open`.
-    derived: Vec<AbortedTransaction>,
+    /// The transactions that are known to be open at `written`.
+    open: OpenTransactions,
 }
 
 impl CopyBuffer {
     /// An empty buffer that starts at the partition's high watermark.
     pub fn after(state: &PartitionState) -> CopyBuffer {
         let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
-        let open = Some(state.transactions.open().clone());
+        let open = state.transactions.open().clone();
         CopyBuffer { open, ..CopyBuffer::at(state.high_watermark(), epoch) }
     }
 
     /// An empty buffer that starts at offset `end`, in leader epoch `epoch`.
     pub fn at(end: i64, epoch: i32) -> CopyBuffer {
-        let (batches, derived) = Default::default();
-        CopyBuffer { end, written: end, epoch, batches, bytes: 0, open: None, derived }
+        let (batches, open) = Default::default();
+        CopyBuffer { end, written: end, epoch, batches, bytes: 0, open }
     }
 
     /// Appends the whole batches of `bytes` that are below `limit` and not yet present.
@@ -82,7 +80,6 @@ impl CopyBuffer {
         self.end = header.last_offset() + 1;
         self.epoch = header.partition_leader_epoch;
         self.bytes += batch.len();
-        self.derived.extend(self.open.as_mut().and_then(|open| open.apply(&header, &batch)));
         self.batches.push((header, batch));
     }
 
@@ -96,10 +93,12 @@ impl CopyBuffer {
         Some(first.base_offset..last.next_offset())
     }
 
-    /// The index entries of those markers according to this replica's own state. They are wrong if
-    /// an earlier copy skipped corrupt batches of the same transactions.
-    pub(crate) fn derived_aborts(&self) -> Option<&[AbortedTransaction]> {
-        self.open.is_some().then_some(&self.derived)
+    /// The index entries of those markers. `listed`, from another replica, adds where transactions
+    /// began before the copy did. It does not decide: that replica may hold other batches.
+    pub(crate) fn index_entries(&self, listed: &[AbortedTransaction]) -> Vec<AbortedTransaction> {
+        let mut check = TxnIndexCheck::after(self.open.clone());
+        check.list(listed);
+        self.batches.iter().filter_map(|(header, batch)| check.entry_for(header, batch)).collect()
     }
 
     /// Leader epoch of the last batch.
@@ -115,7 +114,7 @@ impl CopyBuffer {
     /// Removes and returns the batches to write.
     pub fn drain(&mut self) -> Vec<(BatchHeader, Bytes)> {
         (self.bytes, self.written) = (0, self.end);
-        self.derived.clear();
+        self.batches.iter().for_each(|(header, batch)| _ = self.open.apply(header, batch));
         std::mem::take(&mut self.batches)
     }
 }
@@ -140,6 +139,30 @@ mod tests {
         assert_eq!((view.header.base_offset, view.header.last_offset()), (40, 42));
         assert_eq!(view.header.partition_leader_epoch, 7);
         assert_eq!(view.records().unwrap().count(), 0);
+    }
+
+    #[test]
+    fn the_index_entries_describe_the_copied_batches_whatever_another_replica_lists() {
+        let producer =
+            record::ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: 0 };
+        let mut data = BatchBuilder::new().base_offset(10).producer(producer).transactional(true);
+        data.push(0, None, Some(b"v"), &[]).unwrap();
+        let mut abort =
+            EndTxnMarker { commit: false, coordinator_epoch: 0 }.batch(7, 0, 0).unwrap();
+        record::stamp(&mut abort, 11, 0);
+        let mut copied = CopyBuffer::at(10, 0);
+        copied.take(&Bytes::copy_from_slice(data.finish().unwrap()), 12).unwrap();
+        copied.drain();
+        copied.take(&Bytes::from(abort), 12).unwrap();
+        let from = |first_offset| AbortedTransaction {
+            producer_id: 7,
+            first_offset,
+            last_offset: 11,
+            last_stable_offset: 12,
+        };
+        assert_eq!(copied.index_entries(&[]), [from(10)]);
+        assert_eq!(copied.index_entries(&[from(11)]), [from(10)]);
+        assert_eq!(copied.index_entries(&[from(4)]), [from(4)], "it began before the copy");
     }
 
     #[test]

@@ -266,8 +266,7 @@ impl PartitionReader<'_> {
             && partition.state.borrow().transactions.may_have_aborts_from(part.offset.0)
         {
             // Boxed to keep the future of every fetch small.
-            let aborted = self.shard.aborts().for_fetch(&partition, part.offset.0, &read.records);
-            read.aborted = Box::pin(aborted).await?;
+            Box::pin(self.shard.aborts().for_fetch(&partition, part.offset.0, &mut read)).await?;
         }
         partition.load.count_out(read.bytes);
         Ok(read)

@@ -14,7 +14,7 @@ use std::time::Duration;
 use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
-use storage::log::{LogError, SegmentScrub};
+use storage::log::{LogError, SegmentScrub, restore_epochs};
 
 use crate::shard::{Partition, ReplicaShard};
 
@@ -106,6 +106,14 @@ impl Scrubber {
             if let Err(error) = self.scrub_segment(partition, scrub).await {
                 self.report(partition, &error);
                 sleep(self.rate.pause_after(0)).await;
+            }
+        }
+        if end_offset > 0 && self.may_scrub(partition) {
+            let epochs = partition.state.borrow().epochs.clone();
+            match restore_epochs(&partition.log, epochs).await {
+                Ok(true) => self.shard.segment_flush.schedule_checkpoint(),
+                Ok(false) => {}
+                Err(error) => self.report(partition, &error),
             }
         }
     }

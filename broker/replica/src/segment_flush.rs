@@ -204,7 +204,7 @@ impl Flusher<'_> {
         partition: &Rc<Partition>,
         copied: &mut CopyBuffer,
     ) -> Result<(), CopyError> {
-        let aborted = self.shard.aborts().for_copy(partition, copied).await?;
+        let aborted = self.shard.aborts().for_copy(partition, copied).await;
         let batches = copied.drain();
         if batches.is_empty() {
             return Ok(());
@@ -215,7 +215,7 @@ impl Flusher<'_> {
         }
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
         let log = partition.flush_log();
-        let stored = log.append(&batches, &aborted).await;
+        let stored = storage::log::append_copied(&log, &batches, &aborted).await;
         // The append may have stored only some of the batches.
         let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
-use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest};
+use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest, append_copied};
 
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
@@ -218,9 +218,9 @@ async fn extend(shard: &Rc<ReplicaShard>, partition: &Partition) -> Result<(), C
                 shard.events().fetch_from_peers(partition.id, &mut copied, spill_start).await?;
         }
     }
-    let aborted = shard.aborts().for_copy(partition, &copied).await?;
+    let aborted = shard.aborts().for_copy(partition, &copied).await;
     let batches: Vec<_> = copied.drain().into_iter().map(|(_, batch)| batch).collect();
-    log.append(&batches, &aborted).await?;
+    append_copied(log, &batches, &aborted).await?;
     if let Some(until) = corrupt_until {
         tracing::error!(
             dir = %log.dir().display(), offsets = ?(copied.end..until),
