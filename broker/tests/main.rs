@@ -67,4 +67,5 @@ mod surroundings;
 mod tiered;
 mod tombstones;
 mod transaction_coordinator;
+mod transaction_outcomes;
 mod upgrade;

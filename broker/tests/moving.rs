@@ -55,7 +55,7 @@ impl Written {
     }
 }
 
-fn place(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
+pub fn place(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
     let wanted: Vec<Assigned> = (0..)
         .zip(lists)
         .map(|(partition, replicas)| Assigned {
@@ -67,7 +67,7 @@ fn place(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
     eventually("the reassignment is accepted", || cluster.client().reassign(&wanted).ok());
 }
 
-fn wait_placed(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
+pub fn wait_placed(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
     eventually("all partitions have their target replicas", || {
         let mut client = Client::connect(&cluster.bootstrap()).ok()?;
         let there: Vec<Vec<i32>> =

@@ -12,6 +12,7 @@ use crate::partition::{PartitionState, ProducerStates};
 use crate::purge::StoredPurge;
 
 const SHARD_MOVES_TAG: u16 = 6;
+const ADDED_BY_TAG: u16 = 7;
 const REMOTE_TAG: u16 = 1;
 const PURGE_TAG: u16 = 20;
 
@@ -25,6 +26,9 @@ pub(crate) struct PartitionExtra {
     /// [`PartitionState::shard_moves`]; omitted while it is 0.
     #[serde(skip)]
     pub shard_moves: u64,
+    /// [`PartitionState::added_by`]; a tagged field.
+    #[serde(skip)]
+    pub added_by: Option<u64>,
     /// A tagged field.
     #[serde(skip)]
     pub drives: Option<ReplicaDrives>,
@@ -46,6 +50,7 @@ impl PartitionExtra {
             epochs: epochs.collect(),
             producers: state.producers.snapshot(end),
             shard_moves: state.shard_moves,
+            added_by: state.added_by,
             drives: None,
             remote: state.remote.clone(),
             purge: state.purge.stored(),
@@ -60,6 +65,9 @@ impl PartitionExtra {
         if self.shard_moves > 0 {
             extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
         }
+        if let Some(reassignment) = &self.added_by {
+            extensions = extensions.with(ADDED_BY_TAG, reassignment);
+        }
         if let Some(remote) = &self.remote {
             extensions = extensions.with(REMOTE_TAG, remote);
         }
@@ -72,6 +80,7 @@ impl PartitionExtra {
     pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
         let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
         extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
+        extra.added_by = extensions.take(ADDED_BY_TAG)?;
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.remote = extensions.take(REMOTE_TAG)?;
         extra.purge = extensions.take(PURGE_TAG)?;
@@ -79,17 +88,20 @@ impl PartitionExtra {
         Ok(extra)
     }
 
+    /// Decodes the blob of an online or offline replica.
+    pub fn decode_any(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
+        let offline = OfflineCheckpoint::decode(blob)?;
+        PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra))
+    }
+
     /// The moves between shards in the blob of an online or offline replica.
     pub fn shard_moves_of(blob: &[u8]) -> u64 {
-        let offline = OfflineCheckpoint::decode(blob).ok().flatten();
-        let extra = PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra));
-        extra.map_or(0, |extra| extra.shard_moves)
+        PartitionExtra::decode_any(blob).map_or(0, |extra| extra.shard_moves)
     }
 
     /// Checks that a partition can be opened from the blob of an online or offline replica.
     pub fn check(blob: &[u8]) -> Result<(), FormatError> {
-        let offline = OfflineCheckpoint::decode(blob)?;
-        let extra = PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra))?;
+        let extra = PartitionExtra::decode_any(blob)?;
         let restored = ProducerStates::restore(&extra.producers, 0);
         restored.map(drop).map_err(|error| FormatError::Malformed(error.to_string()))
     }
@@ -117,6 +129,13 @@ mod tests {
         let extra = PartitionExtra { shard_moves: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
         assert_eq!(extra.encode(), [GOLDEN, &[6, 1, 3]].concat());
         assert_eq!(PartitionExtra::shard_moves_of(&extra.encode()), 3);
+    }
+
+    #[test]
+    fn the_reassignment_of_an_adding_replica_is_field_7() {
+        let blob = [GOLDEN, &[7, 2, 0xac, 2]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!((extra.added_by, extra.encode()), (Some(300), blob));
     }
 
     #[test]

@@ -154,9 +154,12 @@ impl ImageInstaller<'_> {
     /// Whether a partition that is placed elsewhere stays because it is being reassigned to this
     /// shard. A replica that was reassigned away and back is removed in between, even if one image
     /// covers both reassignments. It then behaves as on a node that saw each of them, and the copy
-    /// starts empty.
+    /// starts empty. So does a copy that an earlier, cancelled reassignment began.
     fn stays_as_adding_replica(self, image: &Image, id: PartitionId) -> bool {
-        let is_adding = |partition: Rc<Partition>| partition.state.borrow().is_adding;
+        let began_at = image.reassignment_of(id).map_or(u64::MAX, |reassignment| reassignment.id);
+        let is_adding = |partition: Rc<Partition>| {
+            partition.state.borrow().is_adding && began_at <= partition.created_at.get()
+        };
         self.shard.reassigned().is_adding_here(image, id)
             && self.shard.partition(id).is_none_or(is_adding)
     }
@@ -294,6 +297,23 @@ mod tests {
             assert_eq!(config().producer_id_expiration_ms, 77_777);
             bench.change(&[set(ConfigResource::Broker(None), "log.retention.ms")]).await;
             assert_eq!(config().retention_ms, 77_777);
+        });
+    }
+
+    #[test]
+    fn a_copy_is_not_continued_by_a_later_reassignment_that_the_same_image_begins() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            shard.become_member().set_registered();
+            let voters = vec![NodeId(2)];
+            let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
+            bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
+            shard.reassigned().open_adding_replica(&shard.image(), ID);
+            bench.change(&[set(ConfigResource::Topic(TOPIC), "retention.ms")]).await;
+            assert!(shard.partition(ID).is_some());
+            let cancel = MetadataRecord::CancelReassignment { topic: TOPIC, index: 0 };
+            bench.change(&[cancel, begin(HERE)]).await;
+            assert!(shard.partition(ID).is_none());
         });
     }
 

@@ -6,6 +6,9 @@
 //! other nodes. It is checkpointed like any other partition, so after a restart the copy resumes
 //! from the last checkpoint.
 //!
+//! Files from an earlier assignment are never continued. While this node was no replica, the others
+//! did not wait for it before they removed markers and tombstones that those files still need.
+//!
 //! A replica is removed when the image places the partition elsewhere: it is dropped at once, a
 //! checkpoint omits it, its directory is renamed, and its files are deleted in the background. The
 //! directory has the same name whichever shard owns it, so the partition is not opened while any
@@ -17,7 +20,8 @@ use std::time::Duration;
 
 use context::Sharded;
 use futures_util::future::join_all;
-use metadata::{Image, PartitionId};
+use metadata::{FormatVersion, Image, PartitionId};
+use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::sleep;
 use storage::log::{Log, LogState, Surplus};
@@ -47,6 +51,20 @@ impl ReassignedReplicas<'_> {
         to.is_some_and(|to| to.shard == self.shard.id)
     }
 
+    /// Whether this node is adding the partition, and its checkpoint entry is from an earlier
+    /// assignment, or may be.
+    ///
+    /// A sealed copy must stay: it may have been confirmed as complete. It is also current, since
+    /// a seal waits for this node's progress in that same reassignment. A recovery from a lost
+    /// majority has no other replica to continue the files from, and may need them.
+    pub(crate) fn has_earlier_files(self, image: &Image, id: PartitionId) -> bool {
+        let unsealed = image.reassignment_of(id).filter(|it| it.sealed.is_none());
+        image.is_adding_replica(id, image.node)
+            && unsealed.is_some_and(|it| self.shard.logs().was_checkpointed_before(id, it.id))
+            && !self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
+            && !Mutant::EarlierAssignmentContinued.is_on()
+    }
+
     /// Opens an adding replica, from the last checkpoint or empty. The caller ensures that no shard
     /// of this node has files of that name.
     pub fn open_adding_replica(self, image: &Image, id: PartitionId) {
@@ -57,7 +75,10 @@ impl ReassignedReplicas<'_> {
             && let Some(placement) = image.placement(topic, id.index)
         {
             let partition = self.shard.logs().open_partition(topic, &placement, false);
+            let recorded =
+                image.reassignment_of(id).filter(|_| image.format_version() >= FormatVersion::V7);
             partition.state.borrow_mut().is_adding = true;
+            partition.state.borrow_mut().added_by = recorded.map(|reassignment| reassignment.id);
             self.shard.partitions.borrow_mut().insert(id, partition);
         }
     }
@@ -78,8 +99,8 @@ impl ReassignedReplicas<'_> {
     /// Opens the replicas that were being added when the node stopped, while their checkpointed
     /// state is still available. Called once every shard has opened its own partitions.
     ///
-    /// A replica that was removed during this startup and is being added again does not match the
-    /// checkpoint. Its files are deleted, and it is opened empty afterwards.
+    /// A replica that was removed before or during this startup and is being added again does not
+    /// match the checkpoint. Its files are deleted, and it is opened empty afterwards.
     pub async fn open_recovered_adding_replicas(self) {
         let image = self.shard.image();
         let index = image.index;
@@ -89,7 +110,7 @@ impl ReassignedReplicas<'_> {
                 move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
             let gone = self.shard.all_shards(is_gone).await;
             let image = self.shard.image();
-            if gone && self.is_adding_here(&image, id) {
+            if gone && self.is_adding_here(&image, id) && !self.has_earlier_files(&image, id) {
                 self.open_adding_replica(&image, id);
             }
         }
@@ -235,6 +256,7 @@ impl ReassignedReplicas<'_> {
             Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
         let mut state = PartitionState::new(partition.id, group, config, stored);
         state.is_adding = is_adding;
+        state.added_by = partition.state.borrow().added_by;
         state.shard_moves = partition.state.borrow().shard_moves;
         state.remote = partition.state.borrow().remote.clone();
         // Images update a partition only when they change it.

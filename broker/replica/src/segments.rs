@@ -75,6 +75,15 @@ impl LogOpener<'_> {
         self.shard.opener.recovered_logs.borrow().contains_key(&id)
     }
 
+    /// Whether a checkpoint listed the partition when the node started, other than as the copy
+    /// that the reassignment with this id was making.
+    pub(crate) fn was_checkpointed_before(self, id: PartitionId, reassignment: u64) -> bool {
+        self.shard.opener.recovered_logs.borrow().get(&id).is_some_and(|log| {
+            let extra = PartitionExtra::decode_any(&log.extra);
+            extra.expect("recovery has checked the checkpoint").added_by != Some(reassignment)
+        })
+    }
+
     /// Drops the checkpointed logs at the end of startup.
     pub(crate) fn forget_recovered_logs(self) {
         self.shard.opener.recovered_logs.take();

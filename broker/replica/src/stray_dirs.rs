@@ -2,7 +2,8 @@
 //!
 //! - Deleted topics: a crash between the commit of a deletion and the renaming of the directories
 //!   leaves them, and later starts would keep them forever. Kafka calls them stray partitions.
-//! - Partitions that were reassigned to other nodes while this node was offline.
+//! - Partitions that were reassigned to other nodes while this node was offline, even if they are
+//!   being reassigned back.
 //!
 //! Lives on: the metadata shard, once per start, with the image in which this node is registered,
 //! which contains everything committed earlier. A cluster node has opened no partition by then, and
@@ -132,7 +133,7 @@ impl StrayDirs<'_> {
         let topic = image.topic(topic)?;
         let id = PartitionId { topic: topic.id, index };
         let is_mine = match self.shard.cluster() {
-            Some(_) => is_of_this_node(image, topic, id),
+            Some(_) => self.keeps_files(image, topic, id),
             None => self.shard.logs().was_checkpointed(id),
         };
         is_mine.then_some(id)
@@ -170,10 +171,15 @@ impl StrayDirs<'_> {
         }
     }
 
+    /// Whether the partition's files on this node belong to its current assignment.
+    fn keeps_files(self, image: &Image, topic: &Topic, id: PartitionId) -> bool {
+        is_of_this_node(image, topic, id) && !self.shard.reassigned().has_earlier_files(image, id)
+    }
+
     fn reassigned_away(self, image: &Image, id: PartitionId) -> bool {
         self.shard.cluster().is_some()
             && image.topic_by_id(id.topic).is_some_and(|topic| {
-                image.placement(topic, id.index).is_some() && !is_of_this_node(image, topic, id)
+                image.placement(topic, id.index).is_some() && !self.keeps_files(image, topic, id)
             })
     }
 

@@ -96,6 +96,8 @@ pub struct PartitionState {
     pub sealed: bool,
     /// A reassignment is copying the partition to this node, which is not yet a replica.
     pub is_adding: bool,
+    /// The id of that reassignment, if the format version lets a checkpoint record it.
+    pub added_by: Option<u64>,
     /// How often the replica has moved between shards of this node.
     pub shard_moves: u64,
     /// How far tombstones and markers may have been removed.
@@ -142,6 +144,7 @@ impl PartitionState {
             leads: false,
             sealed: false,
             is_adding: false,
+            added_by: None,
             shard_moves: 0,
             purge: Purge::default(),
             remote: None,
@@ -391,7 +394,7 @@ impl PartitionState {
         }
         self.group = group;
         self.sealed = false;
-        self.is_adding = false;
+        (self.is_adding, self.added_by) = (false, None);
     }
 
     /// The leadership generation, which grows with each loss of leadership. A batch belongs to the
