@@ -220,6 +220,13 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Transactions]),
     in_cluster(Mutant::CopyForgetsAborts, "copied and repaired segments have no transaction index")
         .with(&[Feature::Transactions]),
+    in_cluster(
+        Mutant::TxnIndexTrusted,
+        "a missing transaction index means that nothing was aborted",
+    )
+    .with(&[Feature::Transactions, Feature::LostIndexes]),
+    in_cluster(Mutant::EarlierAssignmentContinued, "a returning replica continues its old files")
+        .with(&[Feature::ReturningReplica]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")
         .with(&[Feature::Transactions, Feature::Compaction]),
     in_cluster(Mutant::TombstonesIgnoreReplicas, "tombstones expire while a replica lacks them")

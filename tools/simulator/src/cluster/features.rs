@@ -41,6 +41,10 @@ pub enum Feature {
     WalTail,
     /// A replica restarts far behind, and the next one stops at once
     LaggingReplica,
+    /// Index files and snapshots are removed or truncated while their node is down
+    LostIndexes,
+    /// A stopped replica is reassigned away and back
+    ReturningReplica,
     /// Read-process-write transactions; consumers read with `read_committed`
     Transactions,
     /// A consumer group (KIP-848), and a share or streams group
@@ -91,6 +95,8 @@ impl Feature {
             Feature::TopicCopy => 25,
             Feature::ShareGroup | Feature::ModernGroups | Feature::Access => 25,
             Feature::BitRot | Feature::LaggingReplica => 25,
+            Feature::LostIndexes => 30,
+            Feature::ReturningReplica => 15,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
             Feature::Isolation | Feature::Recovery => 30,
@@ -121,6 +127,9 @@ impl Features {
         if features.contains(&Feature::BitRot) {
             // Nothing else finds corruption on a follower.
             features.insert(Feature::Scrubber);
+        }
+        if features.contains(&Feature::ReturningReplica) {
+            features.extend([Feature::Transactions, Feature::Compaction]);
         }
         Features(features)
     }

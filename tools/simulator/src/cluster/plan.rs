@@ -221,7 +221,8 @@ impl Plan {
         if self.has(Feature::SmallVolume) {
             self.kinds.retain(|kind| *kind != Fault::FullDisk);
         }
-        if self.has(Feature::Balancing) && !self.clients.contains(&Client::Reassigner) {
+        let reassigns = self.has(Feature::Balancing) || self.has(Feature::ReturningReplica);
+        if reassigns && !self.clients.contains(&Client::Reassigner) {
             // Checks allow for moving replicas only with this client.
             self.clients.push(Client::Reassigner);
         }

@@ -285,6 +285,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
 async fn run_idle_scenarios(cluster: &Rc<Cluster>) -> Result<(), String> {
     let next_value = cluster.next_value.get();
     super::drives::replace_a_drive(cluster).await?;
+    super::returning::run(cluster).await?;
     wal_tail::run(cluster).await?;
     super::isolation::run(cluster).await?;
     full_disks::fill_from_outside(cluster).await?;
@@ -411,6 +412,7 @@ impl Cluster {
         let text = edit(self.plan.properties(index, &ips, shards));
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
         self.check_last_exit(index);
+        super::lost_indexes::before_start(self, index);
         let context = NodeContext::new(config, shards, |_| ());
         if self.has(Feature::RelayedLeaders) {
             context.relay_nodes_min.store(0, std::sync::atomic::Ordering::Relaxed);
