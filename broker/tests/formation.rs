@@ -15,7 +15,7 @@ use crate::node::process::rejected;
 use crate::node::{Node, eventually};
 
 /// The node with one role and the listener that Kafka's files give that role.
-fn in_role(place: &Place, quorum: &str, role: &str) -> Command {
+pub(crate) fn in_role(place: &Place, quorum: &str, role: &str) -> Command {
     let listener = match role {
         "broker" => format!("listeners=PLAINTEXT://{}:9092", place.host),
         _ => format!("listeners=CONTROLLER://{}:9093", place.host),

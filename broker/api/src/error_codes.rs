@@ -8,6 +8,7 @@ use coordinator_runtime::MarkerError;
 use coordinator_transaction::TransactionError;
 use protocol::ErrorCode;
 use record::RejectionKind;
+use remote_catalog::CustodyError;
 use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
 use security::ResourceType;
 use share::ShareGroupError;
@@ -21,6 +22,20 @@ use crate::request_context::{CommitError, Denied, TopicError};
 pub trait KafkaCode {
     /// The error code to send on the wire.
     fn code(&self) -> ErrorCode;
+}
+
+impl KafkaCode for CustodyError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            CustodyError::Store(_) => ErrorCode::KafkaStorageError,
+            CustodyError::Metadata => ErrorCode::NotController,
+            CustodyError::Superseded(_)
+            | CustodyError::StoreIsOlder(_)
+            | CustodyError::NotAdmitted
+            | CustodyError::Format
+            | CustodyError::Unused => ErrorCode::PolicyViolation,
+        }
+    }
 }
 
 impl KafkaCode for Denied {

@@ -1,72 +1,145 @@
-//! Deletes the directories of topics that no longer exist.
+//! Deletes the directories of deleted topics, and reports those of topics that the cluster does not
+//! know.
 //!
-//! Lives on: the metadata shard of the metadata leader. A directory in a listing belongs to a topic
-//! that was created before the listing. If metadata that is at least as new as the listing lacks
-//! the topic, it was deleted. No other cluster writes below this cluster's directory.
-//!
-//! After a recovery without a majority, the metadata may lack topics that were never deleted. Only
-//! the topics whose deletion this node has seen are then removed.
+//! Lives on: the metadata shard of the steward. That the metadata lacks a topic proves nothing: it
+//! may have been put back to a backup, or recovered without a majority. Only a committed deletion
+//! does.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::ClusterShard;
-use metadata::{METADATA_GROUP, TopicId};
+use metadata::TopicId;
 use remote_log::Layout;
-use replica::Bucket;
+use replica::{Bucket, UNKNOWN_OBJECTS};
+use runtime::time::{Instant, sleep};
+
+use crate::error::CustodyError;
+use crate::steward::{catch_up, is_steward};
 
 const SEEN_DELETIONS_MAX: usize = 4096;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The latest topics that this node has seen deleted.
-#[derive(Default)]
-pub(crate) struct SeenDeletions(RefCell<VecDeque<TopicId>>);
+/// A topic that has a directory or a marker, and is not in the metadata.
+pub(crate) struct Absent {
+    pub topic: TopicId,
+    pub is_deleted: bool,
+    /// It has a marker.
+    pub is_kept: bool,
+}
 
-impl SeenDeletions {
-    pub(crate) fn note(&self, topic: TopicId) {
-        let mut seen = self.0.borrow_mut();
+pub(crate) struct DeletedTopics {
+    cluster: Rc<ClusterShard>,
+    /// The latest deletions that this node has seen; the metadata keeps none below format version 7.
+    seen: RefCell<VecDeque<TopicId>>,
+    is_check_requested: Cell<bool>,
+    /// The topics that are reported.
+    unknown: RefCell<BTreeSet<TopicId>>,
+}
+
+impl DeletedTopics {
+    pub fn new(cluster: Rc<ClusterShard>) -> DeletedTopics {
+        let (seen, is_check_requested, unknown) = Default::default();
+        DeletedTopics { cluster, seen, is_check_requested, unknown }
+    }
+
+    pub fn note_deletion(&self, topic: TopicId) {
+        let mut seen = self.seen.borrow_mut();
         if seen.len() == SEEN_DELETIONS_MAX {
             seen.pop_front();
         }
         seen.push_back(topic);
+        self.request_check();
     }
-}
 
-/// Returns whether no directory of a deleted topic is left.
-pub(crate) async fn collect(
-    shard: &Rc<ClusterShard>,
-    bucket: &Bucket,
-    seen: &SeenDeletions,
-) -> bool {
-    let Ok(names) = bucket.list(&bucket.layout().topics()).await else { return false };
-    let mut topics: Vec<_> = names.iter().filter_map(|name| Layout::parse_topic(name)).collect();
-    let is_unknown =
-        |id: &[u8; 16]| shard.metadata_writer().latest().topic_by_id(TopicId(*id)).is_none();
-    topics.retain(is_unknown);
-    if topics.is_empty() {
-        return true;
+    pub fn request_check(&self) {
+        self.is_check_requested.set(true);
     }
-    if !has_newest_metadata(shard).await {
-        return false;
-    }
-    if shard.replicas.tiering().may_have_lost_commits() {
-        topics.retain(|id| seen.0.borrow().contains(&TopicId(*id)));
-    }
-    for topic in topics.into_iter().filter(is_unknown) {
-        if bucket.delete_dir(&bucket.layout().topic(topic)).await.is_err() {
-            return false;
+
+    /// Also runs periodically: a leader may have been uploading when its topic was deleted.
+    pub async fn run_deletion_loop(&self, bucket: &Bucket) {
+        let replicas = &self.cluster.replicas;
+        let (interval, mut due) = (replicas.node.config.remote.task_interval, Instant::now());
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if !is_steward(&self.cluster) || replicas.tiering().is_on_probation() {
+                self.report(BTreeSet::new());
+            } else if self.is_check_requested.take() || due <= Instant::now() {
+                let is_done = self.collect(bucket).await.is_ok();
+                due = Instant::now() + if is_done { interval } else { interval.min(RETRY_AFTER) };
+            }
         }
-        tracing::info!(topic_id = %TopicId(topic), "deleted the remote segments of a deleted topic");
     }
-    true
-}
 
-/// Whether this node has applied all metadata that was committed before the call.
-async fn has_newest_metadata(shard: &Rc<ClusterShard>) -> bool {
-    let raft = &shard.replicas.raft;
-    let Some(status) = raft.status(METADATA_GROUP) else { return false };
-    shard.controller().leads_metadata()
-        && raft.confirm_leadership(METADATA_GROUP).await
-        && raft.status(METADATA_GROUP).is_some_and(|now| now.leadership == status.leadership)
-        && shard.metadata_writer().applied_index() >= status.committed.0
+    /// The topics of the store that are not in metadata that is at least as new as the listing.
+    pub async fn absent(&self, bucket: &Bucket) -> Result<Vec<Absent>, CustodyError> {
+        let names = bucket.list(&bucket.layout().topics()).await?;
+        let parse = |name: &str| Layout::parse_topic(name).map(TopicId);
+        let kept: BTreeSet<_> = names.iter().filter_map(|it| parse(Layout::kept_by(it)?)).collect();
+        let mut topics: BTreeSet<_> = names.iter().filter_map(|name| parse(name)).collect();
+        topics.extend(&kept);
+        topics.retain(|topic| !self.exists(*topic));
+        if !topics.is_empty() && !catch_up(&self.cluster).await {
+            return Err(CustodyError::Metadata);
+        }
+        let image = self.cluster.metadata_writer().latest();
+        let describe = |topic| Absent {
+            topic,
+            is_deleted: image.deleted_topics.contains(topic) || self.seen.borrow().contains(&topic),
+            is_kept: kept.contains(&topic),
+        };
+        Ok(topics.into_iter().filter(|topic| !self.exists(*topic)).map(describe).collect())
+    }
+
+    fn exists(&self, topic: TopicId) -> bool {
+        self.cluster.metadata_writer().latest().topic_by_id(topic).is_some()
+    }
+
+    async fn collect(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let is_garbage = |it: &Absent| it.is_deleted && !it.is_kept;
+        let (garbage, unknown): (Vec<_>, Vec<_>) =
+            self.absent(bucket).await?.into_iter().partition(is_garbage);
+        self.report(unknown.iter().map(|it| it.topic).collect());
+        for Absent { topic, .. } in garbage {
+            bucket.delete_dirs(&[bucket.layout().topic(topic.0)]).await?;
+            tracing::info!(topic_id = %topic, "deleted the remote segments of a deleted topic");
+        }
+        Ok(())
+    }
+
+    fn report(&self, unknown: BTreeSet<TopicId>) {
+        let replicas = &self.cluster.replicas;
+        let before = self.unknown.replace(unknown.clone());
+        for topic in before.difference(&unknown) {
+            replicas.node.problems.clear(UNKNOWN_OBJECTS, &topic.to_string());
+        }
+        for topic in unknown.difference(&before) {
+            let message = format!(
+                "the object store has segments of the topic with the id {topic}, which this cluster \
+                 does not know; they are kept until `millrace store clean` removes them"
+            );
+            tracing::warn!("{message}");
+            replicas.node.problems.report(UNKNOWN_OBJECTS, &topic.to_string(), message);
+        }
+        replicas.metrics.remote_unknown_topics.set(unknown.len() as u64);
+    }
+
+    /// The reported topics, with their directories.
+    pub fn unknown(&self, bucket: &Bucket) -> Vec<(TopicId, String)> {
+        self.unknown.borrow().iter().map(|id| (*id, bucket.layout().topic(id.0))).collect()
+    }
+
+    /// Deletes a reported topic at an operator's request, unless the metadata has it by now.
+    pub async fn remove(&self, bucket: &Bucket, topic: TopicId) -> Result<(), CustodyError> {
+        if !self.exists(topic) {
+            bucket.delete_kept(&bucket.layout().topic(topic.0)).await?;
+        }
+        let mut unknown = self.unknown.borrow().clone();
+        unknown.remove(&topic);
+        self.report(unknown);
+        Ok(())
+    }
 }

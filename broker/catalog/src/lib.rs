@@ -1,11 +1,18 @@
-//! Keeps in the object store what `millrace restore` needs besides the records, and removes the
-//! objects of deleted topics.
+//! Looks after the cluster's directory in the object store: claims it for this history of the
+//! cluster, keeps there what `millrace restore` needs besides the records, and removes the objects of
+//! deleted topics.
 //!
 //! Nothing is written until a cluster has its first tiered topic.
 #![forbid(unsafe_code)]
 
+mod commands;
 mod contents;
+mod custody;
 mod deleted_topics;
+mod error;
+mod steward;
 mod writer;
 
+pub use commands::{confirm_store, remove_unknown_objects, unknown_objects};
+pub use error::CustodyError;
 pub use writer::CatalogWriter;

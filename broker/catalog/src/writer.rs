@@ -1,6 +1,6 @@
 //! Writes the catalog objects that a shard is responsible for, whenever their content changes.
 //!
-//! Lives on: every shard. The metadata leader writes the topics, the leader of a Raft group its
+//! Lives on: every shard. The steward writes the topics, the leader of a Raft group its
 //! offsets, and a group coordinator its committed offsets. A late write of a deposed leader can
 //! replace newer content with older, so unchanged objects are written again from time to time.
 
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Change, ClusterShard};
+use context::{Router, Sharded};
 use coordinator_runtime::GroupShard;
 use futures_util::future::join_all;
 use metadata::{ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
@@ -20,7 +21,10 @@ use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
-use crate::{contents, deleted_topics};
+use crate::contents;
+use crate::custody::Custody;
+use crate::deleted_topics::DeletedTopics;
+use crate::steward::is_steward;
 
 /// An unchanged object is written again after this long.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
@@ -30,7 +34,7 @@ const PAUSE_FACTOR: u32 = 20;
 const WRITES_MAX: usize = 8;
 /// How long a shutdown waits for the store.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two attempts to name the directory, and between checks for deleted topics.
+/// The pause between two attempts to name the directory.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The size and checksum of an object.
@@ -39,12 +43,15 @@ type Digest = (usize, u32);
 /// The catalog tasks of one shard.
 pub struct CatalogWriter {
     groups: Rc<GroupShard>,
-    cluster: Rc<ClusterShard>,
+    pub(crate) cluster: Rc<ClusterShard>,
     /// The digest of each object that this shard wrote last, and when it did.
     written: RefCell<BTreeMap<String, (Digest, Instant)>>,
     one_round: Semaphore,
-    topic_was_deleted: Cell<bool>,
-    seen_deletions: deleted_topics::SeenDeletions,
+    /// The confirmations of the store at the last round. Each may have cost the objects.
+    confirmations: Cell<u64>,
+    is_reported_as_storeless: Cell<bool>,
+    pub(crate) topics: Rc<DeletedTopics>,
+    pub(crate) custody: Custody,
 }
 
 /// An object whose content has changed.
@@ -57,28 +64,38 @@ struct Update {
 impl CatalogWriter {
     /// The writer of the shard of `groups`. The caller subscribes it to images.
     pub fn new(groups: &Rc<GroupShard>) -> Rc<CatalogWriter> {
-        Rc::new(CatalogWriter {
+        let topics = Rc::new(DeletedTopics::new(groups.cluster.clone()));
+        groups.cluster.router().register(CatalogWriter {
             groups: groups.clone(),
             cluster: groups.cluster.clone(),
             written: RefCell::default(),
             one_round: Semaphore::new(1),
-            topic_was_deleted: Cell::new(false),
-            seen_deletions: Default::default(),
+            confirmations: Cell::new(0),
+            is_reported_as_storeless: Cell::new(false),
+            custody: Custody::new(groups.cluster.clone(), topics.clone()),
+            topics,
         })
     }
 
-    /// Starts the background tasks, if the node has an object store.
+    /// Starts the background tasks. The shard is on probation until its node is admitted.
     pub fn start(self: &Rc<Self>) {
-        if self.cluster.replicas.node.remote_store.get().is_some() {
-            task::spawn(Class::Background, self.clone().run_write_loop()).detach();
+        let replicas = &self.cluster.replicas;
+        if replicas.node.remote_store.get().is_some() {
+            replicas.tiering().set_probation(true);
+            self.spawn(Class::Background, CatalogWriter::run_write_loop);
         }
+    }
+
+    /// The cluster's directory, if it is named and this node has a store.
+    pub(crate) fn bucket(&self) -> Option<Bucket> {
+        let replicas = &self.cluster.replicas;
+        replicas.node.remote_store.get().and(replicas.tiering().bucket())
     }
 
     /// Writes what has changed since the last round; part of a graceful shutdown.
     pub async fn flush(&self) {
-        let replicas = &self.cluster.replicas;
-        let has_store = replicas.node.remote_store.get().is_some();
-        if let Some(bucket) = replicas.tiering().bucket().filter(|_| has_store) {
+        let is_admitted = !self.cluster.replicas.tiering().is_on_probation();
+        if let Some(bucket) = self.bucket().filter(|_| is_admitted) {
             let _ = timeout(STOP_TIMEOUT, self.write_round(&bucket)).await;
         }
     }
@@ -87,7 +104,18 @@ impl CatalogWriter {
         let bucket = self.wait_for_directory().await;
         let replicas = &self.cluster.replicas;
         if replicas.id == METADATA_SHARD {
-            task::spawn(Class::Background, self.clone().run_deletion_loop(bucket.clone())).detach();
+            let (one, other) = (bucket.clone(), bucket.clone());
+            self.spawn(
+                Class::Background,
+                |it| async move { it.custody.run_check_loop(&one).await },
+            );
+            self.spawn(
+                Class::Background,
+                |it| async move { it.topics.run_deletion_loop(&other).await },
+            );
+        }
+        while replicas.tiering().is_on_probation() {
+            sleep(POLL_INTERVAL / 5).await;
         }
         let config = &replicas.node.config.remote;
         let interval = config.catalog_interval.min(config.task_interval).max(POLL_INTERVAL / 5);
@@ -100,8 +128,8 @@ impl CatalogWriter {
         }
     }
 
-    /// The first shard that has a tiered partition names the cluster's directory. It claims the
-    /// directory first, so a named directory never needs its identity object written.
+    /// The first shard that has a tiered partition names the cluster's directory. It writes the
+    /// identity object first, so only an operator ever has to write it again.
     async fn wait_for_directory(&self) -> Bucket {
         let replicas = &self.cluster.replicas;
         let mut candidate: Option<String> = None;
@@ -109,7 +137,7 @@ impl CatalogWriter {
             if let Some(bucket) = replicas.tiering().bucket() {
                 if let Some(unused) = candidate.filter(|it| it != bucket.layout().0) {
                     // Another shard was first. A leftover is harmless.
-                    let _ = bucket.delete_dir(&unused).await;
+                    let _ = replicas.tiering().candidate_bucket(&unused).abandon().await;
                 }
                 return bucket;
             }
@@ -120,7 +148,7 @@ impl CatalogWriter {
             let new =
                 || Layout::new_directory(&replicas.image().cluster_id, runtime::random::u64());
             let directory = candidate.get_or_insert_with(new).clone();
-            if replicas.tiering().candidate_bucket(&directory).claim().await.is_err() {
+            if replicas.tiering().candidate_bucket(&directory).write_identity().await.is_err() {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -140,14 +168,15 @@ impl CatalogWriter {
         }
     }
 
-    fn leads_metadata(&self) -> bool {
-        self.cluster.replicas.id == METADATA_SHARD && self.cluster.controller().leads_metadata()
-    }
-
     /// Returns how long it took to build the objects.
     async fn write_round(&self, bucket: &Bucket) -> Duration {
         let _lock = self.one_round.acquire(1).await;
         let (began, layout) = (Instant::now(), bucket.layout());
+        let image = self.cluster.replicas.image();
+        let confirmations = image.remote_ownership.as_ref().map_or(0, |it| it.confirmations);
+        if self.confirmations.replace(confirmations) != confirmations {
+            self.written.borrow_mut().clear();
+        }
         let (mut keys, mut updates) = (BTreeSet::new(), Vec::new());
         // `encode` stamps the object with a time; the digest is that of the time zero.
         let mut offer = |key: String, encode: &mut dyn FnMut(i64) -> Bytes| {
@@ -159,7 +188,7 @@ impl CatalogWriter {
             }
             keys.insert(key);
         };
-        if self.leads_metadata() {
+        if is_steward(&self.cluster) {
             let mut topics = contents::topics(&self.cluster.metadata_writer().latest()).await;
             offer(layout.topic_catalog(), &mut |now_ms| {
                 topics.written_ms = now_ms;
@@ -194,6 +223,11 @@ impl CatalogWriter {
     }
 
     async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
+        // A backup that lacks a topic of the catalog must not own the directory.
+        let is_of_topics = update.key == bucket.layout().topic_catalog();
+        if is_of_topics && self.custody.supersede_backups(bucket).await.is_err() {
+            return false;
+        }
         // A failed write may have replaced the object.
         self.written.borrow_mut().remove(&update.key);
         let is_written = bucket.put(&update.key, vec![update.bytes.clone()]).await.is_ok();
@@ -202,28 +236,32 @@ impl CatalogWriter {
         }
         is_written
     }
+}
 
-    /// Also runs periodically: a leader may have been uploading when its topic was deleted.
-    async fn run_deletion_loop(self: Rc<Self>, bucket: Bucket) {
-        const RETRY_AFTER: Duration = Duration::from_secs(5);
-        let interval = self.cluster.replicas.node.config.remote.task_interval;
-        let mut due = Instant::now();
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if self.leads_metadata() && (self.topic_was_deleted.take() || due <= Instant::now()) {
-                let is_done =
-                    deleted_topics::collect(&self.cluster, &bucket, &self.seen_deletions).await;
-                due = Instant::now() + if is_done { interval } else { interval.min(RETRY_AFTER) };
-            }
-        }
+impl Sharded for CatalogWriter {
+    fn router(&self) -> &Router {
+        self.cluster.router()
     }
 }
 
 impl ImageSubscriber for CatalogWriter {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        for topic in delta.deleted_topics() {
-            self.seen_deletions.note(topic.id);
-            self.topic_was_deleted.set(true);
+        let replicas = &self.cluster.replicas;
+        if replicas.id != METADATA_SHARD {
+            return;
+        }
+        delta.deleted_topics().for_each(|topic| self.topics.note_deletion(topic.id));
+        let image = replicas.image();
+        if image.remote_directory.is_some()
+            && replicas.node.remote_store.get().is_none()
+            && image.nodes.get(&image.node).is_some_and(|node| node.is_broker)
+            && !self.is_reported_as_storeless.replace(true)
+        {
+            let message = "the cluster uses tiered storage and this broker has no object store, so \
+                           it uploads nothing and may keep the catalog from being written; set \
+                           remote.log.storage.system.enable=true and the millrace.remote.* keys";
+            tracing::error!("{message}");
+            replicas.node.problems.report("store-not-configured", "object store", message);
         }
     }
 }

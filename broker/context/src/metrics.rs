@@ -313,6 +313,14 @@ shard_metrics! {
         remote_cache_bytes,
         /// 1 while the last request to the object store has failed.
         remote_store_failing,
+        /// 1 while the cluster's directory in the object store belongs to another history of the cluster, or has gone back in time.
+        remote_store_conflict,
+        /// Segments in the object store that the partitions led here do not list, and that are kept.
+        remote_unknown_segments,
+        /// Directories in the object store of topics that the cluster does not know, and that are kept.
+        remote_unknown_topics,
+        /// Remote segments of the partitions led here that the object store lacks.
+        remote_missing_segments,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

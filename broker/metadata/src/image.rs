@@ -80,6 +80,8 @@ pub struct Image {
     pub links: crate::Links,
     /// The cluster's directory in the object store, once it has had a tiered topic.
     pub remote_directory: Option<Arc<str>>,
+    /// This history's claim to that directory, from format version 7 on.
+    pub remote_ownership: Option<crate::Ownership>,
     /// Some node has registered a shard-direct listener. Spares other clusters the lookups.
     pub(crate) has_shard_endpoints: bool,
     pub(crate) format_version: FormatVersion,
@@ -172,6 +174,7 @@ impl Image {
             redundancy: Default::default(),
             links: Default::default(),
             remote_directory: None,
+            remote_ownership: None,
             has_shard_endpoints: false,
             format_version: FormatVersion::V1,
             security: Arc::default(),

@@ -23,6 +23,7 @@ mod image;
 mod links;
 mod nodes;
 mod offline_replicas;
+mod ownership;
 mod placement;
 mod protected_topics;
 mod reassignment;
@@ -56,6 +57,7 @@ pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, h
 pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
+pub use ownership::{Claim, Ownership, Standing};
 pub use placement::{
     Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, raise_replication,
     replica_lists,

@@ -78,6 +78,7 @@ impl MetadataRecord {
             Self::DeletedTopics { .. } => FormatVersion::V7,
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
+            Self::Remote(RemoteRecord::Ownership(_)) => FormatVersion::V7,
         }
     }
 }

@@ -3,18 +3,25 @@
 use serde::{Deserialize, Serialize};
 
 use crate::image::Image;
+use crate::ownership::Ownership;
 
 /// A change of the cluster's tiered storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemoteRecord {
     /// Names the cluster's directory in the object store. The first name stays for good.
     Directory(String),
+    /// Replaces this history's claim to that directory.
+    Ownership(Ownership),
 }
 
 impl RemoteRecord {
     pub(crate) fn apply_to(&self, image: &mut Image) {
-        let RemoteRecord::Directory(name) = self;
-        image.remote_directory.get_or_insert_with(|| name.as_str().into());
+        match self {
+            RemoteRecord::Directory(name) => {
+                image.remote_directory.get_or_insert_with(|| name.as_str().into());
+            }
+            RemoteRecord::Ownership(ownership) => image.remote_ownership = Some(ownership.clone()),
+        }
     }
 }
 

@@ -55,6 +55,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         configs,
         security,
         remote_directory,
+        remote_ownership,
         next_producer_id,
         // The caller adds the topics, and stores the index beside the snapshot.
         topics: _,
@@ -107,6 +108,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     }
     let directory = remote_directory.iter().map(|name| name.to_string());
     after.extend(directory.map(|name| MetadataRecord::Remote(RemoteRecord::Directory(name))));
+    after.extend(remote_ownership.clone().map(RemoteRecord::Ownership).map(MetadataRecord::Remote));
     after.push(MetadataRecord::ProducerIds { next: *next_producer_id });
     (before, after)
 }

@@ -109,7 +109,7 @@ pub use read_budget::ReadBudget;
 pub use reassigned_replicas::ReassignedReplicas;
 pub use recovery::{RecoveredStream, StreamError};
 pub use rejected::{RetryTracker, Unplaced};
-pub use remote::{Bucket, Tiering};
+pub use remote::{Bucket, Tiering, UNKNOWN_OBJECTS};
 pub use retention::Retention;
 pub use schema_ids::{InvalidSchemaId, SchemaQuery};
 pub use segment_flush::Flusher;

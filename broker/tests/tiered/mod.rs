@@ -2,6 +2,7 @@
 
 mod bad_items;
 mod lifecycle;
+mod ownership;
 mod restore;
 #[cfg(feature = "s3-tests")]
 mod s3;

@@ -22,6 +22,7 @@ pub mod matrix;
 pub mod messages;
 pub mod metadata_response;
 pub mod produce;
+pub mod store;
 pub mod wire;
 
 mod error_code;

@@ -4,8 +4,8 @@ pub use crate::connect::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{note, printable};
 use crate::{
-    acl, bundle, cluster, consume, drive, group, perf, produce, profile, quota, role, schema, top,
-    topic, txn, user,
+    acl, bundle, cluster, consume, drive, group, perf, produce, profile, quota, role, schema,
+    store, top, topic, txn, user,
 };
 use clap::Subcommand;
 use std::io::ErrorKind;
@@ -75,6 +75,10 @@ pub enum Command {
     #[command(subcommand)]
     #[command(after_help = examples!("millrace drive list", "millrace drive empty 1 /mnt/b"))]
     Drive(drive::Command),
+    /// Confirm the object store of tiered storage, and delete its unknown objects
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace store confirm", "millrace store clean --dry-run"))]
+    Store(store::Command),
     /// Allow and deny operations
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -129,6 +133,7 @@ pub fn run(command: Command) -> i32 {
         Command::Import(args) => crate::import::run(args),
         Command::Link(command) => crate::link::run(command),
         Command::Drive(command) => drive::run(command),
+        Command::Store(command) => store::run(command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),

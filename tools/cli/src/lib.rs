@@ -45,6 +45,7 @@ mod schema;
 mod secrets;
 mod security_flags;
 mod shard_balance;
+mod store;
 mod top;
 mod topic;
 mod txn;

@@ -38,6 +38,7 @@ mod placement;
 mod reading;
 #[cfg(test)]
 mod released_api;
+mod remote_store;
 mod scanner;
 mod security;
 mod socket;
@@ -70,6 +71,7 @@ pub use protocol::ErrorCode;
 pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
+pub use remote_store::RemoteStore;
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;
 pub use tls::SettingError;

@@ -26,6 +26,7 @@ pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod raft_voters;
 pub mod share;
+pub mod store;
 pub mod telemetry;
 pub mod topic_copy;
 pub mod topics;

@@ -141,6 +141,8 @@ fn version_5() -> Vec<Golden> {
         (Link(LinkRecord::RemoveLink { name: "l".into() }), b"\x05\x01\x19\x01\x01l"),
         (Drive(DriveRecord::Failures { drive: topic, count: 2 }), b"\x05\x01\x1a\x00TTTTTTTTTTTTTTTT\x02"),
         (Remote(RemoteRecord::Directory("d".into())), b"\x05\x01\x1b\x00\x01d"),
+        (FinalizeFormat { version: FormatVersion::V7 }, b"\x07\x01\x13\x07"),
+        (Remote(RemoteRecord::Ownership(crate::Ownership::after(None, vec![crate::Claim { generation: 1, token: 3 }], 4))), b"\x07\x01\x1b\x01\x02\x04\x01\x01\x03\x00"),
     ]
 }
 

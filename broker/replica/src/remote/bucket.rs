@@ -3,6 +3,9 @@
 //!
 //! A store without the cluster's identity object is unmounted, emptied or another one. It counts
 //! as failing: what is written there would be gone once the real store is back.
+//!
+//! Segments and catalogs are written and deleted only while this history of the cluster owns the
+//! directory (`metadata::Standing`). Reading is always allowed.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -12,7 +15,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::LogRateLimiter;
-use remote_log::{Layout, ObjectStore, Response, StoreError};
+use futures_util::future::join_all;
+use metadata::{Claim, Standing};
+use remote_log::{Block, Layout, ObjectStore, Response, SegmentIndex, SegmentName, StoreError};
 use runtime::time::{Instant, timeout};
 
 use crate::shard::ReplicaShard;
@@ -21,8 +26,12 @@ use crate::shard::ReplicaShard;
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// Minimum interval between two log lines of one kind on a shard.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// The object that marks the cluster's directory. Only its existence matters.
-const IDENTITY: &str = "identity";
+/// How long a confirmation of ownership permits writes. A deletion always needs a new one.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(1);
+/// Directories that are deleted at a time.
+const DELETIONS_MAX: usize = 8;
+/// The operation of requests that only check the directory.
+const VERIFY: &str = "verify";
 const NO_STORE: &str = "this node has no object store; set remote.log.storage.system.enable=true \
                         and millrace.remote.url";
 
@@ -31,6 +40,11 @@ const NO_STORE: &str = "this node has no object store; set remote.log.storage.sy
 pub(super) struct Health {
     /// When the last request ended, if it failed.
     failed_at: Cell<Option<Instant>>,
+    /// Only checks have failed since the last success, so a successful check is a recovery.
+    only_checks_failed: Cell<bool>,
+    /// When the last successful confirmation of ownership began.
+    confirmed_at: Cell<Option<Instant>>,
+    pub is_on_probation: Cell<bool>,
     /// A failure was logged, and no recovery since.
     is_reported: Cell<bool>,
     failure_log: LogRateLimiter,
@@ -62,34 +76,88 @@ impl Bucket {
         Layout(&self.directory)
     }
 
-    /// Writes the identity object. Only for a directory that the metadata does not name yet.
-    pub async fn claim(&self) -> Result<(), StoreError> {
-        let (key, text) = (self.identity_key(), Bytes::from(format!("{}\n", self.directory)));
+    /// Writes the identity object: in a directory that the metadata does not name yet, or at an
+    /// operator's request.
+    pub async fn write_identity(&self) -> Result<(), StoreError> {
+        let (key, text) = (self.layout().identity(), Bytes::from(format!("{}\n", self.directory)));
         self.request("write", &key, |store| store.put(&key, vec![text])).await
     }
 
-    fn identity_key(&self) -> String {
-        format!("{}/{IDENTITY}", self.directory)
+    /// Deletes a directory that has only its identity object, because another one was named.
+    pub async fn abandon(&self) -> Result<(), StoreError> {
+        self.delete_dir(&self.directory).await
     }
 
-    /// Fails unless the store has the identity object. A success does not count as a recovery,
-    /// because the store may still reject writes.
+    /// Whether the store has the identity object. Its absence is reported as a failure.
+    pub async fn has_identity(&self) -> Result<bool, StoreError> {
+        let key = self.layout().identity();
+        match self.send(VERIFY, &key, |store| store.get(&key, None)).await {
+            Ok(_) => Ok(true),
+            Err(StoreError::NotFound) => {
+                self.observe(VERIFY, &key, Err(self.identity_error())).or(Ok(false))
+            }
+            Err(error) => self.observe(VERIFY, &key, Err(error)),
+        }
+    }
+
+    /// What it means that the identity object is missing.
+    pub fn identity_error(&self) -> StoreError {
+        StoreError::Failed(format!(
+            "the store lacks {}, so it is unmounted, emptied or not this cluster's; bring it back, \
+             or run `millrace store confirm` to continue with the records that are still local",
+            self.layout().identity()
+        ))
+    }
+
     pub(super) async fn verify_identity(&self) -> Result<(), StoreError> {
-        let key = self.identity_key();
-        let error = match self.send("verify", &key, |store| store.get(&key, None)).await {
-            Ok(_) => return Ok(()),
-            Err(StoreError::NotFound) => StoreError::Failed(format!(
-                "the store lacks {key}, so it is unmounted, emptied or not this cluster's; bring \
-                 it back, or create that object to continue without the uploaded records"
-            )),
-            Err(error) => error,
-        };
-        self.observe("verify", &key, Err(error))
+        if self.has_identity().await? { Ok(()) } else { Err(self.identity_error()) }
+    }
+
+    /// The entries of [`Layout::owners`]. A success does not
+    /// end the failure of another request, because the store may still reject writes.
+    pub async fn owners(&self) -> Result<Vec<String>, StoreError> {
+        let dir = self.layout().owners();
+        match self.send(VERIFY, &dir, |store| store.list(&dir)).await {
+            Ok(names) if !self.shard.tiering.health.only_checks_failed.get() => Ok(names),
+            outcome => self.observe(VERIFY, &dir, outcome),
+        }
+    }
+
+    /// Adds an entry to [`Layout::owners`].
+    pub async fn add_owner(&self, name: &str) -> Result<(), StoreError> {
+        self.create_dir(&format!("{}/{name}", self.layout().owners())).await
+    }
+
+    /// Removes an entry from [`Layout::owners`].
+    pub async fn remove_owner(&self, name: &str) -> Result<(), StoreError> {
+        self.delete_dir(&format!("{}/{name}", self.layout().owners())).await
+    }
+
+    /// Fails unless this history owns the directory now. A node that lags behind the metadata log
+    /// fails too, so a conflict is reported elsewhere.
+    pub async fn confirm(&self) -> Result<(), StoreError> {
+        let (health, began) = (&self.shard.tiering.health, Instant::now());
+        self.verify_identity().await?;
+        let newest = Claim::newest(&self.owners().await?);
+        let standing = Standing::of(self.shard.image().remote_ownership.as_ref(), &newest);
+        let is_owner = standing.permits_changes();
+        let is_confirmed = is_owner && !health.is_on_probation.get();
+        health.confirmed_at.set(is_confirmed.then_some(began));
+        match is_confirmed {
+            true => Ok(()),
+            false => Err(StoreError::Failed(format!(
+                "this cluster is not confirmed as the owner of {}; see `millrace cluster health`",
+                self.directory
+            ))),
+        }
     }
 
     /// Writes an object.
     pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
-        self.verify_identity().await?;
+        match self.shard.tiering.health.confirmed_at.get() {
+            Some(at) if at.elapsed() < CONFIRMATION_LIFETIME => self.verify_identity().await?,
+            _ => self.confirm().await?,
+        }
         self.request("write", key, |store| store.put(key, chunks)).await
     }
 
@@ -99,9 +167,79 @@ impl Bucket {
         self.request("list", dir, |store| store.list(dir)).await
     }
 
-    /// Deletes a directory with everything in it.
-    pub async fn delete_dir(&self, dir: &str) -> Result<(), StoreError> {
+    /// Deletes directories with everything in them.
+    pub async fn delete_dirs(&self, dirs: &[String]) -> Result<(), StoreError> {
+        for dirs in dirs.chunks(DELETIONS_MAX) {
+            self.confirm().await?;
+            let deleted = join_all(dirs.iter().map(|dir| self.delete_dir(dir))).await;
+            deleted.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    /// Marks the directory of a segment or topic as one that only an operator may delete.
+    pub async fn keep(&self, dir: &str) -> Result<(), StoreError> {
+        self.create_dir(&Layout::marker(dir)).await
+    }
+
+    /// Deletes a directory, and then its marker.
+    pub async fn delete_kept(&self, dir: &str) -> Result<(), StoreError> {
+        self.confirm().await?;
+        self.delete_dir(dir).await?;
+        self.delete_dir(&Layout::marker(dir)).await
+    }
+
+    async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
+        self.verify_identity().await?;
+        let key = Layout::placeholder(dir);
+        self.request("write", &key, |store| store.put(&key, vec![Bytes::new()])).await
+    }
+
+    async fn delete_dir(&self, dir: &str) -> Result<(), StoreError> {
         self.request("delete", dir, |store| store.delete_dir(dir)).await
+    }
+
+    /// Reads and decodes an object or a range of it; `None` if it is missing or corrupt. It counts
+    /// as corrupt only if two reads return the same bytes, because the network corrupts too.
+    pub async fn read_valid<T>(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, StoreError> {
+        let mut invalid = None;
+        for _ in 0..2 {
+            let bytes = match self.get(key, range.clone()).await {
+                Err(StoreError::NotFound) => return Ok(None),
+                read => read?,
+            };
+            match decode(bytes.clone()) {
+                None if invalid.as_ref() != Some(&bytes) => invalid = Some(bytes),
+                decoded => return Ok(decoded),
+            }
+        }
+        Err(StoreError::Failed(format!("two reads of {key} returned different bytes")))
+    }
+
+    /// [`Bucket::read_valid`] for the index of a segment in a partition's `dir`.
+    pub(super) async fn read_index(
+        &self,
+        dir: &str,
+        name: SegmentName,
+    ) -> Result<Option<SegmentIndex>, StoreError> {
+        let decode = |bytes: Bytes| SegmentIndex::decode(&bytes, name).ok();
+        self.read_valid(&name.index_key(dir), None, decode).await
+    }
+
+    /// [`Bucket::read_valid`] for a block of that segment.
+    pub(super) async fn read_block(
+        &self,
+        dir: &str,
+        name: SegmentName,
+        block: Block,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let verify = |bytes: Bytes| block.verify(&bytes).is_ok().then_some(bytes);
+        self.read_valid(&name.part_key(dir, block.part), Some(block.range()), verify).await
     }
 
     pub(super) async fn get(&self, key: &str, at: Option<Range<u64>>) -> Result<Bytes, StoreError> {
@@ -176,7 +314,9 @@ impl Bucket {
         let (health, metrics) = (&self.shard.tiering.health, &self.shard.metrics);
         let error = outcome.as_ref().err();
         let error = error.filter(|error| **error != StoreError::NotFound || operation != "read");
-        health.failed_at.set(error.map(|_| Instant::now()));
+        let had_failed = health.failed_at.replace(error.map(|_| Instant::now())).is_some();
+        let is_check = error.is_some() && operation == VERIFY;
+        health.only_checks_failed.update(|only| is_check && (only || !had_failed));
         metrics.remote_store_failing.set(u64::from(error.is_some()));
         match error {
             Some(error) => {

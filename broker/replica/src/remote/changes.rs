@@ -42,7 +42,7 @@ impl Tiering<'_> {
     }
 
     /// Appends a change to the Raft log. Returns false if that is not possible now.
-    pub(super) fn propose(self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
+    fn propose(self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
         let body = postcard::to_allocvec(&change).expect("a change has serializable types");
         self.shard.still_has(partition)
             && self.shard.log_start().propose_item(partition, ItemKind::Remote, &body) == Ok(true)
@@ -77,6 +77,23 @@ impl Tiering<'_> {
             sleep(POLL_INTERVAL).await;
         }
         false
+    }
+
+    /// Gives up the local records before `offset` on every replica. Returns once that is applied
+    /// here, or the leader epoch has ended.
+    pub(super) async fn commit_local_start(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        offset: i64,
+    ) {
+        let mut is_proposed = false;
+        while self.leads_in(partition, leader_epoch)
+            && partition.state.borrow().log_start_offset() < offset
+        {
+            is_proposed = is_proposed || self.propose(partition, RemoteChange::LocalStart(offset));
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Whether this shard still leads the partition in that epoch.

@@ -9,6 +9,8 @@
 //!   `earliest <= local start <= end of the remote segments` holds on every replica.
 //! - A segment is proposed only after all its objects are in the bucket, and the bucket still has
 //!   the cluster's identity object.
+//! - Only the history that owns the cluster's directory writes or deletes there.
+//! - A local copy is given up only after its objects were read back.
 //! - Only records below the last stable offset are uploaded.
 //! - No lock that a request or a checkpoint needs is held while the store is awaited.
 //!
@@ -21,7 +23,9 @@
 //! | `salvage.rs` | reads local records from any replica, and finds those that are lost |
 //! | `window.rs` | adapts the bytes in flight to the store's speed |
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
-//! | `collect.rs` | deletes expired segments and orphans from the bucket |
+//! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
+//! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
+//! | `findings.rs` | reports unknown and missing segments |
 //! | `bucket.rs` | requests to the store, with their metrics and log lines |
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
 //! | `read.rs`, `lookup.rs` | Fetch and ListOffsets |
@@ -30,11 +34,14 @@ mod bucket;
 mod cache;
 mod changes;
 mod collect;
+mod duplicate;
+mod findings;
 mod loader;
 mod lookup;
 mod object_writer;
 mod read;
 mod reindex;
+mod release;
 mod retention;
 mod salvage;
 mod scheduler;
@@ -43,5 +50,6 @@ mod upload;
 mod window;
 
 pub use bucket::Bucket;
+pub use findings::UNKNOWN_OBJECTS;
 pub use tiering::Tiering;
 pub(crate) use tiering::TieringState;

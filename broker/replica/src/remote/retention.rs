@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::TopicConfig;
-use remote_log::{RemoteChange, RemoteSegment};
+use remote_log::RemoteSegment;
 use storage::log::{ActiveState, Backlog};
 
 use super::tiering::Tiering;
@@ -60,10 +60,15 @@ impl Limits {
 }
 
 impl Tiering<'_> {
-    /// Proposes the log start offset and the local start that the topic's limits call for.
-    pub(super) fn apply_retention(self, partition: &Rc<Partition>, backlog: &Backlog) {
+    /// Proposes the log start offset that the topic's limits call for, and returns the local start
+    /// that they call for.
+    pub(super) fn apply_retention(
+        self,
+        partition: &Rc<Partition>,
+        backlog: &Backlog,
+    ) -> Option<i64> {
         let (now_ms, state) = (self.shard.clock_ms(), partition.state.borrow());
-        let (Some(remote), config) = (state.remote_segments(), &state.config) else { return };
+        let (Some(remote), config) = (state.remote_segments(), &state.config) else { return None };
         let total =
             Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
         let expired = total
@@ -84,9 +89,7 @@ impl Tiering<'_> {
         if let Some(to) = expired {
             let _ = self.shard.log_start().propose_log_start(partition, to);
         }
-        if let Some(to) = released.filter(|_| may_release) {
-            self.propose(partition, RemoteChange::LocalStart(to));
-        }
+        released.filter(|_| may_release)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks a shard's tiered partitions, and runs the jobs that need the store.
 //!
-//! A check never waits for the store, so retention goes on while it is down. A partition has at
-//! most one job at a time: its orphans are never collected during one of its uploads.
+//! A check never waits for the store, so the overall retention goes on while it is down. A partition
+//! has at most one job at a time: its orphans are never collected during one of its uploads.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::PartitionId;
+use metadata::{Image, PartitionId};
 use remote_log::RemoteChange;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -48,8 +48,10 @@ struct Progress {
     has_job: bool,
     retry_at: Instant,
     backoff: Duration,
-    /// The leader epoch and the number of dropped segments at the last collection.
-    collected: Option<(i32, u64)>,
+    /// The local start that retention called for at the last check.
+    release_to: Option<i64>,
+    /// The mark of the last collection.
+    collected: Option<Mark>,
     collect_at: Instant,
     /// Objects of a failed upload or of an earlier leader may still be on their way.
     expects_late_objects: bool,
@@ -64,6 +66,7 @@ impl Progress {
             has_job: false,
             retry_at: now,
             backoff: BACKOFF_MIN,
+            release_to: None,
             collected: None,
             collect_at: now,
             expects_late_objects: false,
@@ -71,16 +74,32 @@ impl Progress {
         }
     }
 
-    fn is_collection_due(&self, partition: &Partition) -> bool {
-        let is_due =
-            self.collected != Some(garbage_mark(partition)) || self.collect_at <= Instant::now();
-        is_due && !partition.state.borrow().is_untouched()
+    /// A partition without records has no directory, unless another history has used the store.
+    fn is_collection_due(&self, partition: &Partition, mark: Mark) -> bool {
+        match partition.state.borrow().is_untouched() {
+            true => self.collected != Some(mark) && mark.confirmations > 0,
+            false => self.collected != Some(mark) || self.collect_at <= Instant::now(),
+        }
     }
 }
 
-fn garbage_mark(partition: &Partition) -> (i32, u64) {
-    let state = partition.state.borrow();
-    (state.leader_epoch, state.remote.as_ref().map_or(0, |remote| remote.dropped()))
+/// A collection is due when one of these changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Mark {
+    leader_epoch: i32,
+    dropped_segments: u64,
+    confirmations: u64,
+}
+
+impl Mark {
+    fn of(partition: &Partition, image: &Image) -> Mark {
+        let state = partition.state.borrow();
+        Mark {
+            leader_epoch: state.leader_epoch,
+            dropped_segments: state.remote.as_ref().map_or(0, |remote| remote.dropped()),
+            confirmations: image.remote_ownership.as_ref().map_or(0, |it| it.confirmations),
+        }
+    }
 }
 
 /// Whether tiering was turned off and the remote segments are still listed.
@@ -90,11 +109,14 @@ fn is_clear_due(partition: &Partition) -> bool {
     !tiering.is_enabled && tiering.deletes_on_disable && state.remote_end().is_some()
 }
 
+/// The first offset that stays in the local log.
+pub(super) fn local_start(partition: &Partition) -> i64 {
+    partition.state.borrow().log_start_offset().max(partition.log.retention().next_start_offset())
+}
+
 /// The first offset that is not uploaded.
 pub(super) fn upload_start(partition: &Partition) -> i64 {
-    let state = partition.state.borrow();
-    let local = state.log_start_offset().max(partition.log.retention().next_start_offset());
-    local.max(state.remote_end().unwrap_or(0))
+    local_start(partition).max(partition.state.borrow().remote_end().unwrap_or(0))
 }
 
 impl Tiering<'_> {
@@ -154,23 +176,30 @@ impl Tiering<'_> {
             metrics.remote_segments.set(segments);
             metrics.remote_bytes.set(bytes);
             metrics.remote_upload_lag_bytes.set(lag_bytes);
+            let leads = |id| self.shard.partition(id).is_some_and(|it| it.state.borrow().leads);
+            self.shard.tiering.findings.publish(leads, &self.shard.node.problems, metrics);
         }
     }
 
     /// Checks a partition that this shard leads. Returns the bytes that await their upload.
     async fn check(self, partition: &Rc<Partition>) -> Option<u64> {
         let backlog = self.backlog(partition).await?;
-        self.apply_retention(partition, &backlog);
+        let release_to = self.apply_retention(partition, &backlog);
+        let mark = Mark::of(partition, &self.shard.image());
+        let may_run = !self.is_on_probation();
         let uploads = self.uploads(partition);
         let (config, end) = {
             let state = partition.state.borrow();
             (state.config.clone(), state.high_watermark())
         };
         let (idle, needs_job) = self.update(partition.id, |progress| {
+            progress.release_to = release_to;
             let is_due = (uploads && backlog.segment_end.is_some())
+                || release_to.is_some()
                 || is_clear_due(partition)
-                || progress.is_collection_due(partition);
-            let needs_job = is_due && !progress.has_job && progress.retry_at <= Instant::now();
+                || progress.is_collection_due(partition, mark);
+            let needs_job =
+                is_due && may_run && !progress.has_job && progress.retry_at <= Instant::now();
             progress.has_job |= needs_job;
             if progress.idle.0 == end {
                 return (progress.idle.1.elapsed(), needs_job);
@@ -208,7 +237,7 @@ impl Tiering<'_> {
 
     /// Whether the partition's closed segments are to be uploaded. The coordinators read only
     /// local segments.
-    fn uploads(self, partition: &Partition) -> bool {
+    pub(super) fn uploads(self, partition: &Partition) -> bool {
         let (image, state) = (self.shard.image(), partition.state.borrow());
         let topic = image.topic_by_id(partition.id.topic);
         let tiering = state.config.tiering;
@@ -265,11 +294,16 @@ impl Tiering<'_> {
             self.commit(partition, epoch, |version, _| RemoteChange::Clear { version }).await;
         }
         let mut outcome = Outcome::Idle;
-        if self.update(id, |progress| progress.is_collection_due(partition)) == Some(true) {
-            let mark = garbage_mark(partition);
+        if let Some(Some(to)) = self.update(id, |progress| progress.release_to.take())
+            && self.release(partition, epoch, (&bucket, &dir), to).await.is_err()
+        {
+            outcome = Outcome::Failed;
+        }
+        let mark = Mark::of(partition, &self.shard.image());
+        if self.update(id, |progress| progress.is_collection_due(partition, mark)) == Some(true) {
             match self.collect(partition, epoch, &bucket, &dir).await {
                 Ok(()) => self.collected(id, mark),
-                // Uploads go on without the permission to list or delete.
+                // Uploads go on without the permission to delete.
                 Err(_) => outcome = Outcome::Failed,
             }
         }
@@ -289,11 +323,14 @@ impl Tiering<'_> {
         Outcome::Failed
     }
 
-    fn collected(self, id: PartitionId, mark: (i32, u64)) {
+    fn collected(self, id: PartitionId, mark: Mark) {
         let interval = self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX);
         self.update(id, |progress| {
-            let is_new_leader = progress.collected.replace(mark).is_none_or(|it| it.0 != mark.0);
-            let soon = std::mem::take(&mut progress.expects_late_objects) || is_new_leader;
+            let last = progress.collected.replace(mark);
+            let is_new_leader = last.is_none_or(|it| it.leader_epoch != mark.leader_epoch);
+            let soon = std::mem::take(&mut progress.expects_late_objects)
+                || is_new_leader
+                || self.shard.tiering.findings.has(id);
             let intervals = if soon { 1 } else { INTERVALS_PER_LISTING };
             progress.collect_at = Instant::now() + interval.saturating_mul(intervals);
         });

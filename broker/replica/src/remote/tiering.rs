@@ -10,6 +10,7 @@ use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
 
 use super::bucket::{Bucket, Health};
+use super::findings::Findings;
 use super::loader::Caches;
 use super::scheduler::Schedule;
 use super::window::Window;
@@ -26,6 +27,7 @@ pub(crate) struct TieringState {
     pub(super) schedule: Schedule,
     pub(super) caches: Caches,
     pub(super) health: Health,
+    pub(super) findings: Findings,
     /// One permit per part in memory.
     pub(super) parts: Semaphore,
     /// A part ends at the first block boundary after this size, or earlier if the store is slow.
@@ -48,6 +50,7 @@ impl TieringState {
             schedule: Schedule::default(),
             caches: Caches::new(cache_bytes.min(node.config.remote.cache_bytes)),
             health: Health::default(),
+            findings: Findings::default(),
             parts: Semaphore::new(parts),
             part_bytes,
             uploads: Window::new(node.config.remote.request_timeout),
@@ -99,6 +102,17 @@ impl Tiering<'_> {
     /// A directory that the cluster may take; see [`Bucket::claim`].
     pub fn candidate_bucket(self, directory: &str) -> Bucket {
         Bucket::new(self.shard.clone(), directory.into())
+    }
+
+    /// While a shard is on probation, it changes nothing in the bucket. A starting node is, until it
+    /// knows that it is no backup or clone.
+    pub fn set_probation(self, is_on_probation: bool) {
+        self.shard.tiering.health.is_on_probation.set(is_on_probation);
+    }
+
+    /// See [`Tiering::set_probation`].
+    pub fn is_on_probation(self) -> bool {
+        self.shard.tiering.health.is_on_probation.get()
     }
 
     /// The bucket, and the partition's directory in it.

@@ -35,6 +35,9 @@ pub(super) struct Selection {
     /// Do not restore this topic; repeatable.
     #[arg(long = "exclude-topic", value_name = "TOPIC")]
     excluded_topics: Vec<String>,
+    /// Append this to the topics' names, to restore them beside topics that exist.
+    #[arg(long, value_name = "TEXT")]
+    suffix: Option<String>,
     /// Do not restore the offsets and configs of groups.
     #[arg(long)]
     skip_groups: bool,
@@ -81,7 +84,7 @@ impl BucketSource {
             inventory.warnings.extend(rebuilds(topic, &archived));
             positions.insert(topic.id, partitions.len());
             inventory.topics.push(SourceTopic {
-                name: topic.name.clone(),
+                name: topic.name.clone() + selection.suffix.as_deref().unwrap_or_default(),
                 identity: identity(&archive, topic, &archived),
                 replication: topic.replication_factor,
                 configs: configs(catalog, topic, selection.no_tiering),

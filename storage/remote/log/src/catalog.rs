@@ -1,6 +1,6 @@
 //! What a cluster keeps in the bucket besides records, so that it can be restored from there.
 //!
-//! Brokers only write these objects. Each is replaced as a whole when its content changes.
+//! Each object is replaced as a whole when its content changes.
 
 use serde::{Deserialize, Serialize};
 

@@ -84,3 +84,11 @@ fn keys_have_the_form_of_version_5() {
     assert_eq!((SegmentName::parse(name), SegmentName::parse("1-2-3-4")), (Some(NAME), None));
     assert_eq!(Layout::parse_topic(&"54".repeat(16)), Some(TOPIC));
 }
+
+#[test]
+fn rewinds_owners_and_markers_have_the_form_of_version_7() {
+    assert_eq!(body(&RemoteChange::Rewind { version: 9, offset: 2 }), [3, 9, 4]);
+    assert_eq!(Layout("c").owners(), "c/owners");
+    assert_eq!(Layout::placeholder(&Layout::marker("p/s")), "p/s.kept/exists");
+    assert_eq!([Layout::kept_by("s.kept"), Layout::kept_by("s")], [Some("s"), None]);
+}

@@ -13,6 +13,9 @@ pub type TopicId = [u8; 16];
 /// Characters of the cluster id that go into the name of its directory.
 const CLUSTER_ID_CHARS_MAX: usize = 64;
 
+/// Follows the name of a segment or topic in the name of its marker.
+const MARKER_SUFFIX: &str = ".kept";
+
 /// The directory of a cluster in the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout<'a>(pub &'a str);
@@ -24,6 +27,31 @@ impl Layout<'_> {
         let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
         let id: String = cluster_id.chars().take(CLUSTER_ID_CHARS_MAX).map(safe).collect();
         format!("cluster-{id}-{random:016x}")
+    }
+
+    /// The key of the object that marks the directory. Only its existence matters.
+    pub fn identity(self) -> String {
+        format!("{}/identity", self.0)
+    }
+
+    /// The directory with one directory per claim and per starting node.
+    pub fn owners(self) -> String {
+        format!("{}/owners", self.0)
+    }
+
+    /// The directory that, if it exists, keeps the directory of a segment or topic from being deleted.
+    pub fn marker(dir: &str) -> String {
+        format!("{dir}{MARKER_SUFFIX}")
+    }
+
+    /// The name that an entry of a listing keeps, if the entry is a marker.
+    pub fn kept_by(entry: &str) -> Option<&str> {
+        entry.strip_suffix(MARKER_SUFFIX)
+    }
+
+    /// The empty object that makes a directory exist.
+    pub fn placeholder(dir: &str) -> String {
+        format!("{dir}/exists")
     }
 
     /// The key of the [`TopicCatalog`](crate::TopicCatalog).

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - Segments are ordered by offset and do not overlap, and each ends after `start`.
-//! - `version` counts the uploads and clearings that were ever committed.
+//! - `version` counts the uploads, clearings and rewinds that were ever committed.
 
 use std::collections::VecDeque;
 
@@ -32,6 +32,14 @@ pub enum RemoteChange {
     },
     /// Local retention: the replicas delete their uploaded records before this offset.
     LocalStart(i64),
+    /// The store has lost records that are still local. The segments from `offset` on are dropped,
+    /// so that they are uploaded again. From format version 7 on.
+    Rewind {
+        /// The version after this change.
+        version: u64,
+        /// The base offset of the first segment to drop.
+        offset: i64,
+    },
 }
 
 /// The remote segments of a partition.
@@ -112,7 +120,15 @@ impl RemoteLog {
             RemoteChange::Clear { version } if version > self.version => {
                 *self = RemoteLog { version, start: self.start, ..RemoteLog::default() };
             }
-            RemoteChange::Add { .. } | RemoteChange::Clear { .. } => {}
+            RemoteChange::Rewind { version, offset } if version > self.version => {
+                self.version = version;
+                while let Some(last) = self.segments.pop_back_if(|it| it.name.base_offset >= offset)
+                {
+                    self.bytes -= u64::from(last.bytes);
+                }
+            }
+            RemoteChange::Add { .. } | RemoteChange::Clear { .. } | RemoteChange::Rewind { .. } => {
+            }
             RemoteChange::LocalStart(offset) => return self.end().map(|end| offset.min(end)),
         }
         None
@@ -176,11 +192,13 @@ mod tests {
         RemoteChange::Add { version, log_start, segment }
     }
 
-    /// Uploads, local retention, a clearing, and uploads that overlap the cleared ones.
-    fn history() -> [RemoteChange; 7] {
+    /// Uploads, local retention, a clearing, uploads that overlap the cleared ones, and a rewind.
+    fn history() -> Vec<RemoteChange> {
         let (local, clear) = (RemoteChange::LocalStart(10), RemoteChange::Clear { version: 4 });
-        let early = [add(1, 0..10, 0), add(2, 10..20, 0), add(3, 20..30, 0)];
-        [early[0], early[1], local, early[2], clear, add(5, 10..25, 10), add(6, 25..40, 25)]
+        let early = [add(1, 0..10, 0), add(2, 10..20, 0), local, add(3, 20..30, 0), clear];
+        let later = [add(5, 10..25, 10), add(6, 25..40, 25), add(7, 40..50, 25)];
+        let again = [RemoteChange::Rewind { version: 8, offset: 40 }, add(9, 40..45, 25)];
+        [&early[..], &later, &again].concat()
     }
 
     fn after(changes: &[RemoteChange]) -> RemoteLog {
@@ -192,7 +210,7 @@ mod tests {
     #[test]
     fn replaying_any_suffix_changes_nothing() {
         let whole = after(&history());
-        assert_eq!((whole.start(), whole.end(), whole.bytes()), (25, Some(40), 100));
+        assert_eq!((whole.start(), whole.end(), whole.bytes()), (25, Some(45), 200));
         for from in 0..history().len() {
             assert_eq!(after(&[&history()[..], &history()[from..]].concat()), whole);
         }

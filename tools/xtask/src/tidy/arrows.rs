@@ -105,6 +105,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "coordinator",
             "cluster",
             "replica",
+            "context",
             "metadata",
             "config",
             "remote_log",
@@ -203,6 +204,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "api",
         &[
             "cluster_link",
+            "remote_catalog",
             "share",
             "share_coordinator",
             "telemetry",

@@ -133,6 +133,11 @@ pub async fn change(
     {
         return crate::handlers::links::alter(&ctx, link, validate_only).await;
     }
+    if let [store] = &request.resources[..]
+        && store.resource_type == protocol::store::RESOURCE_TYPE
+    {
+        return crate::handlers::store::alter(&ctx, store, validate_only).await;
+    }
     if let [role] = &request.resources[..]
         && role.resource_type == Roles::RESOURCE_TYPE
     {

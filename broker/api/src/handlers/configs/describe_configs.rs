@@ -35,6 +35,10 @@ pub async fn handle(
     {
         return crate::handlers::links::describe(&ctx, link).await;
     }
+    if matches!(&request.resources[..], [it] if it.resource_type == protocol::store::RESOURCE_TYPE)
+    {
+        return crate::handlers::store::describe(&ctx).await;
+    }
     if let [role] = &request.resources[..]
         && role.resource_type == Roles::RESOURCE_TYPE
     {

@@ -1,0 +1,304 @@
+//! Keeps this history's claim to the cluster's directory (`metadata::Ownership`), and reports when
+//! another history has it.
+//!
+//! Lives on: the metadata shard of every node with a store. The steward renews the claim at every
+//! task interval, before each change of the catalog of topics, and whenever a node starts. So a
+//! backup is superseded as soon as the original starts or changes a topic, or an interval later.
+//!
+//! A clone of a running cluster may still have the newest claim. A starting node therefore announces
+//! itself in the directory, and stays on probation for longer than a steward takes to renew. Only a
+//! node of the same history learns the new claim.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{Change, ClusterShard};
+use context::Sharded;
+use metadata::{
+    Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing, TopicId,
+};
+use remote_log::{TopicCatalog, decode_object};
+use replica::Bucket;
+use runtime::sync::Semaphore;
+use runtime::time::{Instant, sleep};
+
+use crate::deleted_topics::{Absent, DeletedTopics};
+use crate::error::CustodyError;
+use crate::steward::{catch_up, is_steward};
+
+/// The bounds of the pause between two checks of the directory.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
+/// A probation lasts this much longer than two check intervals.
+const RENEWAL_TIME: Duration = Duration::from_secs(1);
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Begins the name of a starting node's entry among the claims.
+const STARTING: &str = "starting-";
+const CONFLICT: &str = "store-conflict";
+const FAILING: &str = "store-failing";
+const SUBJECT: &str = "object store";
+
+/// The progress of this node's probation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    Starting,
+    Announced(Instant),
+    Admitted,
+}
+
+/// One listing of the claims, with the metadata after it.
+struct View {
+    began: Instant,
+    names: Vec<String>,
+    ownership: Option<Ownership>,
+    standing: Standing,
+}
+
+pub(crate) struct Custody {
+    cluster: Rc<ClusterShard>,
+    topics: Rc<DeletedTopics>,
+    one_at_a_time: Semaphore,
+    admission: Cell<Admission>,
+    /// The last claim that this node has written, and when.
+    renewed: Cell<Option<(Claim, Instant)>>,
+    /// The announcements before that renewal, which stay if the store rejects deletions.
+    announcements: RefCell<Vec<String>>,
+    /// The identity object was missing since then.
+    was_lost: Cell<bool>,
+}
+
+impl Custody {
+    pub fn new(cluster: Rc<ClusterShard>, topics: Rc<DeletedTopics>) -> Custody {
+        Custody {
+            cluster,
+            topics,
+            one_at_a_time: Semaphore::new(1),
+            admission: Cell::new(Admission::Starting),
+            renewed: Cell::default(),
+            announcements: RefCell::default(),
+            was_lost: Cell::default(),
+        }
+    }
+
+    pub async fn run_check_loop(&self, bucket: &Bucket) {
+        loop {
+            if self.admission.get() == Admission::Admitted && !is_steward(&self.cluster) {
+                self.report(Ok(()));
+            } else if self.cluster.replicas.checkpointer().is_settled() {
+                self.report(self.check(bucket).await);
+            }
+            sleep(self.check_interval()).await;
+        }
+    }
+
+    fn check_interval(&self) -> Duration {
+        let interval = self.cluster.replicas.node.config.remote.task_interval;
+        interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.cluster.metadata_writer().latest()
+    }
+
+    fn has_claims(&self) -> bool {
+        self.image().format_version() >= FormatVersion::V7
+    }
+
+    async fn check(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let _lock = self.one_at_a_time.acquire(1).await;
+        let view = self.view_as_owner(bucket).await?;
+        let admission = self.admission.get();
+        // Before the first claim, no original would respond.
+        let may_be_clone = view.ownership.is_some();
+        let probation = 2 * self.check_interval() + RENEWAL_TIME;
+        match admission {
+            Admission::Starting if may_be_clone => {
+                bucket.add_owner(&format!("{STARTING}{:016x}", runtime::random::u64())).await?;
+                self.admission.set(Admission::Announced(Instant::now()));
+                return Ok(());
+            }
+            Admission::Announced(at) if view.began < at + probation => return Ok(()),
+            Admission::Starting | Admission::Announced(_) | Admission::Admitted => {}
+        }
+        if is_steward(&self.cluster) && self.has_claims() && self.is_renewal_due(&view) {
+            self.renew(bucket, view, false).await?;
+        }
+        if self.admission.replace(Admission::Admitted) != Admission::Admitted {
+            for to in self.cluster.shards() {
+                self.cluster.send_to(to, |there| there.replicas.tiering().set_probation(false));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_renewal_due(&self, view: &View) -> bool {
+        let interval = self.cluster.replicas.node.config.remote.task_interval;
+        let is_recent = |(_, at): (_, Instant)| at.elapsed() < interval.max(RENEWAL_INTERVAL_MIN);
+        let seen = self.announcements.borrow();
+        view.standing != Standing::Owner
+            || self.was_lost.get()
+            || !self.renewed.get().is_some_and(is_recent)
+            || view.names.iter().any(|name| name.starts_with(STARTING) && !seen.contains(name))
+    }
+
+    /// Commits a new claim and writes it. Afterwards no older copy of the metadata is the owner, and
+    /// this node has all metadata that was committed before the call.
+    pub async fn supersede_backups(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let _lock = self.one_at_a_time.acquire(1).await;
+        if self.admission.get() != Admission::Admitted {
+            return Err(CustodyError::NotAdmitted);
+        }
+        match self.has_claims() {
+            true => self.renew(bucket, self.view_as_owner(bucket).await?, false).await,
+            false => catch_up(&self.cluster).await.then_some(()).ok_or(CustodyError::Metadata),
+        }
+    }
+
+    /// Accepts the store in its present state, at an operator's request. With `force`, the directory
+    /// is taken from another history, whose topics are kept.
+    pub async fn confirm(&self, bucket: &Bucket, force: bool) -> Result<(), CustodyError> {
+        let _lock = self.one_at_a_time.acquire(1).await;
+        let view = self.view(bucket).await?;
+        let has_identity = bucket.has_identity().await?;
+        let is_foreign = match view.standing {
+            Standing::Superseded if !self.has_claims() => return Err(CustodyError::Format),
+            Standing::Superseded => true,
+            _ => has_identity && self.lacks_topics_of_catalog(bucket, &view).await?,
+        };
+        if is_foreign && !force {
+            return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
+        }
+        if !has_identity {
+            bucket.write_identity().await?;
+        }
+        if is_foreign {
+            // A topic that this history has deleted may have newer records of the other one.
+            for Absent { topic, .. } in self.topics.absent(bucket).await? {
+                bucket.keep(&bucket.layout().topic(topic.0)).await?;
+            }
+        }
+        if self.has_claims() {
+            self.renew(bucket, view, true).await?;
+        }
+        tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
+        self.topics.request_check();
+        self.report(Ok(()));
+        Ok(())
+    }
+
+    /// Fails if the metadata changes or lags, so that a conflict is never a mere delay.
+    async fn view(&self, bucket: &Bucket) -> Result<View, CustodyError> {
+        let (began, before) = (Instant::now(), self.image().remote_ownership.clone());
+        let names = bucket.owners().await?;
+        let ownership = self.image().remote_ownership.clone();
+        let standing = Standing::of(ownership.as_ref(), &Claim::newest(&names));
+        let is_certain = standing.permits_changes()
+            || catch_up(&self.cluster).await && self.image().remote_ownership == before;
+        let view = View { began, names, ownership, standing };
+        is_certain.then_some(view).ok_or(CustodyError::Metadata)
+    }
+
+    async fn view_as_owner(&self, bucket: &Bucket) -> Result<View, CustodyError> {
+        if !bucket.has_identity().await? {
+            self.was_lost.set(true);
+            return Err(bucket.identity_error().into());
+        }
+        let view = self.view(bucket).await?;
+        let directory = || bucket.layout().0.to_owned();
+        match view.standing {
+            Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
+            Standing::Superseded => Err(CustodyError::Superseded(directory())),
+            _ if self.lacks_topics_of_catalog(bucket, &view).await? => {
+                Err(CustodyError::Superseded(directory()))
+            }
+            Standing::Owner | Standing::Renewing | Standing::Unclaimed => Ok(view),
+        }
+    }
+
+    /// Whether a starting node is a backup, as far as a directory without claims can tell: the
+    /// catalog names a topic that has segments, and of which the metadata knows nothing.
+    async fn lacks_topics_of_catalog(
+        &self,
+        bucket: &Bucket,
+        view: &View,
+    ) -> Result<bool, CustodyError> {
+        if view.ownership.is_some() || self.admission.get() == Admission::Admitted {
+            return Ok(false);
+        }
+        let (key, decode) =
+            (bucket.layout().topic_catalog(), |it: bytes::Bytes| decode_object(&it).ok());
+        let Some(TopicCatalog { topics, .. }) = bucket.read_valid(&key, None, decode).await? else {
+            return Ok(false);
+        };
+        let is_named = |id: TopicId| topics.iter().any(|topic| topic.id == id.0);
+        let absent = self.topics.absent(bucket).await?;
+        Ok(absent.iter().any(|it| !it.is_deleted && !it.is_kept && is_named(it.topic)))
+    }
+
+    /// Replaces the claims of `view`.
+    async fn renew(&self, bucket: &Bucket, view: View, confirms: bool) -> Result<(), CustodyError> {
+        let View { names, ownership: previous, standing, .. } = view;
+        let mut newest = Claim::newest(&names);
+        let lost_claim = previous.as_ref().is_some_and(|own| match standing {
+            Standing::Unclaimed => true,
+            Standing::Renewing => self.renewed.get().is_some_and(|(claim, _)| claim == own.claim),
+            Standing::Owner | Standing::StoreIsOlder | Standing::Superseded => false,
+        });
+        if let (Standing::Renewing, Some(own)) = (standing, &previous) {
+            // An earlier write of it may still arrive, so the next claim must replace it.
+            bucket.add_owner(&own.claim.to_string()).await?;
+            newest = vec![own.claim];
+        }
+        let mut next = Ownership::after(previous.as_ref(), newest, runtime::random::u64());
+        next.confirmations += u64::from(confirms || lost_claim || self.was_lost.get());
+        let (claim, replaced) = (next.claim, next.replaces.first().map(|it| it.generation));
+        let commit = self.cluster.controller().change_metadata(move |image| {
+            let is_next = image.remote_ownership == previous;
+            let record = is_next.then_some(MetadataRecord::Remote(RemoteRecord::Ownership(next)));
+            Change { records: Vec::from_iter(record), response: is_next }
+        });
+        if commit.await != Ok(true) {
+            return Err(CustodyError::Metadata);
+        }
+        self.was_lost.set(false);
+        bucket.add_owner(&claim.to_string()).await?;
+        self.renewed.set(Some((claim, Instant::now())));
+        let announcements = names.iter().filter(|name| name.starts_with(STARTING));
+        self.announcements.replace(announcements.clone().cloned().collect());
+        // The replaced claim stays: a listing that overlaps this renewal must not miss both.
+        let is_old =
+            |name: &&String| Claim::parse(name).is_some_and(|it| Some(it.generation) < replaced);
+        for name in names.iter().filter(is_old).chain(announcements) {
+            if bucket.remove_owner(name).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&self, outcome: Result<(), CustodyError>) {
+        let replicas = &self.cluster.replicas;
+        let (problems, gauge) = (&replicas.node.problems, &replicas.metrics.remote_store_conflict);
+        match outcome {
+            Ok(()) => {
+                problems.clear(FAILING, SUBJECT);
+                problems.clear(CONFLICT, SUBJECT);
+                gauge.set(0);
+            }
+            Err(error @ (CustodyError::Superseded(_) | CustodyError::StoreIsOlder(_))) => {
+                if gauge.get() == 0 {
+                    tracing::error!("{error}");
+                }
+                problems.clear(FAILING, SUBJECT);
+                problems.report(CONFLICT, SUBJECT, error.to_string());
+                gauge.set(1);
+            }
+            Err(error @ CustodyError::Store(_)) => {
+                problems.report(FAILING, SUBJECT, error.to_string());
+            }
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Gives up the local copy of uploaded records, after reading their objects back.
+//!
+//! That an upload was committed proves only that the store once had it. If the store has lost it
+//! since, the segment and all later ones are dropped from the list, so that they are uploaded again.
+//!
+//! Both run in the partition's job, and a release waits until it is applied. A rewind therefore never
+//! drops a segment whose local copy an earlier entry gives up.
+
+use std::rc::Rc;
+
+use futures_util::future::try_join_all;
+use metadata::FormatVersion;
+use remote_log::{RemoteChange, SegmentName, StoreError};
+
+use super::bucket::Bucket;
+use super::findings::Finding;
+use super::scheduler::local_start;
+use super::tiering::Tiering;
+use crate::shard::Partition;
+
+/// Segments that one job releases.
+const SEGMENTS_MAX: usize = 64;
+/// Parts that are probed at a time.
+const PROBES_MAX: usize = 8;
+
+impl Tiering<'_> {
+    /// Moves the local start towards `to`, the end of a remote segment. Fails if a segment is not
+    /// confirmed; those before it are released.
+    pub(super) async fn release(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        (bucket, dir): (&Bucket, &str),
+        to: i64,
+    ) -> Result<(), StoreError> {
+        let names: Vec<_> = {
+            let state = partition.state.borrow();
+            let in_both =
+                state.remote.iter().flat_map(|it| it.segments_from(state.log_start_offset()));
+            in_both
+                .map(|it| it.name)
+                .take_while(|it| it.end_offset <= to)
+                .take(SEGMENTS_MAX)
+                .collect()
+        };
+        let (mut confirmed_end, mut lost) = (None, Ok(None));
+        for name in names {
+            lost = is_intact(bucket, dir, name).await.map(|is_intact| (!is_intact).then_some(name));
+            if lost != Ok(None) {
+                break;
+            }
+            confirmed_end = Some(name.end_offset);
+        }
+        // Another owner may delete the objects at any time.
+        bucket.confirm().await?;
+        if let Some(end) = confirmed_end {
+            self.commit_local_start(partition, leader_epoch, end).await;
+        }
+        let is_listed = |name: &SegmentName| {
+            partition.state.borrow().remote.as_ref().is_some_and(|it| it.contains(*name))
+        };
+        let Some(name) = lost?.filter(is_listed) else { return Ok(()) };
+        if self.can_rewind(partition, name) && self.rewind(partition, leader_epoch, name).await {
+            return Ok(());
+        }
+        let add = |it: &mut Finding| {
+            if !it.missing.contains(&name) {
+                it.missing.push(name);
+            }
+        };
+        let problems = &self.shard.node.problems;
+        self.shard.tiering.findings.change(partition.id, partition.name(), problems, add);
+        Err(StoreError::NotFound)
+    }
+
+    /// Whether a listed segment, and with it every later one, can be uploaded again.
+    pub(super) fn can_rewind(self, partition: &Partition, name: SegmentName) -> bool {
+        let first = name.base_offset.max(partition.state.borrow().earliest_offset());
+        self.shard.image().format_version() >= FormatVersion::V7
+            && self.uploads(partition)
+            && local_start(partition) <= first
+    }
+
+    /// Drops a segment and the later ones from the list. Returns whether that was committed.
+    pub(super) async fn rewind(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        first: SegmentName,
+    ) -> bool {
+        let offset = first.base_offset;
+        let change = |version, _| RemoteChange::Rewind { version, offset };
+        let is_committed = self.commit(partition, leader_epoch, change).await;
+        if is_committed {
+            tracing::warn!(
+                partition = partition.name(),
+                offset,
+                "the object store has lost records that are still local; uploading them again"
+            );
+        }
+        is_committed
+    }
+}
+
+/// Whether the store has a segment's index, every part at its full length, and a valid last block.
+/// Reading all blocks would double the traffic, and the store checksums what it holds.
+async fn is_intact(bucket: &Bucket, dir: &str, name: SegmentName) -> Result<bool, StoreError> {
+    let Some(index) = bucket.read_index(dir, name).await? else { return Ok(false) };
+    let mut ends = Vec::from_iter(index.blocks.iter().rev().filter(|block| block.bytes > 0));
+    ends.dedup_by_key(|block| block.part);
+    let Some((last, others)) = ends.split_first() else { return Ok(true) };
+    for blocks in others.chunks(PROBES_MAX) {
+        let probes = blocks.iter().map(async |block| {
+            let (key, end) = (name.part_key(dir, block.part), block.range().end);
+            let is_there = |byte: bytes::Bytes| (byte.len() == 1).then_some(());
+            bucket.read_valid(&key, Some(end - 1..end), is_there).await
+        });
+        if try_join_all(probes).await?.contains(&None) {
+            return Ok(false);
+        }
+    }
+    Ok(bucket.read_block(dir, name, **last).await?.is_some())
+}

@@ -1,0 +1,293 @@
+//! A node or a store that has gone back in time, and who writes the catalog.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::{ErrorCode, StrBytes};
+
+use super::tiers::*;
+use crate::formation::in_role;
+use crate::node::place::{places, voters};
+use crate::node::records::{self, assert_once_each, create, read_all};
+use crate::node::requests::{alter_topic, delete_records};
+use crate::node::{Node, eventually};
+
+const SUPERSEDED: &str = "a newer or forked state of this cluster owns";
+/// Topic configs that keep the local copy of uploaded records.
+const WARM: [(&str, &str); 3] = [COLD[0], COLD[1], COLD[2]];
+
+/// A directory with a store, and with the data directories of the nodes that use it.
+struct Site {
+    dir: tempfile::TempDir,
+    settings: Vec<String>,
+}
+
+impl Site {
+    fn new() -> Site {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("millrace.remote.url=file://{}/bucket", dir.path().display());
+        let settings = PROMPT.iter().map(|it| it.to_string()).chain([url]).collect();
+        Site { dir, settings }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.path("bucket").display())
+    }
+
+    fn start(&self, name: &str) -> (Node, crate::node::process::CapturedLog) {
+        let settings = Vec::from_iter(self.settings.iter().map(String::as_str));
+        Node::start_listening(&self.path(name), 2, &settings)
+    }
+
+    fn copy(&self, from: &str, to: &str) {
+        let mut copy = Command::new("cp");
+        assert!(copy.arg("-r").args([self.path(from), self.path(to)]).status().unwrap().success());
+    }
+
+    /// Backs up `original` with 10 cold records of `t`. It then gets 20 more and the topic `newer`.
+    fn outgrow_a_backup(&self, format_version: Option<i16>) -> Node {
+        let (node, _log) = self.start("original");
+        format_version.into_iter().for_each(|version| finalize(&node, version));
+        create(&node, "t", 1, &COLD);
+        write(&mut node.connect(), 0..10);
+        wait_until_cold(&mut node.connect(), 10);
+        assert!(node.stop().success());
+        self.copy("original", "backup");
+
+        let (node, _log) = self.start("original");
+        create(&node, "newer", 1, &COLD);
+        records::write(&node, "newer", 0, 5, 10);
+        write(&mut node.connect(), 10..30);
+        wait_until_cold(&mut node.connect(), 30);
+        eventually("`newer` is uploaded", || {
+            let topics = logs(&self.path("bucket")).into_iter().map(|it| topic_dir(&it));
+            (topics.collect::<std::collections::BTreeSet<_>>().len() == 2).then_some(())
+        });
+        node
+    }
+}
+
+fn topic_dir(part: &Path) -> PathBuf {
+    part.ancestors().nth(3).unwrap().to_owned()
+}
+
+fn finalize(node: &Node, version: i16) {
+    let update = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str("millrace.format.version"))
+        .with_max_version_level(version);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    assert_eq!(node.connect().call(&request).unwrap().error_code, 0);
+}
+
+/// The files below a directory, with their contents.
+fn objects(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let below = |path: PathBuf| match path.is_dir() {
+        true => objects(&path),
+        false => BTreeMap::from([(path.clone(), fs::read(path).unwrap())]),
+    };
+    paths.flat_map(below).collect()
+}
+
+fn succeeds(node: &Node, words: &[&str]) -> String {
+    let (is_ok, output) = millrace(node, words);
+    assert!(is_ok, "{words:?}: {output}");
+    output
+}
+
+fn wait_for_problem(node: &Node, kind: &str) {
+    eventually(kind, || {
+        millrace(node, &["cluster", "health", "-o", "json"]).1.contains(kind).then_some(())
+    });
+}
+
+#[test]
+fn a_backup_changes_nothing_in_the_store_and_can_adopt_the_newer_records() {
+    let site = Site::new();
+    assert!(site.outgrow_a_backup(None).stop().success());
+    let before = objects(&site.path("bucket"));
+
+    let (node, log) = site.start("backup");
+    log.wait_for(SUPERSEDED);
+    wait_for_problem(&node, "store-conflict");
+    assert_eq!(read(&node.address), Vec::from_iter(0..10));
+    let (is_ok, output) = millrace(&node, &["store", "confirm"]);
+    assert!(!is_ok && output.contains("--force"), "{output}");
+    succeeds(&node, &["restore", &site.url(), "--topic", "newer", "--suffix", ".copy"]);
+    assert_once_each(&read_all(&node, "newer.copy"), 5);
+    node.client().delete_topic("t").unwrap();
+    succeeds(&node, &["restore", &site.url()]);
+    assert!(node.stop().success());
+    assert!(objects(&site.path("bucket")) == before, "the store was changed");
+
+    let (node, _log) = site.start("backup");
+    let old = logs(&site.path("bucket"));
+    succeeds(&node, &["store", "confirm", "--force"]);
+    wait_until_cold(&mut node.connect(), 30);
+    eventually("both topics of the other history are reported", || {
+        succeeds(&node, &["store", "clean", "--dry-run"]).contains("would delete 2 ").then_some(())
+    });
+    wait_for_problem(&node, "unknown-objects");
+    assert!(old.iter().all(|part| part.exists()), "even the topic that it deleted is kept");
+    assert!(succeeds(&node, &["store", "clean"]).contains("deleted 2 "));
+    assert!(!old.iter().any(|part| part.exists()));
+    assert_eq!(read(&node.address), Vec::from_iter(0..30));
+    assert_once_each(&read_all(&node, "newer"), 5);
+
+    let (_original, log) = site.start("original");
+    log.wait_for(SUPERSEDED);
+}
+
+#[test]
+fn a_clone_beside_the_original_deletes_nothing() {
+    let site = Site::new();
+    let original = site.outgrow_a_backup(None);
+    let (clone, log) = site.start("backup");
+    clone.client().delete_topic("t").unwrap();
+    log.wait_for(SUPERSEDED);
+    write(&mut original.connect(), 30..40);
+    wait_until_cold(&mut original.connect(), 40);
+    assert!(clone.stop().success());
+    assert_eq!(read(&original.address), Vec::from_iter(0..40));
+}
+
+#[test]
+fn segments_of_another_history_outlive_the_records_that_reuse_their_offsets() {
+    let site = Site::new();
+    assert!(site.outgrow_a_backup(None).stop().success());
+    let is_newer = |part: &PathBuf| {
+        let name = part.parent().unwrap().file_name().unwrap().to_str().unwrap();
+        name[..20].parse::<i64>().unwrap() >= 10
+    };
+    let newer = Vec::from_iter(logs(&site.path("bucket")).into_iter().filter(is_newer));
+    let first = logs(&topic_dir(&newer[0])).remove(0);
+
+    let (node, _log) = site.start("backup");
+    records::write(&node, "t", 0, 40, 10);
+    succeeds(&node, &["store", "confirm", "--force"]);
+    wait_until_cold(&mut node.connect(), 50);
+    let trimmed = delete_records(&mut node.connect(), "t", [0], 50, 30_000);
+    assert_eq!(trimmed, [(ErrorCode::None, 50)]);
+    eventually("only the other history's segments are left", || {
+        (logs(&topic_dir(&first)) == newer).then_some(())
+    });
+    succeeds(&node, &["store", "clean"]);
+    assert!(!newer.iter().any(|part| part.exists()));
+}
+
+#[test]
+fn a_backup_is_recognized_in_a_store_of_format_version_6() {
+    let mut site = Site::new();
+    site.settings.push("millrace.format.auto.finalize=false".to_owned());
+    assert!(site.outgrow_a_backup(Some(6)).stop().success());
+    let before = objects(&site.path("bucket"));
+    assert!(!before.keys().any(|key| key.to_str().unwrap().contains("/owners/")));
+
+    site.settings.pop();
+    let (backup, log) = site.start("backup");
+    log.wait_for(SUPERSEDED);
+    assert!(backup.stop().success());
+    assert!(objects(&site.path("bucket")) == before, "the store was changed");
+
+    let (upgraded, _log) = site.start("original");
+    write(&mut upgraded.connect(), 30..40);
+    wait_until_cold(&mut upgraded.connect(), 40);
+    assert_eq!(read(&upgraded.address), Vec::from_iter(0..40));
+}
+
+#[test]
+fn local_records_outlive_an_emptied_store_and_are_uploaded_again_once_it_is_confirmed() {
+    let site = Site::new();
+    let (node, log) = site.start("node");
+    create(&node, "t", 1, &WARM);
+    let connection = &mut node.connect();
+    write(connection, 0..30);
+    eventually("uploads", || (offset(connection, LATEST_TIERED)? >= 20).then_some(()));
+    eventually("an empty store", || {
+        let _ = fs::remove_dir_all(site.path("bucket"));
+        log.so_far().contains("unmounted, emptied or not this cluster's").then_some(())
+    });
+    alter_topic(&node, "t", "local.retention.bytes", Some("0"));
+    write(connection, 30..40);
+    assert!(node.stop().success());
+    let (node, log) = site.start("node");
+    let connection = &mut node.connect();
+    log.wait_for("run `millrace store confirm`");
+    wait_for_problem(&node, "store-failing");
+    assert_eq!(offset(connection, EARLIEST_LOCAL), Some(0));
+
+    succeeds(&node, &["store", "confirm"]);
+    wait_until_cold(connection, 40);
+    assert_eq!(read(&node.address), Vec::from_iter(0..40));
+    assert!(node.stop().success());
+    let new = Node::start(&site.path("new"), 1, &PROMPT);
+    succeeds(&new, &["restore", &site.url()]);
+    assert_eq!(read(&new.address), Vec::from_iter(0..40));
+}
+
+#[test]
+fn a_missing_truncated_or_corrupt_object_is_uploaded_again_before_its_local_copy_goes() {
+    let damages: [fn(&Path); 4] = [
+        |part| fs::remove_file(part).unwrap(),
+        |part| fs::remove_file(part.with_file_name("index")).unwrap(),
+        |part| fs::write(part, &fs::read(part).unwrap()[..100]).unwrap(),
+        |part| fs::write(part, [&[1], &fs::read(part).unwrap()[1..]].concat()).unwrap(),
+    ];
+    let site = Site::new();
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &WARM);
+    let connection = &mut node.connect();
+    for (damage, first) in damages.into_iter().zip((0..).step_by(20)) {
+        let cold = logs(&site.path("bucket")).len();
+        write(connection, first..first + 20);
+        eventually("uploads", || (offset(connection, LATEST_TIERED)? >= first + 10).then_some(()));
+        let part = logs(&site.path("bucket")).remove(cold);
+        damage(&part);
+        alter_topic(&node, "t", "local.retention.bytes", Some("0"));
+        wait_until_cold(connection, first + 20);
+        eventually("the damaged upload is collected", || (!part.exists()).then_some(()));
+        alter_topic(&node, "t", "local.retention.bytes", None);
+    }
+    assert_eq!(read(&node.address), Vec::from_iter(0..80));
+}
+
+#[test]
+fn a_broker_stands_in_for_a_dedicated_controller_and_one_without_a_store_is_reported() {
+    let site = Site::new();
+    let all = places(site.dir.path(), &[1, 2, 3]);
+    let quorum = voters(&all[..1]);
+    let _controller = Node::spawn(in_role(&all[0], &quorum, "controller"));
+    let mut command = in_role(&all[1], &quorum, "broker");
+    command.args(["--set", "remote.log.storage.system.enable=true"]);
+    site.settings.iter().for_each(|setting| _ = command.args(["--set", setting]));
+    let broker = Node::run(command);
+    eventually("the format version", || {
+        let words = ["topic", "create", "deleted", "-c", "remote.storage.enable=true"];
+        millrace(&broker, &[&words[..], &["-c", "local.retention.bytes=0"]].concat())
+            .0
+            .then_some(())
+    });
+    records::write(&broker, "deleted", 0, 5, 10);
+    let part = eventually("an upload", || logs(&site.path("bucket")).pop());
+    broker.client().delete_topic("deleted").unwrap();
+    eventually("the deletion reaches the store", || (!part.exists()).then_some(()));
+    create(&broker, "t", 1, &COLD);
+    write(&mut broker.connect(), 0..10);
+    wait_until_cold(&mut broker.connect(), 10);
+
+    let (_storeless, log) = Node::run_listening(in_role(&all[2], &quorum, "broker"));
+    log.wait_for("this broker has no object store");
+    wait_for_problem(&broker, "store-not-configured");
+    assert!(broker.stop().success());
+    let new = Node::start(&site.path("new"), 1, &PROMPT);
+    succeeds(&new, &["restore", &site.url(), "--topic", "t"]);
+    assert_eq!(read(&new.address), Vec::from_iter(0..10));
+}
