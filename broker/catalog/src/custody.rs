@@ -21,6 +21,7 @@ use metadata::{
 };
 use remote_log::{TopicCatalog, decode_object};
 use replica::Bucket;
+use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
 
@@ -111,7 +112,7 @@ impl Custody {
         let view = self.view_as_owner(bucket).await?;
         let admission = self.admission.get();
         // Before the first claim, no original would respond.
-        let may_be_clone = view.ownership.is_some();
+        let may_be_clone = view.ownership.is_some() && !Mutant::StartNotAnnounced.is_on();
         let probation = 2 * self.check_interval() + RENEWAL_TIME;
         match admission {
             Admission::Starting if may_be_clone => {
@@ -208,6 +209,7 @@ impl Custody {
         let view = self.view(bucket).await?;
         let directory = || bucket.layout().0.to_owned();
         match view.standing {
+            _ if Mutant::OwnerNotChecked.is_on() => Ok(view),
             Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
             Standing::Superseded => Err(CustodyError::Superseded(directory())),
             _ if self.lacks_topics_of_catalog(bucket, &view).await? => {

@@ -14,6 +14,7 @@ use cluster::ClusterShard;
 use metadata::TopicId;
 use remote_log::Layout;
 use replica::{Bucket, UNKNOWN_OBJECTS};
+use runtime::Mutant;
 use runtime::time::{Instant, sleep};
 
 use crate::error::CustodyError;
@@ -99,7 +100,9 @@ impl DeletedTopics {
     }
 
     async fn collect(&self, bucket: &Bucket) -> Result<(), CustodyError> {
-        let is_garbage = |it: &Absent| it.is_deleted && !it.is_kept;
+        let is_garbage = |it: &Absent| {
+            it.is_deleted && !it.is_kept || Mutant::UnknownRemoteTopicsDeleted.is_on()
+        };
         let (garbage, unknown): (Vec<_>, Vec<_>) =
             self.absent(bucket).await?.into_iter().partition(is_garbage);
         self.report(unknown.iter().map(|it| it.topic).collect());

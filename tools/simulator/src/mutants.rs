@@ -257,6 +257,24 @@ pub const ALL: &[MutantSpec] = &[
         "a copy of a partition omits its remote segments",
     )
     .with(&[Feature::Tiered, Feature::LaggingReplica, Feature::Watermarks]),
+    in_cluster(Mutant::OwnerNotChecked, "a backup or clone writes and deletes in the object store")
+        .with(&[Feature::Rollback]),
+    in_cluster(Mutant::StartNotAnnounced, "a clone of a running node claims the object store")
+        .with(&[Feature::Rollback]),
+    in_cluster(Mutant::UnknownSegmentsDeleted, "every unlisted remote segment is deleted")
+        .with(&[Feature::Rollback]),
+    in_cluster(
+        Mutant::UnknownRemoteTopicsDeleted,
+        "the objects of every unknown topic are deleted",
+    )
+    .with(&[Feature::Rollback]),
+    in_cluster(
+        Mutant::ReleasedWithoutReadingBack,
+        "a local copy goes although the store has lost it",
+    )
+    .with(&[Feature::Rollback]),
+    in_cluster(Mutant::LostUploadsNotRepeated, "what the store has lost is not uploaded again")
+        .with(&[Feature::Rollback]),
     in_cluster(Mutant::AbortsNotUploaded, "remote segments list no aborted transactions")
         .with(&[Feature::Tiered, Feature::Transactions]),
     in_cluster(Mutant::RemoteChecksumIgnored, "blocks from the object store are not verified")

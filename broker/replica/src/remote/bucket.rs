@@ -18,6 +18,7 @@ use context::LogRateLimiter;
 use futures_util::future::join_all;
 use metadata::{Claim, Standing};
 use remote_log::{Block, Layout, ObjectStore, Response, SegmentIndex, SegmentName, StoreError};
+use runtime::Mutant;
 use runtime::time::{Instant, timeout};
 
 use crate::shard::ReplicaShard;
@@ -140,7 +141,7 @@ impl Bucket {
         self.verify_identity().await?;
         let newest = Claim::newest(&self.owners().await?);
         let standing = Standing::of(self.shard.image().remote_ownership.as_ref(), &newest);
-        let is_owner = standing.permits_changes();
+        let is_owner = standing.permits_changes() || Mutant::OwnerNotChecked.is_on();
         let is_confirmed = is_owner && !health.is_on_probation.get();
         health.confirmed_at.set(is_confirmed.then_some(began));
         match is_confirmed {

@@ -46,7 +46,7 @@ fn kind_of(name: SegmentName, state: &PartitionState) -> Kind {
         Kind::Listed
     } else if name.leader_epoch > state.leader_epoch {
         Kind::Later
-    } else if name.end_offset <= obsolete_end {
+    } else if name.end_offset <= obsolete_end || Mutant::UnknownSegmentsDeleted.is_on() {
         Kind::Obsolete
     } else {
         Kind::Unlisted

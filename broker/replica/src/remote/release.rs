@@ -11,6 +11,7 @@ use std::rc::Rc;
 use futures_util::future::try_join_all;
 use metadata::FormatVersion;
 use remote_log::{RemoteChange, SegmentName, StoreError};
+use runtime::Mutant;
 
 use super::bucket::Bucket;
 use super::findings::Finding;
@@ -46,13 +47,15 @@ impl Tiering<'_> {
         let (mut confirmed_end, mut lost) = (None, Ok(None));
         for name in names {
             lost = is_intact(bucket, dir, name).await.map(|is_intact| (!is_intact).then_some(name));
-            if lost != Ok(None) {
+            if lost != Ok(None) && !Mutant::ReleasedWithoutReadingBack.is_on() {
                 break;
             }
             confirmed_end = Some(name.end_offset);
         }
-        // Another owner may delete the objects at any time.
-        bucket.confirm().await?;
+        if !Mutant::ReleasedWithoutReadingBack.is_on() {
+            // Another owner may delete the objects at any time.
+            bucket.confirm().await?;
+        }
         if let Some(end) = confirmed_end {
             self.commit_local_start(partition, leader_epoch, end).await;
         }
@@ -79,6 +82,7 @@ impl Tiering<'_> {
         self.shard.image().format_version() >= FormatVersion::V7
             && self.uploads(partition)
             && local_start(partition) <= first
+            && !Mutant::LostUploadsNotRepeated.is_on()
     }
 
     /// Drops a segment and the later ones from the list. Returns whether that was committed.

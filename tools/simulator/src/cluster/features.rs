@@ -63,6 +63,8 @@ pub enum Feature {
     DriveSnapshot,
     /// Topics are tiered to an object store that delays, fails and loses responses
     Tiered,
+    /// At the end, tiered nodes or their store go back in time, or a node is cloned
+    Rollback,
     /// Client connections move to the shard that owns their traffic
     ConnectionMoves,
     /// Most producers and consumers use a shard-direct listener
@@ -110,6 +112,7 @@ impl Feature {
             Feature::ConnectionMoves => 75,
             Feature::ShardDirect => 25,
             Feature::Tiered => 25,
+            Feature::Rollback => 20,
             Feature::Extents => 30,
             Feature::Tombstones => 25,
             Feature::SmallVolume => 5,

@@ -278,7 +278,8 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     }
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
-    super::recovery::run(&cluster).await
+    super::recovery::run(&cluster).await?;
+    super::tiered::go_back_in_time(&cluster).await
 }
 
 /// Scenarios that need a cluster without other clients.

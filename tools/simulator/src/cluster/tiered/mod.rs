@@ -7,9 +7,12 @@ mod contents;
 mod damage;
 mod narrow_link;
 pub mod restore;
+mod rollback;
+mod site;
 pub mod sole_replica;
 mod store;
 mod workload;
 
+pub use rollback::go_back_in_time;
 pub use store::Store;
 pub use workload::{EARLIEST_LOCAL, PROPERTIES, check, configs, disturb, is_tiered, may_corrupt};

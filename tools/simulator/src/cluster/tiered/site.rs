@@ -1,0 +1,267 @@
+//! A few nodes with a store of their own, and a plain client for them. Their records are not in the
+//! run's history, so they may go back in time.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
+};
+use protocol::{ApiRequest, ErrorCode};
+use record::BatchBuilder;
+use runtime::sim::{Backup, DiskFaults, NodeHandle, World};
+use runtime::time::{sleep, timeout};
+
+use super::store::Store;
+use crate::cluster::plan::{CLIENT_PORT, PEER_PORT};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
+use crate::wire::Connection;
+
+/// The time within which a healthy site does what it is asked for.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// The size of a batch's header, which its records follow.
+const BATCH_HEADER_BYTES: usize = 61;
+const TOPIC_RESOURCE: i8 = 2;
+
+/// The records of each acknowledged batch of a topic, by offset.
+pub type Written = BTreeMap<i64, Vec<u8>>;
+
+pub struct Site {
+    world: World,
+    nodes: Vec<NodeHandle>,
+    contexts: RefCell<Vec<Arc<NodeContext>>>,
+    pub store: Store,
+    task_interval: Duration,
+}
+
+impl Site {
+    /// One standalone node, or a cluster. Every topic has one partition, with a replica on each node.
+    pub fn new(world: &World, nodes: usize, store: Store, task_interval: Duration) -> Site {
+        let add =
+            |_| world.add_node(&format!("site{}", world.nodes().len()), DiskFaults::default());
+        let nodes = (0..nodes).map(add).collect();
+        Site { world: world.clone(), nodes, contexts: RefCell::default(), store, task_interval }
+    }
+
+    pub fn start(&self) {
+        let start = |(index, node): (usize, &NodeHandle)| {
+            let shards = 1 + self.world.random_below(2) as usize;
+            let (config, _) = NodeConfig::from_properties(&self.properties(index, shards))
+                .expect("the site's configuration");
+            let context = NodeContext::new(config, shards, |_| ());
+            let _ = context.remote_store.set(Arc::new(self.store.clone()));
+            let shared = context.clone();
+            node.start(shards, move |shard| shard_main(shard, shared.clone()));
+            context
+        };
+        self.contexts.replace(self.nodes.iter().enumerate().map(start).collect());
+    }
+
+    fn properties(&self, index: usize, shards: usize) -> String {
+        let ip = self.nodes[index].ip();
+        let voters = (1..).zip(&self.nodes).map(|(id, it)| format!("{id}@{}:{PEER_PORT}", it.ip()));
+        let quorum = match self.nodes.len() {
+            1 => String::new(),
+            _ => format!(
+                ",CONTROLLER://{ip}:{PEER_PORT}\nprocess.roles=broker,controller\n\
+                 controller.listener.names=CONTROLLER\ncontroller.quorum.voters={}",
+                voters.collect::<Vec<_>>().join(",")
+            ),
+        };
+        format!(
+            "node.id={}\nlog.dirs=/data\nlisteners=PLAINTEXT://{ip}:{CLIENT_PORT}{quorum}\n\
+             advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\nmillrace.shards={shards}\n\
+             millrace.shards.pin=false\nmillrace.wal.file.bytes=1048576\n\
+             millrace.checkpoint.interval.ms=200\nlog.retention.check.interval.ms=1000\n\
+             remote.log.storage.system.enable=true\nmillrace.remote.url=file:///unused\n\
+             remote.log.manager.task.interval.ms={}\n",
+            index + 1,
+            self.task_interval.as_millis()
+        )
+    }
+
+    pub async fn kill(&self) {
+        self.nodes.iter().for_each(NodeHandle::kill);
+        for node in &self.nodes {
+            node.ended().await;
+        }
+    }
+
+    /// The disks of all nodes at this instant.
+    pub fn back_up(&self) -> Vec<Backup> {
+        self.nodes.iter().map(|node| node.with_disk(|disk| disk.back_up("/"))).collect()
+    }
+
+    pub fn put_back(&self, backups: &[Backup]) {
+        for (node, backup) in self.nodes.iter().zip(backups) {
+            node.with_disk(|disk| disk.restore("/", backup)).expect("the backup fits");
+        }
+    }
+
+    /// Whether some node reports a problem of this kind.
+    pub fn reports(&self, kind: &str) -> bool {
+        self.contexts.borrow().iter().any(|it| it.problems.list().iter().any(|it| it.kind == kind))
+    }
+
+    pub async fn wait_until(&self, what: &str, is_met: impl Fn() -> bool) -> Result<(), String> {
+        let wait = async {
+            while !is_met() {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(TIMEOUT, wait).await.map_err(|_| format!("waited in vain until {what}"))
+    }
+
+    /// Sends a request to random nodes until `accept` takes a response.
+    async fn until<R: ApiRequest, T>(
+        &self,
+        what: &str,
+        request: &R,
+        accept: impl Fn(R::Response) -> Option<T>,
+    ) -> Result<T, String> {
+        let attempts = async {
+            loop {
+                let node = &self.nodes[self.world.random_below(self.nodes.len() as u64) as usize];
+                if let Ok(mut to) = Connection::open(SocketAddr::new(node.ip(), CLIENT_PORT)).await
+                    && let Some(result) = to.call(request).await.ok().and_then(&accept)
+                {
+                    return result;
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(TIMEOUT, attempts)
+            .await
+            .map_err(|_| format!("a site did not {what} in {TIMEOUT:?}"))
+    }
+
+    /// Creates a tiered topic that keeps so many bytes locally.
+    pub async fn create(&self, topic: &str, local_bytes: i64) -> Result<(), String> {
+        let configs = [
+            ("remote.storage.enable", "true"),
+            ("internal.segment.bytes", "4096"),
+            ("retention.ms", "-1"),
+            ("local.retention.bytes", &local_bytes.to_string()),
+        ];
+        let config = |(name, value)| {
+            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        };
+        let requested = CreatableTopic::default()
+            .with_name(topic_name(topic))
+            .with_num_partitions(1)
+            .with_replication_factor(self.nodes.len() as i16)
+            .with_configs(configs.map(config).into());
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(10_000);
+        let done = [0, ErrorCode::TopicAlreadyExists.code()];
+        self.until("create a topic", &request, |it| {
+            done.contains(&it.topics[0].error_code).then_some(())
+        })
+        .await
+    }
+
+    pub async fn delete(&self, topic: &str) -> Result<(), String> {
+        let topic = protocol::messages::delete_topics_request::DeleteTopicState::default()
+            .with_name(Some(topic_name(topic)));
+        let request =
+            DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        self.until("delete a topic", &request, |it| (it.responses[0].error_code == 0).then_some(()))
+            .await
+    }
+
+    /// Appends a few segments of random records to a topic and to `written`.
+    pub async fn write(&self, topic: &str, written: &mut Written) -> Result<(), String> {
+        for _ in 0..10 + self.world.random_below(20) {
+            let (mut batch, value) = (BatchBuilder::new(), self.world.random_below(u64::MAX));
+            batch
+                .push(1_000, None, Some(format!("{value:<500}").as_bytes()), &[])
+                .expect("it fits");
+            let batch = bytes::Bytes::copy_from_slice(batch.finish().expect("it has a record"));
+            let partition = PartitionProduceData::default().with_records(Some(batch.clone()));
+            let data = TopicProduceData::default()
+                .with_name(topic_name(topic))
+                .with_partition_data(vec![partition]);
+            let request = ProduceRequest::default()
+                .with_acks(-1)
+                .with_timeout_ms(10_000)
+                .with_topic_data(vec![data]);
+            let offset = self.until("append a batch", &request, |response| {
+                let appended = &response.responses[0].partition_responses[0];
+                (appended.error_code == 0).then_some(appended.base_offset)
+            });
+            written.insert(offset.await?, batch[BATCH_HEADER_BYTES..].to_vec());
+        }
+        Ok(())
+    }
+
+    /// Checks that every written batch is served.
+    pub async fn read(&self, topic: &str, written: &Written) -> Result<(), String> {
+        for (offset, records) in written {
+            let partition =
+                FetchPartition::default().with_fetch_offset(*offset).with_partition_max_bytes(1);
+            let of = FetchTopic::default()
+                .with_topic(topic_name(topic))
+                .with_partitions(vec![partition]);
+            let request = FetchRequest::default().with_topics(vec![of]);
+            let what = format!("serve offset {offset} of {topic}");
+            let served = self.until(&what, &request, |response| {
+                response.responses[0].partitions[0].records.clone().filter(|it| !it.is_empty())
+            });
+            if served.await?[BATCH_HEADER_BYTES..] != *records {
+                return Err(format!("offset {offset} of {topic} has another record"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until ListOffsets returns at least `offset` for `timestamp`.
+    pub async fn reach(&self, topic: &str, timestamp: i64, offset: i64) -> Result<(), String> {
+        let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
+        let of = ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![partition]);
+        let request =
+            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![of]);
+        let what = format!("reach offset {offset} for the timestamp {timestamp} of {topic}");
+        self.until(&what, &request, |it| {
+            (it.topics[0].partitions[0].offset >= offset).then_some(())
+        })
+        .await
+    }
+
+    pub async fn set(&self, topic: &str, key: &str, value: &str) -> Result<(), String> {
+        self.alter(TOPIC_RESOURCE, topic, &[(key, value)]).await
+    }
+
+    /// `millrace store confirm`.
+    pub async fn confirm(&self, force: bool) -> Result<(), String> {
+        use protocol::store::{CONFIRM, FORCE, OPERATION, RESOURCE_TYPE};
+        self.alter(RESOURCE_TYPE, "", &[(OPERATION, CONFIRM), (FORCE, &force.to_string())]).await
+    }
+
+    async fn alter(&self, kind: i8, name: &str, configs: &[(&str, &str)]) -> Result<(), String> {
+        let config = |(key, value): &(&str, &str)| {
+            AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configs(configs.iter().map(config).collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let what = format!("apply {configs:?}");
+        self.until(&what, &request, |it| (it.responses[0].error_code == 0).then_some(())).await
+    }
+}
