@@ -17,4 +17,6 @@ mod tasks;
 #[cfg(simulation)]
 mod world;
 #[cfg(simulation)]
+mod world_disk;
+#[cfg(simulation)]
 mod world_network;
