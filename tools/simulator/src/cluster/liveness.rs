@@ -4,7 +4,7 @@
 use super::client::Client;
 use super::consume::Reader;
 use super::plan::Client as Kind;
-use super::{Cluster, TopicPartition, faults, produce, reassign, voters};
+use super::{Cluster, Feature, TopicPartition, faults, produce, reassign, voters};
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use runtime::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
