@@ -195,7 +195,7 @@ impl ReplicaCopier<'_> {
     /// Handles [`BuiltInMethod::MetadataSnapshot`].
     pub(crate) fn snapshot_metadata(self) -> Vec<Bytes> {
         let writer = self.shard.metadata_writer();
-        let records = writer.snapshot();
+        let records = writer.snapshot_for_peer();
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
 

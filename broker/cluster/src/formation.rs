@@ -171,7 +171,9 @@ impl ClusterFormation<'_> {
             // the log.
             let was_alone = image.nodes.values().all(|node| node.link.is_none());
             let is_formed = image.groups.contains_key(&METADATA_GROUP);
-            if image.cluster_id.is_empty() || !is_formed || was_alone {
+            // A node that has missed the id of a formed cluster must not commit a second one, which
+            // would stop every other node.
+            if !is_formed || was_alone && !image.cluster_id.is_empty() {
                 let random = || URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes());
                 let id = own.filter(|id| !id.is_empty()).unwrap_or_else(random);
                 let id =

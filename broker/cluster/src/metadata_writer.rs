@@ -98,6 +98,17 @@ impl MetadataWriter {
         self.snapshots.borrow_mut().encode(&self.latest())
     }
 
+    /// Like [`MetadataWriter::snapshot`], but always with the cluster id. A stored snapshot has it
+    /// only once a node has registered as a peer, which follows the entry that commits the id.
+    pub(crate) fn snapshot_for_peer(&self) -> Vec<u8> {
+        let image = self.latest();
+        if image.cluster_id.is_empty() || image.nodes.values().any(|node| node.link.is_some()) {
+            return self.snapshot();
+        }
+        let id = MetadataRecord::ClusterId { id: image.cluster_id.to_string() };
+        encode_records(&[image.to_records(), vec![id]].concat())
+    }
+
     /// The newest image, and the entries after the index `since`, which a checkpoint has.
     pub(crate) fn changes(&self, since: Option<u64>) -> MetadataChanges {
         let index = self.applied_index();
@@ -471,5 +482,13 @@ mod tests {
         assert_eq!((applied.latest().index, copied.latest().index), (2, 2));
         applied.advance(1, 1);
         assert_eq!(applied.latest().index, 2, "a repeated entry is ignored");
+    }
+
+    #[test]
+    fn a_node_that_joins_before_any_has_registered_gets_the_cluster_id() {
+        let defaults = writer().latest().file_defaults().clone();
+        let joining = MetadataWriter::new(Arc::new(Image::empty("", NodeId(2), 1, defaults)), 0);
+        joining.replace(&writer().snapshot_for_peer(), 1).unwrap();
+        assert_eq!(&*joining.latest().cluster_id, "c");
     }
 }
