@@ -11,6 +11,12 @@ pub fn lacks_metadata_leader(image: &Image) -> bool {
     image.controller.is_none() && image.nodes.values().any(|node| node.link.is_some())
 }
 
+/// Whether the metadata leader is out of this node's reach. A node that receives but cannot send
+/// still follows it, and learns that it is fenced.
+pub fn is_cut_off(image: &Image) -> bool {
+    lacks_metadata_leader(image) || image.nodes.get(&image.node).is_some_and(|node| node.fenced)
+}
+
 /// Whether a group may have a leader that this node does not know: it hears from none, although the
 /// voters that can be alive elsewhere are enough to elect one.
 pub fn is_leader_in_doubt(image: &Image, group: RaftGroupId) -> bool {
@@ -37,7 +43,7 @@ pub fn has_leaders_in_doubt(image: &Image) -> bool {
 
 /// Whether other nodes may know better than this one.
 pub fn may_be_stale(image: &Image) -> bool {
-    lacks_metadata_leader(image) || has_leaders_in_doubt(image)
+    is_cut_off(image) || has_leaders_in_doubt(image)
 }
 
 /// The leader of a partition for an operator: one that this node no longer hears from does not
@@ -95,5 +101,14 @@ mod tests {
         assert!(!is_leader_in_doubt(&image, GROUP));
         assert!(image.note_step_down(GROUP, 2));
         assert!(is_leader_in_doubt(&image, GROUP));
+    }
+
+    #[test]
+    fn a_fenced_node_may_be_stale_although_it_follows_the_metadata_leader() {
+        let mut image = image(&[1]);
+        image.apply(&MetadataRecord::Fence { node: NodeId(2) }).unwrap();
+        assert!(!may_be_stale(&image));
+        image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
+        assert!(is_cut_off(&image) && may_be_stale(&image));
     }
 }

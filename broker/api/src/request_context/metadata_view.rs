@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::staleness::{has_leaders_in_doubt, is_leader_in_doubt, lacks_metadata_leader};
+use metadata::staleness::{has_leaders_in_doubt, is_cut_off, is_leader_in_doubt};
 use metadata::{Broker, FormatVersion, Image, NodeId, RaftGroupId, Topic, TopicId};
 use protocol::Uuid;
 use protocol::health::Freshness;
@@ -189,7 +189,7 @@ impl MetadataView<'_> {
 
     /// How far this view can be trusted.
     pub fn freshness(&self) -> Freshness {
-        if lacks_metadata_leader(&self.image) {
+        if is_cut_off(&self.image) {
             Freshness::NoMetadataLeader
         } else if has_leaders_in_doubt(&self.image) {
             Freshness::LeadersInDoubt
