@@ -18,11 +18,15 @@ pub fn is_cut_off(image: &Image) -> bool {
 }
 
 /// Whether a group may have a leader that this node does not know: it hears from none, although the
-/// voters that can be alive elsewhere are enough to elect one.
+/// voters that can be alive elsewhere are enough to elect one. A group of two falls silent whenever
+/// either voter stops, so it counts only on a node that is cut off.
 pub fn is_leader_in_doubt(image: &Image, group: RaftGroupId) -> bool {
     let Some(view) = image.groups.get(&group).filter(|view| view.voters.len() > 1) else {
         return false;
     };
+    if view.voters.len() == 2 && !is_cut_off(image) {
+        return false;
+    }
     // Silence takes seconds to notice. Losing both leaders at once already points to this node.
     let was_deposed = view.leader.is_none() && view.term > 0 && image.controller.is_none();
     let others = || view.voters.iter().filter(|node| **node != image.node && image.is_live(**node));
@@ -83,7 +87,7 @@ mod tests {
     #[test]
     fn a_silent_leader_is_in_doubt_only_if_others_can_replace_it_without_this_node() {
         let cases: [(&[i32], bool); 4] =
-            [(&[2, 1, 3], true), (&[2, 3], true), (&[2, 1], false), (&[2], false)];
+            [(&[2, 1, 3], true), (&[2, 3], false), (&[2, 1], false), (&[2], false)];
         for (voters, expected) in cases {
             let mut image = image(voters);
             assert!(!is_leader_in_doubt(&image, GROUP));
@@ -110,5 +114,14 @@ mod tests {
         assert!(!may_be_stale(&image));
         image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
         assert!(is_cut_off(&image) && may_be_stale(&image));
+    }
+
+    #[test]
+    fn a_silent_group_of_two_is_in_doubt_only_on_a_node_that_is_cut_off() {
+        let mut image = image(&[2, 3]);
+        image.silent_leaders.insert(GROUP);
+        assert!(!is_leader_in_doubt(&image, GROUP));
+        image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
+        assert!(is_leader_in_doubt(&image, GROUP));
     }
 }
