@@ -16,9 +16,18 @@ fn remove(asked: &Place, node: &str) {
 
 #[test]
 fn replacing_a_dead_voter_as_the_manual_says_ends_with_three_voters() {
+    replace_a_dead_voter("");
+}
+
+#[test]
+fn a_dead_voter_is_replaced_while_the_format_version_is_held_back() {
+    replace_a_dead_voter("\nmillrace.format.auto.finalize=false");
+}
+
+fn replace_a_dead_voter(settings: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3, 4]);
-    let quorum = voters(&all[..3]);
+    let quorum = voters(&all[..3]) + settings;
     let mut nodes = start_all(&all[..3], &quorum);
     create(&all[0], "t", 2, 3);
     nodes.remove(2).kill();

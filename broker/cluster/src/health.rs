@@ -17,6 +17,7 @@ use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
 use crate::redundancy::QuorumSize;
 use crate::shard::ClusterShard;
+use crate::upgrade::supports;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Topics that a message names; the problem lists all partitions.
@@ -59,18 +60,27 @@ impl PeerCall for NodeHealth {
     }
 }
 
-/// The problems of the cluster; on the metadata shard. Below format version 7, and without a
-/// metadata leader, it asks no other node.
+/// The problems of the cluster; on the metadata shard. Without a metadata leader it asks no other
+/// node, and it leaves out those whose build is older than the call.
 pub async fn collect_health(shard: Rc<ClusterShard>) -> HealthReport {
     let image = shard.image();
-    let asks_others =
-        image.format_version() >= FormatVersion::V7 && !staleness::lacks_metadata_leader(&image);
+    let asks_others = !staleness::lacks_metadata_leader(&image);
     let is_asked = |node: &NodeId| *node == image.node || asks_others && image.is_live(*node);
     let calls = image.nodes.keys().copied().filter(is_asked).map(async |node| {
+        let knows_call = match image.format_version() >= FormatVersion::V7 {
+            true => Some(true),
+            false => supports(&shard, node, FormatVersion::V7).await,
+        };
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        (node, shard.calls().call(peer, NodeHealth, CALL_TIMEOUT).await.flatten())
+        match knows_call {
+            Some(true) => {
+                Some((node, shard.calls().call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
+            }
+            Some(false) => None,
+            None => Some((node, None)),
+        }
     });
-    let reports = join_all(calls).await;
+    let reports = join_all(calls).await.into_iter().flatten().collect();
     combine(&shard.image(), QuorumSize::of(&shard), reports)
 }
 

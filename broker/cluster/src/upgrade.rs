@@ -184,6 +184,15 @@ fn registrations(image: &Image) -> BTreeMap<NodeId, Option<u64>> {
     nodes.map(|(id, node)| (*id, node.link.as_ref().map(|link| link.epoch))).collect()
 }
 
+/// Whether the build that a node runs supports `version`; `None` if it does not respond.
+pub(crate) async fn supports(
+    shard: &Rc<ClusterShard>,
+    node: NodeId,
+    version: FormatVersion,
+) -> Option<bool> {
+    poll(shard, node).await.map(|support| support.latest >= version)
+}
+
 async fn poll(shard: &Rc<ClusterShard>, node: NodeId) -> Option<FormatSupport> {
     if node == shard.node.node_id() {
         return Some(FormatSupport::of(shard));
