@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use cluster::Change;
 use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use metadata::{Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, Topic};
+use metadata::{
+    Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, SCHEMAS_TOPIC, Topic,
+};
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -169,6 +171,10 @@ fn check_count(topic: &Topic, count: i32) -> Result<usize, ApiError> {
         Ok(count) if count > now && *topic.name == *SHARE_STATE_TOPIC => format!(
             "The topic {SHARE_STATE_TOPIC} must keep its {now} partition(s): share groups are \
              assigned by partition count, so their progress would no longer be found."
+        ),
+        Ok(count) if count > now && *topic.name == *SCHEMAS_TOPIC => format!(
+            "The topic {SCHEMAS_TOPIC} must keep its {now} partition(s): a schema registry works \
+             only with one, and partitions cannot be removed."
         ),
         Ok(count) if count > now && count > partitions_max(&topic.name) => format!(
             "The name of topic {} is too long for more than {} partition(s): the name of a \

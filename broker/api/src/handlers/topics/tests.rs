@@ -187,6 +187,9 @@ fn topics_only_grow() {
     // Growing the offsets topic would map groups to the wrong partitions.
     create(&mut image, vec![topic("__consumer_offsets", 2)]);
     assert_eq!(grow(&mut image, "__consumer_offsets", 3), 37);
+    // The registry could never use its topic again.
+    create(&mut image, vec![topic("_schemas", 1)]);
+    assert_eq!(grow(&mut image, "_schemas", 2), 37);
 }
 
 #[test]
