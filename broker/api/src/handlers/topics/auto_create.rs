@@ -4,7 +4,7 @@
 //! as in Kafka's `AutoTopicCreationManager`.
 
 use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use metadata::Image;
+use metadata::{Image, SCHEMAS_TOPIC};
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -67,10 +67,11 @@ async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
     }
 }
 
-/// A topic with the broker's default partition count and replication factor.
+/// A topic with the broker's default partition count and replication factor. The registry's topic
+/// needs exactly one partition.
 fn topic(name: &str) -> CreatableTopic {
     CreatableTopic::default()
         .with_name(StrBytes::from_string(name.to_owned()).into())
-        .with_num_partitions(-1)
+        .with_num_partitions(if name == SCHEMAS_TOPIC { 1 } else { -1 })
         .with_replication_factor(-1)
 }

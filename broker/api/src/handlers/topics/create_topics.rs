@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
-use config::{ConfigEntry, ConfigSource, NodeConfig, TopicOverrides};
+use config::{ConfigEntry, ConfigSource, NodeConfig, TopicConfig, TopicOverrides};
 use metadata::{
-    CopyRecord, CopyWriter, Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, TopicId,
+    CopyRecord, CopyWriter, INTERNAL_TOPICS, Image, MetadataRecord, PartitionRecord, PartitionRoom,
+    Placer, ProtectedTopicError, SCHEMAS_TOPIC, TopicId,
 };
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -168,9 +169,18 @@ fn plan(
     let copy_source = source_of(image, topic)?;
     let pairs = topic.configs.iter().filter(|c| *c.name != *protocol::copy::SOURCE_KEY);
     let pairs = pairs.map(|c| (&*c.name, c.value.as_deref()));
-    let overrides = TopicOverrides::from_request(pairs)
+    // The broker's default policy would let retention delete the state that these topics hold.
+    let is_internal = INTERNAL_TOPICS.contains(&name);
+    let policy =
+        (is_internal || name == SCHEMAS_TOPIC).then_some(("cleanup.policy", Some("compact")));
+    let overrides = TopicOverrides::from_request(policy.into_iter().chain(pairs))
         .and_then(|new| check_topic(image, &TopicOverrides::default(), &new).map(|()| new))
         .map_err(|e| ApiError::new(ErrorCode::InvalidConfig, e.to_string()))?;
+    // The registry checks its own topic, which may be a copy with the policy of its source.
+    if is_internal && TopicConfig::resolve(&overrides, image.defaults()).cleanup_policy.delete {
+        let message = ProtectedTopicError::Retention(name.to_owned()).to_string();
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     placer.begin_topic(None);
     let (partitions, replicas) = match topic.assignments.is_empty() {
         true => place_anywhere(image, config, placer, topic)?,

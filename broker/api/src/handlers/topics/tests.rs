@@ -236,3 +236,18 @@ fn the_topics_of_one_request_and_added_partitions_count_towards_the_limit_of_the
     assert_eq!([grow(&mut image, "c", 5), grow(&mut image, "c", 4)], [full, 0]);
     assert_eq!(create(&mut image, vec![topic("_schemas", 1), topic("d", 1)]), [0, full]);
 }
+
+#[test]
+fn a_topic_for_the_brokers_state_is_created_without_retention() {
+    let mut image = image();
+    let delete = CreatableTopicConfig::default()
+        .with_name(StrBytes::from_static_str("cleanup.policy"))
+        .with_value(Some(StrBytes::from_static_str("delete")));
+    let exposed = topic("__consumer_offsets", 1).with_configs(vec![delete]);
+    assert_eq!(create(&mut image, vec![exposed]), [ErrorCode::PolicyViolation.code()]);
+    for (text, has_retention) in [("__consumer_offsets", false), ("_schemas", false), ("a", true)] {
+        assert_eq!(create(&mut image, vec![topic(text, 1)]), [0]);
+        let created = image.topic(text).expect("it was created");
+        assert_eq!(created.config.cleanup_policy.delete, has_retention, "{text}");
+    }
+}
