@@ -26,3 +26,10 @@ fn groups_start_again_after_their_topic_is_deleted_on_purpose() {
     shell.node.client().delete_topic("__consumer_offsets").unwrap();
     shell.transcript(&[&format!("{consume} == 1"), &format!("{consume} == 2")]);
 }
+
+#[test]
+fn a_rejected_trim_names_the_key_that_protects_the_topic() {
+    let shell = Shell::start(&["millrace.protected.topics=t"]);
+    shell.output("millrace topic create t --partitions 1; seq 3 | millrace produce t");
+    shell.transcript(&["millrace topic trim t --before end !> millrace.protected.topics"]);
+}

@@ -97,7 +97,8 @@ fn explain(code: ErrorCode) -> &'static str {
         ErrorCode::NonEmptyGroup => "the group still has members; stop its consumers first",
         ErrorCode::GroupSubscribedToTopic => "members of the group still read the topic",
         ErrorCode::PolicyViolation => {
-            "a policy forbids it; records can be deleted only if cleanup.policy includes delete"
+            "a policy forbids it; records can be deleted only if cleanup.policy includes delete \
+             and millrace.protected.topics does not list the topic"
         }
         ErrorCode::InconsistentGroupProtocol => {
             "the group's members use another protocol or no common assignor"
