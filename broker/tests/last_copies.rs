@@ -130,9 +130,7 @@ fn the_wal_copy_that_reaches_further_wins_over_a_snapshot_and_over_a_truncated_o
     create_on(place, "u", 'b');
     assert!(node.stop().success());
     for (round, name) in (1..).zip(['a', 'b']) {
-        let mut without_checkpoints = command(place, "", "ab");
-        without_checkpoints.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
-        let node = Node::run(without_checkpoints);
+        let node = without_checkpoints(place, "ab");
         let before: Vec<_> =
             wal_files(place, name).into_iter().map(|it| (fs::read(&it), it)).collect();
         write(place, "u", (round - 1) * 5..round * 5);
@@ -226,6 +224,38 @@ fn records_that_a_restored_wal_does_not_know_are_kept_until_an_operator_deletes_
     assert!(sentence(run(place, &["delete-stray", "1", &live])).contains("is no stray directory"));
     succeed(place, &["delete-stray", "1", &stray]);
     assert_eq!(strays(place), kept[1..]);
+}
+
+fn without_checkpoints(place: &Place, drives: &str) -> Node {
+    let mut command = command(place, "", drives);
+    command.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
+    Node::run(command)
+}
+
+#[test]
+fn records_that_a_restored_wal_does_not_know_survive_a_crash_after_new_writes_at_their_offsets() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let private = drive(place, 'a').join(".millrace");
+    let node = Node::run(command(place, "", "a"));
+    create(place, "t", 1, 1);
+    write(place, "t", 0..1);
+    assert!(node.stop().success());
+    let backup = files(&private);
+    let node = Node::run(command(place, "", "a"));
+    write(place, "t", 1..4);
+    assert!(node.stop().success());
+
+    put_back(&private, &backup);
+    let node = without_checkpoints(place, "a");
+    write(place, "t", 100..105);
+    node.kill();
+    // The shutdown flushes the replayed batches.
+    assert!(Node::run(command(place, "", "a")).stop().success());
+    let _node = Node::run(command(place, "", "a"));
+    assert_eq!(read(place, "t"), (0..1).chain(100..105).collect());
+    let counts: Vec<i64> = strays(place).iter().map(|dir| records_in(dir)).collect();
+    assert_eq!(counts, [3]);
 }
 
 #[test]

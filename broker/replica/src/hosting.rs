@@ -104,7 +104,8 @@ impl GroupHost<'_> {
     /// Keeps the groups found in a WAL until metadata says which are hosted here.
     pub fn keep_recovered(self, groups: Vec<RecoveredGroup>) {
         groups.iter().for_each(|group| self.shard.extent_replay().collect(group));
-        groups.iter().for_each(|group| self.shard.opener.wal_ends.collect(group));
+        let me = replica_of(self.shard.node.node_id());
+        groups.iter().for_each(|group| self.shard.opener.wal_ends.collect(group, me));
         let mut recovered = self.shard.hosting.recovered.borrow_mut();
         recovered.extend(groups.into_iter().map(|g| (g.raft_group, g)));
     }

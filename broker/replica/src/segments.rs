@@ -169,8 +169,9 @@ impl LogOpener<'_> {
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
         state.purge = Purge::restore(extra.purge, compacted_offset(&log));
         if *placement.replicas == [self.shard.node.node_id()] {
-            let replayed_end = self.shard.opener.wal_ends.of(placement.id);
-            Surplus::of(&log).begins_at(replayed_end.max(log_state.end_offset));
+            let wal = &self.shard.opener.wal_ends;
+            let end = wal.of(placement.id).max(log_state.end_offset);
+            Surplus::of(&log).begins_at(end, &wal.batches(placement.id, placement.group));
         }
         let partition = self.new_partition(state, log, self.shard.image().index);
         partition.drive.replace(drive);

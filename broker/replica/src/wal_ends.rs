@@ -7,19 +7,25 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use metadata::PartitionId;
-use raft_group::{EntryKind, RecoveredGroup};
+use bytes::Bytes;
+use metadata::{PartitionId, RaftGroupId};
+use raft_group::{EntryKind, RecoveredGroup, ReplicaId};
 use record::BatchHeader;
 
 use crate::entry::{self, ItemKind};
 
-/// The end offsets of the batches in the WAL, extents excluded.
+/// The batches in the WAL, extents excluded.
 #[derive(Default)]
-pub(crate) struct WalEnds(RefCell<BTreeMap<PartitionId, i64>>);
+pub(crate) struct WalEnds {
+    ends: RefCell<BTreeMap<PartitionId, i64>>,
+    /// Only of the groups that have no other voter: all their entries commit.
+    batches: RefCell<BTreeMap<(PartitionId, RaftGroupId), Vec<Bytes>>>,
+}
 
 impl WalEnds {
-    pub fn collect(&self, group: &RecoveredGroup) {
-        let mut ends = self.0.borrow_mut();
+    pub fn collect(&self, group: &RecoveredGroup, me: ReplicaId) {
+        let (mut ends, mut batches) = (self.ends.borrow_mut(), self.batches.borrow_mut());
+        let is_alone = group.last_membership().is_sole_voter(me);
         for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::Inline) {
             for item in entry::items(payload).map_while(Result::ok) {
                 if item.kind == ItemKind::Batch
@@ -27,16 +33,26 @@ impl WalEnds {
                 {
                     let end = ends.entry(item.partition).or_default();
                     *end = header.next_offset().max(*end);
+                    if is_alone {
+                        let key = (item.partition, group.raft_group);
+                        batches.entry(key).or_default().push(item.body);
+                    }
                 }
             }
         }
     }
 
     pub fn of(&self, id: PartitionId) -> i64 {
-        self.0.borrow().get(&id).copied().unwrap_or(0)
+        self.ends.borrow().get(&id).copied().unwrap_or(0)
+    }
+
+    /// A partition's batches in the log of `group`, if that has no other voter.
+    pub fn batches(&self, id: PartitionId, group: RaftGroupId) -> Vec<Bytes> {
+        self.batches.borrow().get(&(id, group)).cloned().unwrap_or_default()
     }
 
     pub fn clear(&self) {
-        self.0.take();
+        self.ends.take();
+        self.batches.take();
     }
 }

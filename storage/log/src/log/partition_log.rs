@@ -120,6 +120,8 @@ pub(super) struct Inner {
     pub synced: LogState,
     /// Until the directory is reconciled: records in it from this offset on exist nowhere else.
     pub surplus_from: Option<i64>,
+    /// Until then too: the base offset and the checksum of each batch that the WAL replays.
+    pub replayed: Box<[(i64, u32)]>,
 }
 
 /// One partition's log.
@@ -192,6 +194,7 @@ impl Log {
                 checkpointed_end: state.end_offset,
                 synced: state,
                 surplus_from: None,
+                replayed: Box::default(),
             }),
             mutation: Semaphore::new(1),
             maintenance: Semaphore::new(1),

@@ -5,12 +5,16 @@
 //! directory has the last copy. Such records go to a stray directory, as valid segments, before
 //! anything is truncated. A crash meanwhile leaves the last segment in place, so they are found again.
 //!
+//! The WAL may have taken new writes at those offsets, and the node crashed, before the directory was
+//! first used. The surplus then begins at the first batch that differs from the WAL's.
+//!
 //! A crash leaves one kind of surplus too: extents that the WAL never came to refer to, and that
 //! were therefore never committed (`extents.rs`). They are truncated.
 
 use std::path::Path;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
@@ -49,9 +53,15 @@ impl<'a> Surplus<'a> {
     }
 
     /// Declares that records from `offset` on exist nowhere else, unless they are extents.
+    /// Neither do those that differ from the `replayed` batches, which the WAL has up to there.
     /// Takes effect when the directory is next reconciled.
-    pub fn begins_at(self, offset: i64) {
-        self.log.inner.borrow_mut().surplus_from = Some(offset);
+    pub fn begins_at(self, offset: i64, replayed: &[Bytes]) {
+        let end = self.log.end_offset();
+        let headers = replayed.iter().filter_map(|batch| BatchHeader::parse(batch).ok());
+        let headers = headers.filter(|header| header.base_offset >= end);
+        let mut inner = self.log.inner.borrow_mut();
+        inner.replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
+        inner.surplus_from = Some(offset);
     }
 
     /// Sets any surplus aside now, because the directory is about to be deleted.
@@ -68,12 +78,50 @@ impl<'a> Surplus<'a> {
     /// Moves any surplus to a stray directory, and out of `listing`. The caller holds the lock.
     pub(super) async fn set_aside(self, listing: &mut Listing) -> Result<(), LogError> {
         let Some(from) = self.log.inner.borrow().surplus_from else { return Ok(()) };
+        let from = self.first_replaced(listing).await?.unwrap_or(from);
         let from = from.max(Extents::of(self.log).end().0);
         if self.exists(from, listing).await? && !Mutant::NewerRecordsTruncated.is_on() {
             self.keep(from, listing).await?;
         }
-        self.log.inner.borrow_mut().surplus_from = None;
+        let mut inner = self.log.inner.borrow_mut();
+        inner.surplus_from = None;
+        inner.replayed = Box::default();
         Ok(())
+    }
+
+    /// The offset of the first valid batch in the files at which the WAL has another one.
+    async fn first_replaced(self, listing: &Listing) -> Result<Option<i64>, LogError> {
+        let (active, mut next, replayed) = {
+            let inner = self.log.inner.borrow();
+            (inner.state.active, inner.state.end_offset, inner.replayed.clone())
+        };
+        let dir = self.log.dir();
+        let Some(&(last, _)) = replayed.last() else { return Ok(None) };
+        for (&(base, kind), listed) in listing {
+            let start = if base == active.base_offset { u64::from(active.log_bytes) } else { 0 };
+            let is_replayed = kind == FileKind::Log && (active.base_offset..=last).contains(&base);
+            if !is_replayed || listed.bytes <= start {
+                continue;
+            }
+            let mut cursor = scan(&dir, base, start).await?;
+            while let Some(header) = valid_header(&mut cursor).await? {
+                // No checksum covers the base offset, which a power loss may have zeroed.
+                if !(next..=last).contains(&header.base_offset) {
+                    break;
+                }
+                let found = replayed.binary_search_by_key(&header.base_offset, |it| it.0);
+                if found.is_ok_and(|at| replayed[at].1 != header.crc) {
+                    match cursor.verify().await {
+                        Ok(()) => return Ok(Some(header.base_offset)),
+                        Err(error) if error.is_corruption() => break,
+                        Err(error) => return Err(error),
+                    }
+                }
+                next = header.next_offset();
+                cursor.skip(&header);
+            }
+        }
+        Ok(None)
     }
 
     async fn exists(self, from: i64, listing: &Listing) -> Result<bool, LogError> {
