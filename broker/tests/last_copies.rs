@@ -11,6 +11,7 @@ use client::{Client, ContentKind, LogDirs};
 use crate::drives::{command, describe, drive, partitions_on, wait_offline};
 use crate::node::place::{Place, create, places, read, sentence, write};
 use crate::node::process::{binary, rejected};
+use crate::node::requests::{batch, produce};
 use crate::node::{Node, eventually};
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -256,6 +257,26 @@ fn records_that_a_restored_wal_does_not_know_survive_a_crash_after_new_writes_at
     assert_eq!(read(place, "t"), (0..1).chain(100..105).collect());
     let counts: Vec<i64> = strays(place).iter().map(|dir| records_in(dir)).collect();
     assert_eq!(counts, [3]);
+}
+
+#[test]
+fn records_that_only_the_wal_has_are_kept_when_the_metadata_alone_is_put_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let metadata = drive(place, 'a').join(".millrace/wal-0");
+    assert!(Node::run(command(place, "", "a")).stop().success());
+    let backup = files(&metadata);
+    let node = without_checkpoints(place, "a");
+    create(place, "newer", 4, 1);
+    assert_eq!(produce(&mut node.connect(), "newer", 0..4, &batch(10, None)), [0; 4]);
+    node.kill();
+
+    put_back(&metadata, &backup);
+    assert!(Node::run(command(place, "", "a")).stop().success());
+    let _node = Node::run(command(place, "", "a"));
+    // The first shard's two partitions went with its stream.
+    let counts: Vec<i64> = strays(place).iter().map(|dir| records_in(dir)).collect();
+    assert_eq!(counts, [1, 1]);
 }
 
 #[test]

@@ -74,6 +74,7 @@ mod stray_list;
 mod topic_copy;
 mod traffic;
 mod transaction_writer;
+mod unreplayed;
 mod wal_ends;
 mod watch;
 
@@ -122,4 +123,5 @@ pub use stray_list::{Stray, delete_stray, list_strays};
 pub use topic_copy::{CopyAppend, CopyAppendError, CopyAppender, CopyPosition, PlacedCopy};
 pub use traffic::{TopicTraffic, TrafficCounters};
 pub use transaction_writer::{TransactionWriter, TxnMarker, TxnProducer};
+pub use unreplayed::keep_unreplayed_batches;
 pub use watch::{WatchId, Watcher};

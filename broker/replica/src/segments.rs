@@ -84,6 +84,11 @@ impl LogOpener<'_> {
         })
     }
 
+    /// The partition's end offset in the checkpoints that the node started from.
+    pub(crate) fn checkpointed_end(self, id: PartitionId) -> i64 {
+        self.shard.opener.recovered_logs.borrow().get(&id).map_or(0, |log| log.state.end_offset)
+    }
+
     /// Drops the checkpointed logs at the end of startup.
     pub(crate) fn forget_recovered_logs(self) {
         self.shard.opener.recovered_logs.take();

@@ -51,6 +51,11 @@ impl WalEnds {
         self.batches.borrow().get(&(id, group)).cloned().unwrap_or_default()
     }
 
+    /// The partitions that have [`WalEnds::batches`], each with their group.
+    pub fn partitions(&self) -> Vec<(PartitionId, RaftGroupId)> {
+        self.batches.borrow().keys().copied().collect()
+    }
+
     pub fn clear(&self) {
         self.ends.take();
         self.batches.take();

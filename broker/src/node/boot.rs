@@ -345,6 +345,7 @@ async fn coordinate_boot(
         true => ReassignedDirs::default(),
         false => shard.replicas.strays().rename_strays(&image).await,
     };
+    replica::keep_unreplayed_batches(&shard.replicas, &image).await?;
     shard.cluster.controller().publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();

@@ -25,7 +25,8 @@ use super::extents::Extents;
 use super::file_names::{self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
 use super::offset_index;
 use super::partition_log::Log;
-use super::prepare::{DirRecovery, Listing};
+use super::partition_metadata::{self, TopicId};
+use super::prepare::Listing;
 use super::read::SEARCH_BYTES;
 use super::removal::unique_path;
 use super::segment_scan::SegmentScan;
@@ -214,12 +215,38 @@ impl<'a> Surplus<'a> {
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, position, &target).await.map_err(LogError::io("write", &target))?;
         }
-        let (path, (_, text)) =
-            (stray.join(PARTITION_METADATA), DirRecovery::of(self.log).owner_file());
-        fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
-        let parent = stray.parent().unwrap_or(stray);
-        fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))
+        finish_stray(stray, &self.log.topic_id()).await
     }
+}
+
+/// Durably writes batches that no log takes to a stray, which is named after `dir`.
+pub async fn keep_batches(
+    store: &LogStore,
+    dir: &Path,
+    topic_id: TopicId,
+    batches: &[Bytes],
+) -> Result<(), LogError> {
+    let first = batches.first().and_then(|batch| BatchHeader::parse(batch).ok());
+    let Some(first) = first else { return Ok(()) };
+    let stray = unique_path(dir, STRAY_DIR_SUFFIX);
+    store.create_log_dir(&stray).await?;
+    let path = segment_path(&stray, first.base_offset, FileKind::Log);
+    let bytes: Vec<u8> = batches.concat();
+    if let Err(error) = fs::write_atomic(&path, &bytes).await {
+        let _ = fs::remove_dir_all(&stray).await;
+        return Err(LogError::io("write", &path)(error));
+    }
+    finish_stray(&stray, &topic_id).await?;
+    store.report_stray(&stray);
+    Ok(())
+}
+
+/// Names the topic of a new stray, and makes the directory durable.
+async fn finish_stray(stray: &Path, topic_id: &TopicId) -> Result<(), LogError> {
+    let (path, text) = (stray.join(PARTITION_METADATA), partition_metadata::to_file(topic_id));
+    fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
+    let parent = stray.parent().unwrap_or(stray);
+    fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))
 }
 
 /// The header of the last valid batch in a partition directory, whatever any checkpoint says.
