@@ -173,6 +173,23 @@ fn indexes_that_are_removed_from_an_open_log_change_no_outcome() {
 }
 
 #[test]
+fn an_abort_after_the_active_transaction_index_was_removed_does_not_hide_the_loss() {
+    runtime::block_on(async {
+        let mut writer = Writer::new();
+        writer.record(1, "k").await;
+        writer.end(1, false).await;
+        // As for an idle log, its descriptors are closed.
+        writer.log.close().await.unwrap();
+        let index = writer.log.dir().join(format!("{:020}.txnindex", 0));
+        runtime::fs::remove_file(index).await.unwrap();
+        writer.record(2, "k").await;
+        writer.end(2, false).await;
+        writer.log.sync().await.unwrap();
+        assert_eq!(writer.log.aborted_transactions(0, 4).await.unwrap(), writer.written.aborted);
+    });
+}
+
+#[test]
 fn a_lost_segment_costs_its_batches_and_those_of_the_transactions_that_are_open_at_it() {
     runtime::block_on(async {
         let mut stopped = Stopped::new().await;

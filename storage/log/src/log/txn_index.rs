@@ -30,7 +30,8 @@ impl AbortedTransaction {
         }
     }
 
-    /// Parses one entry; `None` if it is truncated or has another version.
+    /// Parses one entry; `None` if it is truncated or has another version, or if it is the hole
+    /// that a write leaves in a file which was removed or truncated under an open log.
     pub(crate) fn parse(bytes: &[u8]) -> Option<AbortedTransaction> {
         let bytes: &[u8; ENTRY_BYTES] = bytes.get(..ENTRY_BYTES)?.try_into().ok()?;
         if i16::from_be_bytes([bytes[0], bytes[1]]) != VERSION {
@@ -38,7 +39,8 @@ impl AbortedTransaction {
         }
         let field =
             |at: usize| i64::from_be_bytes(bytes[2 + at * 8..][..8].try_into().expect("8 bytes"));
-        Some(AbortedTransaction {
+        // A marker at offset 0 has no earlier batch, so the offset after it is stable.
+        (field(2) != 0 || field(3) != 0).then(|| AbortedTransaction {
             producer_id: field(0),
             first_offset: field(1),
             last_offset: field(2),
