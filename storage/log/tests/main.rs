@@ -17,6 +17,7 @@ mod scratch;
 mod scrub;
 #[cfg(simulation)]
 mod simulated_disk;
+mod surplus;
 mod sync_together;
 mod transactions;
 mod wal_crash;

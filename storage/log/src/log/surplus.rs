@@ -132,7 +132,9 @@ impl<'a> Surplus<'a> {
             return Ok(false);
         };
         if (last, listed.bytes) <= (active.base_offset, u64::from(active.log_bytes)) {
-            return Ok(false);
+            let is_shorter = active.log_bytes > 0
+                && (last, listed.bytes) < (active.base_offset, u64::from(active.log_bytes));
+            return Ok(is_shorter && self.compacted_into(from, listing).await?.is_some());
         }
         if last > from {
             return Ok(true);
@@ -141,6 +143,20 @@ impl<'a> Surplus<'a> {
             return Ok(false);
         }
         Ok(last > active.base_offset || !self.is_unreferenced_extent(from, listing).await?)
+    }
+
+    /// The segment with surplus records that compaction has put in the active one's place, if the
+    /// active one is gone or has not grown.
+    async fn compacted_into(self, from: i64, listing: &Listing) -> Result<Option<i64>, LogError> {
+        let active = self.log.inner.borrow().state.active;
+        let found =
+            listing.iter().rfind(|(it, _)| it.1 == FileKind::Log && it.0 <= active.base_offset);
+        let Some((&(base, _), listed)) = found else { return Ok(None) };
+        if base == active.base_offset && listed.bytes > u64::from(active.log_bytes) {
+            return Ok(None);
+        }
+        let last = last_batch_of(&self.log.dir(), base).await?;
+        Ok(last.filter(|batch| batch.next_offset() > from).map(|_| base))
     }
 
     /// Whether the active segment ends, from `from` on, with batches that were only written ahead.
@@ -214,6 +230,11 @@ impl<'a> Surplus<'a> {
             let source = self.log.path(active.base_offset, FileKind::Log);
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, position, &target).await.map_err(LogError::io("write", &target))?;
+        }
+        if let Some(base) = self.compacted_into(from, listing).await? {
+            let source = self.log.path(base, FileKind::Log);
+            let target = segment_path(stray, base, FileKind::Log);
+            copy(&source, 0, &target).await.map_err(LogError::io("write", &target))?;
         }
         finish_stray(stray, &self.log.topic_id()).await
     }
