@@ -280,6 +280,33 @@ fn records_that_only_the_wal_has_are_kept_when_the_metadata_alone_is_put_back() 
 }
 
 #[test]
+fn a_shorter_directory_of_another_history_on_another_drive_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let node = Node::run(command(place, "", "ab"));
+    create_on(place, "t", 'a');
+    write(place, "t", 0..1);
+    assert!(node.stop().success());
+    let run_writing = |numbers: std::ops::Range<u32>| {
+        let node = Node::run(command(place, "", "ab"));
+        write(place, "t", numbers);
+        assert!(node.stop().success());
+    };
+    let snapshots = ['a', 'b'].map(|name| (drive(place, name), files(&drive(place, name))));
+    run_writing(1..2);
+    let fork = files(&drive(place, 'a').join("t-0"));
+    snapshots.iter().for_each(|(dir, snapshot)| put_back(dir, snapshot));
+    run_writing(100..102);
+
+    let leftover = drive(place, 'b').join("t-0");
+    fs::create_dir_all(&leftover).unwrap();
+    put_back(&leftover, &fork);
+    let _node = Node::run(command(place, "", "ab"));
+    eventually("the directory is renamed", || (!leftover.exists()).then_some(()));
+    assert_eq!(strays(place).iter().map(|dir| records_in(dir)).sum::<i64>(), 2);
+}
+
+#[test]
 fn a_drive_is_not_emptied_while_it_holds_a_spill_log_or_a_stray() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

@@ -13,7 +13,7 @@ use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use storage::log::{FUTURE_DIR_SUFFIX, Log, LogError, RenameReason, last_batch_in, rename_dirs};
 
-use crate::offline::clean_up_spills;
+use crate::offline::{clean_up_spills, has_batch};
 use crate::shard::{Partition, ReplicaShard};
 use crate::stray_dirs::partition_of;
 
@@ -128,7 +128,7 @@ async fn delete_duplicate(
     // Its records may exist nowhere else: they were discarded, or it was moved here by hand.
     let is_last_copy = match shard.has_other_replicas(partition.id) {
         true => drive.was_retired && partition.state.borrow().log_start_offset() > 0,
-        false => !continues(&own, &dir).await,
+        false => !continues(&own, &dir).await || !has_last_batch(&partition.log, &dir).await?,
     };
     let is_last_copy = is_last_copy || has_more_than(&dir, &partition.log).await?;
     let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
@@ -160,6 +160,13 @@ async fn continues(own: &Path, old: &Path) -> bool {
     };
     let header = first_header(old.join(&last.name)).await;
     header.is_some() && header == first_header(own.join(&last.name)).await
+}
+
+/// Whether `own` has the last batch in the directory `old`, or its log start offset has passed it.
+/// Two histories of a log may fork within a segment.
+async fn has_last_batch(own: &Log, old: &Path) -> Result<bool, LogError> {
+    let Some(last) = last_batch_in(old).await? else { return Ok(true) };
+    Ok(last.next_offset() <= own.log_start_offset() || has_batch(own, &last).await)
 }
 
 /// The replica has left this shard since its directory was noted.

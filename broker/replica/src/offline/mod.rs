@@ -36,4 +36,4 @@ pub(crate) use monitor::start;
 pub(crate) use replicas::OfflineState;
 pub use replicas::OfflineTransitions;
 pub(crate) use spill::{OfflineCheckpoint, Spill, partition_of_spill};
-pub(crate) use unused_spills::clean_up_spills;
+pub(crate) use unused_spills::{clean_up_spills, has_batch};

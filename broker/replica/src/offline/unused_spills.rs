@@ -83,7 +83,8 @@ async fn is_in_replica(shard: Rc<ReplicaShard>, id: PartitionId, batch: BatchHea
     end <= start || is_synced || has_batch(&partition.flush_log(), &batch).await
 }
 
-async fn has_batch(log: &Log, batch: &BatchHeader) -> bool {
+/// Whether `log` has exactly this batch.
+pub(crate) async fn has_batch(log: &Log, batch: &BatchHeader) -> bool {
     let offset = batch.base_offset;
     let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
     let read = log.read(request).await;
