@@ -307,6 +307,22 @@ fn a_shorter_directory_of_another_history_on_another_drive_is_kept() {
 }
 
 #[test]
+fn a_directory_with_records_is_needed_even_if_it_does_not_name_its_topic() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let _node = Node::run(command(place, "", "ab"));
+    let [unowned, foreign] = ["old-0", "notes-1"].map(|name| drive(place, 'b').join(name));
+    for (dir, name) in [(&unowned, "00000000000000000000.log"), (&foreign, "text")] {
+        fs::create_dir(dir).unwrap();
+        fs::write(dir.join(name), batch(10, None)).unwrap();
+    }
+    let mut client = Client::connect(&place.address()).unwrap();
+    let contents = LogDirs::of(&mut client).contents(1).unwrap().unwrap().into_iter();
+    let unreleased = contents.filter(|it| it.kind == ContentKind::Unreleased);
+    assert_eq!(unreleased.map(|it| PathBuf::from(it.path)).collect::<Vec<_>>(), [unowned]);
+}
+
+#[test]
 fn a_drive_is_not_emptied_while_it_holds_a_spill_log_or_a_stray() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

@@ -5,7 +5,7 @@
 //! directory that a shard has just given up counts until it is gone.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use context::drives::Drive;
 use context::{Sharded, private_dir, stream_dir};
 use futures_util::future::join_all;
 use runtime::fs;
-use storage::log::{DirOwner, owner_of_dir};
+use storage::log::{DirOwner, last_batch_in, owner_of_dir};
 
 use crate::offline::partition_of_spill;
 use crate::shard::ReplicaShard;
@@ -48,7 +48,7 @@ pub async fn needed_files(
         if entry.is_dir
             && partition_of(&entry.name).is_some()
             && !found.contains_key(&dir)
-            && !matches!(owner_of_dir(&dir).await, Ok(DirOwner::Unknown | DirOwner::Unfinished))
+            && may_hold_records(&dir).await
         {
             found.insert(dir, Some(Need::Unreleased));
         }
@@ -61,6 +61,15 @@ pub async fn needed_files(
         }
     }
     Ok(found.into_iter().filter_map(|(dir, need)| Some((dir, need?))).collect())
+}
+
+/// Whether a directory with a partition's name belongs to a topic, or has batches without naming one.
+async fn may_hold_records(dir: &Path) -> bool {
+    match owner_of_dir(dir).await {
+        Ok(DirOwner::Unfinished) => false,
+        Ok(DirOwner::Unknown) => !matches!(last_batch_in(dir).await, Ok(None)),
+        Ok(DirOwner::Topic(_)) | Err(_) => true,
+    }
 }
 
 /// The directories on `drive` that this shard uses, whether or not they exist yet.
