@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use cluster::{Change, ClusterShard};
 use context::Sharded;
+use futures_util::future::try_join_all;
 use metadata::{
     Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing, TopicId,
 };
-use remote_log::{TopicCatalog, decode_object};
+use remote_log::{Layout, TopicCatalog, decode_object};
 use replica::Bucket;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -35,6 +36,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// A probation lasts this much longer than two check intervals.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Requests that a takeover sends at a time.
+const REQUESTS_MAX: usize = 32;
 /// Begins the name of a starting node's entry among the claims.
 const STARTING: &str = "starting-";
 const CONFLICT: &str = "store-conflict";
@@ -158,7 +161,7 @@ impl Custody {
     }
 
     /// Accepts the store in its present state, at an operator's request. With `force`, the directory
-    /// is taken from another history, whose topics are kept.
+    /// is taken from another history, whose objects are kept.
     pub async fn confirm(&self, bucket: &Bucket, force: bool) -> Result<(), CustodyError> {
         let _lock = self.one_at_a_time.acquire(1).await;
         let view = self.view(bucket).await?;
@@ -175,10 +178,7 @@ impl Custody {
             bucket.write_identity().await?;
         }
         if is_foreign {
-            // A topic that this history has deleted may have newer records of the other one.
-            for Absent { topic, .. } in self.topics.absent(bucket).await? {
-                bucket.keep(&bucket.layout().topic(topic.0)).await?;
-            }
+            self.keep_other_history(bucket).await?;
         }
         if self.has_claims() {
             self.renew(bucket, view, true).await?;
@@ -186,6 +186,32 @@ impl Custody {
         tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
         self.topics.request_check();
         self.report(Ok(()));
+        Ok(())
+    }
+
+    /// Marks everything that may hold the other history's records. What this one has deleted since
+    /// the fork, be it a topic or a range of offsets, proves nothing about those.
+    async fn keep_other_history(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let layout = bucket.layout();
+        for Absent { topic, .. } in self.topics.absent(bucket).await? {
+            bucket.keep(&layout.topic(topic.0)).await?;
+        }
+        let names = bucket.list(&layout.topics()).await?;
+        let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
+        topics.retain(|id| self.image().topic_by_id(TopicId(*id)).is_some());
+        let mut unlisted = Vec::new();
+        for topics in topics.chunks(REQUESTS_MAX) {
+            let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
+            let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
+            for (id, names) in topics.iter().zip(listings) {
+                for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
+                    unlisted.push(Layout::unlisted(&layout.partition(*id, index)));
+                }
+            }
+        }
+        for dirs in unlisted.chunks(REQUESTS_MAX) {
+            try_join_all(dirs.iter().map(|dir| bucket.keep(dir))).await?;
+        }
         Ok(())
     }
 

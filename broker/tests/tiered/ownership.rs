@@ -73,6 +73,15 @@ impl Site {
         });
         node
     }
+
+    /// The parts of `t` that the backup of [`Site::outgrow_a_backup`] does not know.
+    fn parts_after_the_backup(&self) -> Vec<PathBuf> {
+        let is_newer = |part: &PathBuf| {
+            let name = part.parent().unwrap().file_name().unwrap().to_str().unwrap();
+            name[..20].parse::<i64>().unwrap() >= 10
+        };
+        Vec::from_iter(logs(&self.path("bucket")).into_iter().filter(is_newer))
+    }
 }
 
 fn topic_dir(part: &Path) -> PathBuf {
@@ -163,11 +172,7 @@ fn a_clone_beside_the_original_deletes_nothing() {
 fn segments_of_another_history_outlive_the_records_that_reuse_their_offsets() {
     let site = Site::new();
     assert!(site.outgrow_a_backup(None).stop().success());
-    let is_newer = |part: &PathBuf| {
-        let name = part.parent().unwrap().file_name().unwrap().to_str().unwrap();
-        name[..20].parse::<i64>().unwrap() >= 10
-    };
-    let newer = Vec::from_iter(logs(&site.path("bucket")).into_iter().filter(is_newer));
+    let newer = site.parts_after_the_backup();
     let first = logs(&topic_dir(&newer[0])).remove(0);
 
     let (node, _log) = site.start("backup");
@@ -179,6 +184,25 @@ fn segments_of_another_history_outlive_the_records_that_reuse_their_offsets() {
     eventually("only the other history's segments are left", || {
         (logs(&topic_dir(&first)) == newer).then_some(())
     });
+    succeeds(&node, &["store", "clean"]);
+    assert!(!newer.iter().any(|part| part.exists()));
+}
+
+#[test]
+fn a_takeover_keeps_the_segments_whose_offsets_were_trimmed_during_the_conflict() {
+    let site = Site::new();
+    assert!(site.outgrow_a_backup(None).stop().success());
+    let newer = site.parts_after_the_backup();
+
+    let (node, _log) = site.start("backup");
+    records::write(&node, "t", 0, 40, 10);
+    let trimmed = delete_records(&mut node.connect(), "t", [0], 50, 30_000);
+    assert_eq!(trimmed, [(ErrorCode::None, 50)]);
+    succeeds(&node, &["store", "confirm", "--force"]);
+    // A collection precedes the upload.
+    write(&mut node.connect(), 50..55);
+    wait_until_cold(&mut node.connect(), 55);
+    assert!(newer.iter().all(|part| part.exists()));
     succeeds(&node, &["store", "clean"]);
     assert!(!newer.iter().any(|part| part.exists()));
 }

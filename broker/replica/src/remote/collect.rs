@@ -8,7 +8,8 @@
 //! - or the partition has the same batches (`duplicate.rs`).
 //!
 //! Every other one is reported, and gets a marker that keeps it after the log start offset has
-//! passed it: its offsets may have been used again for other records.
+//! passed it: its offsets may have been used again for other records. After a takeover every unlisted
+//! segment gets one, because the log start offset may have moved while no marker could be written.
 //!
 //! Deleting needs no confirmation of leadership. A leader has applied everything that earlier epochs
 //! will ever commit, and none of its own uploads is undecided while it collects. It never deletes
@@ -69,6 +70,7 @@ impl Tiering<'_> {
         let mut marked: BTreeSet<_> = marked.collect();
         let (mut garbage, mut unknown, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
         let mut is_sole_leader = None;
+        let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         for &name in &present {
             task::yield_if_needed().await;
             if !self.leads_in(partition, leader_epoch) || Mutant::RemoteOrphansStay.is_on() {
@@ -84,6 +86,7 @@ impl Tiering<'_> {
                     unknown.push(name);
                     continue;
                 }
+                _ if is_taken_over => Ok(false),
                 Kind::Later if is_sole_leader == Some(false) => continue,
                 Kind::Later => Ok(false),
                 Kind::Obsolete => Ok(true),
@@ -106,7 +109,10 @@ impl Tiering<'_> {
         self.shard.tiering.findings.set(partition.id, finding, &self.shard.node.problems);
         bucket.delete_dirs(&garbage).await?;
         self.shard.metrics.remote_deleted_segments.add(garbage.len() as u64);
-        let needless = Vec::from_iter(marked.iter().map(|name| Layout::marker(&name.dir(dir))));
+        let mut needless = Vec::from_iter(marked.iter().map(|name| Layout::marker(&name.dir(dir))));
+        if is_taken_over && outcome.is_ok() {
+            needless.push(Layout::marker(&Layout::unlisted(dir)));
+        }
         bucket.delete_dirs(&needless).await.and(outcome)
     }
 

@@ -74,6 +74,12 @@ fn lost_offsets_and_undecided_transactions_have_the_bytes_of_version_7() {
 }
 
 #[test]
+fn the_marker_of_a_takeover_has_the_name_of_version_7() {
+    assert_eq!(Layout::marker(&Layout::unlisted("p")), "p/unlisted.kept");
+    assert!(Layout::keeps_unlisted("unlisted.kept"));
+}
+
+#[test]
 fn keys_have_the_form_of_version_5() {
     let directory = Layout::new_directory("a/../b", 255);
     assert_eq!(directory, "cluster-a____b-00000000000000ff");

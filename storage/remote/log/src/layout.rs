@@ -16,6 +16,9 @@ const CLUSTER_ID_CHARS_MAX: usize = 64;
 /// Follows the name of a segment or topic in the name of its marker.
 const MARKER_SUFFIX: &str = ".kept";
 
+/// Stands for all unlisted segments of a partition in the name of a marker.
+const UNLISTED: &str = "unlisted";
+
 /// The directory of a cluster in the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout<'a>(pub &'a str);
@@ -47,6 +50,17 @@ impl Layout<'_> {
     /// The name that an entry of a listing keeps, if the entry is a marker.
     pub fn kept_by(entry: &str) -> Option<&str> {
         entry.strip_suffix(MARKER_SUFFIX)
+    }
+
+    /// What a takeover marks in a partition's directory, until the leader has marked each segment
+    /// that it does not list.
+    pub fn unlisted(partition: &str) -> String {
+        format!("{partition}/{UNLISTED}")
+    }
+
+    /// Whether an entry of a partition's directory is the marker of [`Layout::unlisted`].
+    pub fn keeps_unlisted(entry: &str) -> bool {
+        Layout::kept_by(entry) == Some(UNLISTED)
     }
 
     /// The empty object that makes a directory exist.
