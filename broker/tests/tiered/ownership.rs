@@ -14,6 +14,7 @@ use crate::formation::in_role;
 use crate::node::place::{places, voters};
 use crate::node::records::{self, assert_once_each, create, read_all};
 use crate::node::requests::{alter_topic, delete_records};
+use crate::node::segments::{flip_bit, segment_files};
 use crate::node::{Node, eventually};
 
 const SUPERSEDED: &str = "a newer or forked state of this cluster owns";
@@ -281,6 +282,26 @@ fn a_missing_truncated_or_corrupt_object_is_uploaded_again_before_its_local_copy
         alter_topic(&node, "t", "local.retention.bytes", None);
     }
     assert_eq!(read(&node.address), Vec::from_iter(0..80));
+}
+
+#[test]
+fn an_upload_without_its_index_stays_if_it_has_the_last_valid_copy_of_a_batch() {
+    let site = Site::new();
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &WARM);
+    let connection = &mut node.connect();
+    write(connection, 0..20);
+    eventually("uploads", || (offset(connection, LATEST_TIERED)? >= 10).then_some(()));
+    assert!(node.stop().success());
+    let part = logs(&site.path("bucket")).remove(0);
+    fs::remove_file(part.with_file_name("index")).unwrap();
+    flip_bit(&segment_files(&site.path("node/t-0"))[0], 1);
+
+    let (node, _log) = site.start("node");
+    alter_topic(&node, "t", "local.retention.bytes", Some("0"));
+    wait_until_cold(&mut node.connect(), 20);
+    assert!(part.exists());
+    wait_for_problem(&node, "unknown-objects");
 }
 
 #[test]

@@ -4,7 +4,6 @@
 //! An unlisted segment may come from a history that this cluster has forgotten, after a restore from
 //! a backup or a recovery without a majority. It is deleted only if
 //! - the log start offset has passed it, or tiering was turned off with its remote records;
-//! - it has no index, so it was never committed, and the partition has its offsets;
 //! - or the partition has the same batches (`duplicate.rs`).
 //!
 //! Every other one is reported, and gets a marker that keeps it after the log start offset has
@@ -127,11 +126,10 @@ impl Tiering<'_> {
         if name.end_offset > partition.state.borrow().high_watermark() {
             return Ok(bucket.list(&name.dir(dir)).await?.is_empty());
         }
+        let mut own = OwnRecords::new(self.shard, partition, bucket, dir);
         match bucket.read_index(dir, name).await? {
-            Some(index) => {
-                OwnRecords::new(self.shard, partition, bucket, dir).include(&index).await
-            }
-            None => Ok(true),
+            Some(index) => own.include(&index).await,
+            None => own.include_parts(name).await,
         }
     }
 

@@ -2,15 +2,16 @@
 //!
 //! The offsets and the leader epoch of an upload prove nothing: a fork of the cluster uses the same
 //! ones for other records. So the checksums in its index are compared with the partition's own
-//! batches. The upload's parts are not read.
+//! batches. The upload's parts are read only if it has no valid index.
 
 use std::ops::Range;
 use std::rc::Rc;
 
-use remote_log::{SegmentIndex, StoreError};
+use remote_log::{SegmentIndex, SegmentName, StoreError};
 use storage::log::{ReadBatches, ReadRequest};
 
 use super::bucket::Bucket;
+use super::reindex::Reindex;
 use super::tiering::BLOCK_BYTES;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -46,6 +47,26 @@ impl<'a> OwnRecords<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// [`OwnRecords::include`] for an upload without a valid index. It may have been interrupted,
+    /// or may have lost its index and hold the last valid copy of a batch.
+    pub async fn include_parts(&mut self, name: SegmentName) -> Result<bool, StoreError> {
+        let index = self.rebuild_index(name).await?;
+        if self.include(&index).await? {
+            return Ok(true);
+        }
+        // The network corrupts too.
+        match self.rebuild_index(name).await? == index {
+            true => Ok(false),
+            false => Err(StoreError::Failed(format!("two reads of {name} differ"))),
+        }
+    }
+
+    async fn rebuild_index(&self, name: SegmentName) -> Result<SegmentIndex, StoreError> {
+        let mut reindex = Reindex::new(self.shard, self.bucket, self.dir, name);
+        let index = reindex.read_segment(name).await;
+        index.map_err(|_| StoreError::Failed(format!("the parts of {name} cannot be read")))
     }
 
     /// The CRC-32C of the batches at `offsets`; `None` if some are lost.

@@ -66,7 +66,7 @@ impl<'a> Reindex<'a> {
     }
 
     /// The index is incomplete if the outcomes were settled before the segment's end.
-    async fn read_segment(&mut self, name: SegmentName) -> Result<SegmentIndex, Miss> {
+    pub async fn read_segment(&mut self, name: SegmentName) -> Result<SegmentIndex, Miss> {
         let (shard, mut rebuild) = (self.shard, IndexRebuild::new(name, BLOCK_BYTES));
         let _memory = shard.node.memory.reserve(MemoryShare::Remote, shard.tiering.part_bytes);
         let names = self.bucket.list(&name.dir(self.dir)).await.or(Err(Miss::Failed))?;
