@@ -285,6 +285,20 @@ fn a_missing_truncated_or_corrupt_object_is_uploaded_again_before_its_local_copy
 }
 
 #[test]
+fn every_block_in_a_directory_store_is_read_back_before_its_local_copy_goes() {
+    let site = Site::new();
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &[WARM[0], WARM[2], ("internal.segment.bytes", "5000000")]);
+    records::write(&node, "t", 0, 600, 10_000);
+    let connection = &mut node.connect();
+    eventually("an upload", || (offset(connection, LATEST_TIERED)? > 0).then_some(()));
+    flip_bit(&logs(&site.path("bucket"))[0], 0);
+    alter_topic(&node, "t", "local.retention.bytes", Some("0"));
+    wait_until_cold(connection, 600);
+    assert_once_each(&read_all(&node, "t"), 600);
+}
+
+#[test]
 fn an_upload_without_its_index_stays_if_it_has_the_last_valid_copy_of_a_batch() {
     let site = Site::new();
     let (node, _log) = site.start("node");

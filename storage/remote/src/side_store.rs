@@ -135,6 +135,10 @@ impl fmt::Debug for SideStore {
 }
 
 impl ObjectStore for SideStore {
+    fn guards_objects(&self) -> bool {
+        self.workers[0].1.directory.is_none()
+    }
+
     fn put(&self, key: &str, chunks: Vec<Bytes>) -> Response<()> {
         let (key, payload) = (key.to_owned(), PutPayload::from_iter(chunks));
         let (bytes, speed) = (payload.content_length(), self.write_speed.clone());

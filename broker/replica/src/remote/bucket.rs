@@ -77,6 +77,11 @@ impl Bucket {
         Layout(&self.directory)
     }
 
+    /// See [`ObjectStore::guards_objects`].
+    pub(super) fn guards_objects(&self) -> bool {
+        self.shard.node.remote_store.get().is_some_and(|store| store.guards_objects())
+    }
+
     /// Writes the identity object: in a directory that the metadata does not name yet, or at an
     /// operator's request.
     pub async fn write_identity(&self) -> Result<(), StoreError> {

@@ -7,11 +7,13 @@
 //! drops a segment whose local copy an earlier entry gives up.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use metadata::FormatVersion;
 use remote_log::{RemoteChange, SegmentName, StoreError};
 use runtime::Mutant;
+use runtime::time::Instant;
 
 use super::bucket::Bucket;
 use super::findings::Finding;
@@ -21,6 +23,8 @@ use crate::shard::Partition;
 
 /// Segments that one job releases.
 const SEGMENTS_MAX: usize = 64;
+/// A job reads no further segment back after this long, because the partition's uploads wait.
+const READ_BACK_TIME: Duration = Duration::from_secs(5);
 /// Parts that are probed at a time.
 const PROBES_MAX: usize = 8;
 
@@ -45,12 +49,16 @@ impl Tiering<'_> {
                 .collect()
         };
         let (mut confirmed_end, mut lost) = (None, Ok(None));
+        let began = Instant::now();
         for name in names {
             lost = is_intact(bucket, dir, name).await.map(|is_intact| (!is_intact).then_some(name));
             if lost != Ok(None) && !Mutant::ReleasedWithoutReadingBack.is_on() {
                 break;
             }
             confirmed_end = Some(name.end_offset);
+            if began.elapsed() > READ_BACK_TIME {
+                break;
+            }
         }
         if !Mutant::ReleasedWithoutReadingBack.is_on() {
             // Another owner may delete the objects at any time.
@@ -107,9 +115,17 @@ impl Tiering<'_> {
 }
 
 /// Whether the store has a segment's index, every part at its full length, and a valid last block.
-/// Reading all blocks would double the traffic, and the store checksums what it holds.
+/// Reading all blocks doubles the traffic, so that is done only if the store has no checksums.
 async fn is_intact(bucket: &Bucket, dir: &str, name: SegmentName) -> Result<bool, StoreError> {
     let Some(index) = bucket.read_index(dir, name).await? else { return Ok(false) };
+    if !bucket.guards_objects() {
+        for block in index.blocks.iter().filter(|block| !block.is_lost()) {
+            if bucket.read_block(dir, name, *block).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        return Ok(true);
+    }
     let mut ends = Vec::from_iter(index.blocks.iter().rev().filter(|block| block.bytes > 0));
     ends.dedup_by_key(|block| block.part);
     let Some((last, others)) = ends.split_first() else { return Ok(true) };

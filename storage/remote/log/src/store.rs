@@ -30,4 +30,8 @@ pub trait ObjectStore: Debug + Send + Sync {
     fn list(&self, dir: &str) -> Response<Vec<String>>;
     /// Deletes everything below `dir`, including the remains of interrupted writes.
     fn delete_dir(&self, dir: &str) -> Response<()>;
+    /// Whether the store checksums what it holds and repairs it, as object stores do.
+    fn guards_objects(&self) -> bool {
+        true
+    }
 }
