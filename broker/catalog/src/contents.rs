@@ -46,16 +46,20 @@ pub(crate) async fn topics(image: &Image) -> TopicCatalog {
     }
 }
 
-/// One catalog for each Raft group that this shard leads.
-pub(crate) async fn offsets(shard: &ReplicaShard) -> BTreeMap<RaftGroupId, OffsetCatalog> {
-    let (image, mut catalogs) = (shard.image(), BTreeMap::new());
+/// One catalog for each Raft group that this shard leads, with the ends of its partitions' uploads.
+pub(crate) async fn offsets(
+    shard: &ReplicaShard,
+) -> BTreeMap<RaftGroupId, (OffsetCatalog, Vec<i64>)> {
+    let (image, mut catalogs) = (shard.image(), BTreeMap::<_, (OffsetCatalog, Vec<i64>)>::new());
     for partition in shard.owned() {
         yield_if_needed().await;
         let (id, state) = (partition.id, partition.state.borrow());
         let is_internal = image.topic_by_id(id.topic).is_none_or(|topic| topic.internal);
         if state.leads && !state.is_untouched() && !is_internal {
-            let empty = || OffsetCatalog { partitions: Vec::new(), written_ms: 0 };
-            catalogs.entry(state.group).or_insert_with(empty).partitions.push(PartitionOffsets {
+            let empty = || (OffsetCatalog { partitions: Vec::new(), written_ms: 0 }, Vec::new());
+            let (catalog, uploaded_ends) = catalogs.entry(state.group).or_insert_with(empty);
+            uploaded_ends.push(state.remote_end().unwrap_or(0));
+            catalog.partitions.push(PartitionOffsets {
                 topic: id.topic.0,
                 index: id.index,
                 start_offset: state.earliest_offset(),

@@ -14,7 +14,7 @@ use cluster::{Change, ClusterShard};
 use context::{Router, Sharded};
 use coordinator_runtime::GroupShard;
 use futures_util::future::join_all;
-use metadata::{ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
+use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
 use remote_log::{Layout, encode_object};
 use replica::{Bucket, ImageSubscriber};
 use runtime::sync::Semaphore;
@@ -195,10 +195,14 @@ impl CatalogWriter {
                 encode_object(&topics)
             });
         }
-        for (group, mut offsets) in contents::offsets(&self.cluster.replicas).await {
+        for (group, (mut offsets, uploaded_ends)) in contents::offsets(&self.cluster.replicas).await
+        {
             offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
                 offsets.written_ms = now_ms;
-                encode_object(&offsets)
+                match image.format_version() >= FormatVersion::V7 {
+                    true => encode_object(&(&offsets, &uploaded_ends)),
+                    false => encode_object(&offsets),
+                }
             });
             task::yield_if_needed().await;
         }

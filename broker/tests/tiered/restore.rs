@@ -51,6 +51,31 @@ fn lost_objects_stop_a_restore_unless_data_loss_is_allowed() {
 }
 
 #[test]
+fn the_loss_of_the_oldest_or_the_newest_segment_stops_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let lost = Node::start(&dir.path().join("lost"), 1, &PROMPT);
+    create(&lost, "t", 1, &COLD);
+    for end in 1..=3 {
+        write(&mut lost.connect(), end - 1..end);
+        wait_until_cold(&mut lost.connect(), end);
+    }
+    assert!(lost.stop().success());
+    let bucket = dir.path().join("lost/.remote");
+    let (parts, url) = (logs(&bucket), format!("file://{}", bucket.display()));
+
+    let new = Node::start(&dir.path().join("new"), 1, &PROMPT);
+    for nth in [2, 0] {
+        fs::remove_dir_all(parts[nth].parent().unwrap()).unwrap();
+        let (is_ok, output) = millrace(&new, &["restore", &url]);
+        let line = format!("cannot restore offsets {nth} to {nth} of t-0");
+        assert!(!is_ok && output.contains(&line), "{output}");
+    }
+    let (is_ok, output) = millrace(&new, &["restore", &url, "--allow-data-loss"]);
+    assert!(is_ok && output.matches("skipped offsets").count() >= 2, "{output}");
+    assert_eq!(read(&new.address), [1]);
+}
+
+#[test]
 fn an_aborted_record_stays_hidden_whichever_objects_of_its_marker_are_missing() {
     let dir = tempfile::tempdir().unwrap();
     let lost = Node::start(&dir.path().join("lost"), 1, &PROMPT);

@@ -79,7 +79,13 @@ impl BucketSource {
                     .push("the schema registry's schemas are not in the store".into());
                 continue;
             }
-            let archived = archive.partitions(topic, &offsets).map_err(explain)?;
+            let mut archived = archive.partitions(topic, &offsets).map_err(explain)?;
+            if is_tiered(topic) {
+                for partition in &mut archived {
+                    let is_excused = may_have_expired(catalog, topic, partition);
+                    archive.skip_lost_ends(partition, is_excused).map_err(explain)?;
+                }
+            }
             inventory.warnings.extend(losses(topic, &archived));
             inventory.warnings.extend(rebuilds(topic, &archived));
             positions.insert(topic.id, partitions.len());
@@ -191,11 +197,32 @@ fn configs(
     configs
 }
 
+fn is_tiered(topic: &CatalogTopic) -> bool {
+    config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect()).is_tiered()
+}
+
+/// Whether the partition's uploads reach a retention limit, so that older ones may have been
+/// deleted after the last report.
+fn may_have_expired(
+    catalog: &TopicCatalog,
+    topic: &CatalogTopic,
+    partition: &ArchivedPartition,
+) -> bool {
+    let setting = |key: &str| -> Option<i64> {
+        let found = topic.configs.iter().chain(&catalog.topic_defaults).find(|it| it.0 == key)?;
+        found.1.parse::<i64>().ok().filter(|value| *value >= 0)
+    };
+    let age_ms = partition.first_timestamp_ms.map_or(0, |first| now_ms().saturating_sub(first));
+    // The open segment counts towards the limit.
+    let bytes = (partition.bytes as i64).saturating_add(setting("segment.bytes").unwrap_or(0));
+    setting("retention.ms").is_some_and(|limit| age_ms > limit)
+        || setting("retention.bytes").is_some_and(|limit| bytes >= limit)
+}
+
 /// One line for each partition with missing records, or one for a topic without any upload.
 fn losses(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Vec<String> {
     let name = &topic.name;
-    let is_tiered = config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect());
-    if !is_tiered.is_tiered() && partitions.iter().all(|it| it.bytes == 0) {
+    if !is_tiered(topic) && partitions.iter().all(|it| it.bytes == 0) {
         let count: i64 =
             partitions.iter().flat_map(|it| &it.missing).map(|it| it.end - it.start).sum();
         let line = format!("{name} is not tiered: its {count} offset(s) were not uploaded");
@@ -209,10 +236,13 @@ fn losses(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Vec<String>
     ranges.map(line).collect()
 }
 
+fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
+}
+
 /// How long ago a time was.
 pub(super) fn age(at_ms: i64) -> String {
-    let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-    match now_ms.saturating_sub(at_ms).max(0) / 1000 {
+    match now_ms().saturating_sub(at_ms).max(0) / 1000 {
         seconds @ ..120 => format!("{seconds} s ago"),
         seconds @ ..7200 => format!("{} min ago", seconds / 60),
         seconds => format!("{} h ago", seconds / 3600),

@@ -21,7 +21,8 @@ use crate::uploads::Uploads;
 
 const CLUSTER_PREFIX: &str = "cluster-";
 
-type ReportedOffsets = BTreeMap<(TopicId, i32), Range<i64>>;
+/// The range of each partition, and the end of its uploads or 0 if that is unknown.
+type ReportedOffsets = BTreeMap<(TopicId, i32), (Range<i64>, i64)>;
 
 /// The objects of one cluster.
 pub struct Archive {
@@ -49,6 +50,8 @@ pub struct ArchivedPartition {
     pub end_offset: i64,
     /// The ranges before and after those that the partition held at its last report.
     pub missing: Vec<Range<i64>>,
+    /// The end of its uploads at that report, or 0.
+    reported_upload_end: i64,
     /// The approximate size of the uploaded records.
     pub bytes: u64,
     /// The largest timestamp in the first block.
@@ -154,11 +157,12 @@ impl Archive {
     /// latest report.
     pub fn offsets(&self) -> Result<(ReportedOffsets, i64), ArchiveError> {
         let dir = Layout(&self.directory).offset_catalogs();
-        let (mut ranges, mut written_ms) = (BTreeMap::new(), 0);
-        for catalog in self.read_all(&dir, decode_object::<OffsetCatalog>)? {
+        let (mut ranges, mut written_ms) = (ReportedOffsets::new(), 0);
+        for (catalog, upload_ends) in self.read_all(&dir, OffsetCatalog::decode)? {
             written_ms = catalog.written_ms.max(written_ms);
-            for it in catalog.partitions {
-                let range = ranges.entry((it.topic, it.index)).or_insert(0..0);
+            for (nth, it) in catalog.partitions.iter().enumerate() {
+                let (range, upload_end) = ranges.entry((it.topic, it.index)).or_default();
+                *upload_end = upload_ends.get(nth).copied().unwrap_or(0).max(*upload_end);
                 *range = it.start_offset.max(range.start)..it.end_offset.max(range.end);
             }
         }
@@ -177,7 +181,8 @@ impl Archive {
         let partition = |index| {
             let dir = layout.partition(topic.id, index);
             let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
-            let reported = offsets.get(&(topic.id, index)).cloned().unwrap_or_default();
+            let (reported, reported_upload_end) =
+                offsets.get(&(topic.id, index)).cloned().unwrap_or_default();
             let names = names.iter().filter_map(|name| SegmentName::parse(name));
             let names: Vec<_> = names.filter(|name| name.end_offset > reported.start).collect();
             let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } =
@@ -191,12 +196,38 @@ impl Archive {
                 end_offset: chain.end_offset,
                 chain,
                 missing: missing.into_iter().filter(|range| !range.is_empty()).collect(),
+                reported_upload_end,
                 bytes,
                 first_timestamp_ms,
             };
             self.skip_known_losses(&partition).map(|()| partition)
         };
         (0..topic.partitions).map(partition).collect()
+    }
+
+    /// Treats those `missing` offsets of a tiered partition as lost that the bucket once had: the
+    /// newest up to the reported end of the uploads, and the oldest unless they `may_have_expired`
+    /// since the report.
+    pub fn skip_lost_ends(
+        &self,
+        partition: &mut ArchivedPartition,
+        may_have_expired: bool,
+    ) -> Result<(), ArchiveError> {
+        for Range { start, end } in std::mem::take(&mut partition.missing) {
+            let lost_end = match start < partition.start_offset {
+                true if may_have_expired => start,
+                true => end,
+                false => partition.reported_upload_end.clamp(start, end),
+            };
+            if start < lost_end {
+                let error = ArchiveError::Lost { dir: partition.dir.clone() };
+                self.skip(partition.describe(&(start..lost_end)), error)?;
+            }
+            if lost_end < end {
+                partition.missing.push(lost_end..end);
+            }
+        }
+        Ok(())
     }
 
     /// Covers what shows without reading the records, so that a restore stops before it begins.

@@ -29,7 +29,7 @@ pub enum ArchiveError {
         /// What is wrong with it.
         source: CorruptObject,
     },
-    /// Later offsets were uploaded, and no object has these.
+    /// These offsets or later ones were uploaded, and no object has these.
     #[error("no object below {dir} has valid records for them")]
     Lost {
         /// The partition's directory.

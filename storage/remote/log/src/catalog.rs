@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::envelope::{CorruptObject, decode_object};
 use crate::layout::TopicId;
 
 /// Config keys with their values.
@@ -46,6 +47,15 @@ pub struct OffsetCatalog {
     pub partitions: Vec<PartitionOffsets>,
     /// When it was written.
     pub written_ms: i64,
+}
+
+impl OffsetCatalog {
+    /// Decodes the object. From format version 7 on, the catalog is followed by the offset at which
+    /// the uploads of each of its partitions end; earlier readers ignore those.
+    pub fn decode(bytes: &[u8]) -> Result<(OffsetCatalog, Vec<i64>), CorruptObject> {
+        decode_object::<(OffsetCatalog, Vec<i64>)>(bytes)
+            .or_else(|_| decode_object::<OffsetCatalog>(bytes).map(|it| (it, Vec::new())))
+    }
 }
 
 /// The range of a partition. Both offsets only grow, so the largest that any catalog has is the

@@ -74,6 +74,17 @@ fn lost_offsets_and_undecided_transactions_have_the_bytes_of_version_7() {
 }
 
 #[test]
+fn the_ends_of_uploads_follow_a_catalog_of_offsets_in_version_7() {
+    let offsets = PartitionOffsets { topic: TOPIC, index: 1, start_offset: 2, end_offset: 3 };
+    let old = OffsetCatalog { partitions: vec![offsets], written_ms: 1 };
+    let new = (old.clone(), vec![3_i64]);
+    assert_eq!(body(&new), b"\x01TTTTTTTTTTTTTTTT\x02\x04\x06\x02\x01\x06");
+    assert_eq!(decode_object::<OffsetCatalog>(&encode_object(&new)), Ok(old.clone()));
+    assert_eq!(OffsetCatalog::decode(&encode_object(&new)), Ok(new));
+    assert_eq!(OffsetCatalog::decode(&encode_object(&old)), Ok((old, Vec::new())));
+}
+
+#[test]
 fn the_marker_of_a_takeover_has_the_name_of_version_7() {
     assert_eq!(Layout::marker(&Layout::unlisted("p")), "p/unlisted.kept");
     assert!(Layout::keeps_unlisted("unlisted.kept"));
