@@ -209,6 +209,26 @@ fn a_takeover_keeps_the_segments_whose_offsets_were_trimmed_during_the_conflict(
 }
 
 #[test]
+fn a_restore_after_a_takeover_gives_the_records_of_one_history() {
+    let site = Site::new();
+    assert!(site.outgrow_a_backup(None).stop().success());
+    let (node, _log) = site.start("backup");
+    assert_eq!(read(&node.address), Vec::from_iter(0..10));
+    succeeds(&node, &["store", "confirm", "--force"]);
+    write(&mut node.connect(), 10..15);
+    wait_until_cold(&mut node.connect(), 15);
+    assert!(node.stop().success());
+
+    let (url, flag) = (site.url(), "--unknown-segments");
+    let new = Node::start(&site.path("new"), 1, &PROMPT);
+    assert!(succeeds(&new, &["restore", &url, "--topic", "t"]).contains(flag));
+    assert_eq!(read(&new.address), Vec::from_iter(0..15));
+    let other = Node::start(&site.path("other"), 1, &PROMPT);
+    succeeds(&other, &["restore", &url, "--topic", "t", flag]);
+    assert_eq!(read(&other.address), Vec::from_iter(10..30));
+}
+
+#[test]
 fn a_backup_is_recognized_in_a_store_of_format_version_6() {
     let mut site = Site::new();
     site.settings.push("millrace.format.auto.finalize=false".to_owned());

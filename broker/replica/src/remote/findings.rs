@@ -37,8 +37,8 @@ impl Findings {
             Some((first, last)) => {
                 let message = format!(
                     "the object store has {} segment(s) of {name} that this cluster does not know, \
-                     between offsets {first} and {last}; they are kept for `millrace restore` \
-                     until `millrace store clean` removes them",
+                     between offsets {first} and {last}; they are kept for `millrace restore \
+                     --unknown-segments` until `millrace store clean` removes them",
                     unknown.len()
                 );
                 if before.unknown.len() < unknown.len() {

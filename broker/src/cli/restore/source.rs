@@ -47,6 +47,9 @@ pub(super) struct Selection {
     /// Skip lost records and transactions whose outcome is lost, and report their offsets.
     #[arg(long)]
     allow_data_loss: bool,
+    /// Restore the segments that the cluster reported as unknown, instead of its own.
+    #[arg(long)]
+    unknown_segments: bool,
 }
 
 pub(super) struct BucketSource {
@@ -64,6 +67,9 @@ impl BucketSource {
         if selection.allow_data_loss {
             archive.allow_data_loss();
         }
+        if selection.unknown_segments {
+            archive.read_unknown_segments();
+        }
         let catalog = &archive.catalog;
         let is_known = |name: &&String| catalog.topics.iter().any(|topic| topic.name == **name);
         if let Some(name) = selection.topics.iter().find(|name| !is_known(name)) {
@@ -72,6 +78,7 @@ impl BucketSource {
         let (offsets, reported_ms) = archive.offsets().map_err(explain)?;
         let (mut inventory, mut partitions) = (Inventory::default(), Vec::new());
         let mut positions = BTreeMap::new();
+        let origin = if selection.unknown_segments { "/unknown" } else { "" };
         for topic in catalog.topics.iter().filter(|topic| selection.includes(&topic.name)) {
             if topic.name == SCHEMAS_TOPIC {
                 inventory
@@ -88,10 +95,11 @@ impl BucketSource {
             }
             inventory.warnings.extend(losses(topic, &archived));
             inventory.warnings.extend(rebuilds(topic, &archived));
+            inventory.warnings.extend(unknown_segments(topic, &archived));
             positions.insert(topic.id, partitions.len());
             inventory.topics.push(SourceTopic {
                 name: topic.name.clone() + selection.suffix.as_deref().unwrap_or_default(),
-                identity: identity(&archive, topic, &archived),
+                identity: identity(&archive, topic, &archived) + origin,
                 replication: topic.replication_factor,
                 configs: configs(catalog, topic, selection.no_tiering),
                 partitions: archived.iter().map(bounds).collect(),
@@ -99,7 +107,7 @@ impl BucketSource {
             partitions.push(archived);
         }
         let mut source = BucketSource { archive, inventory, partitions };
-        if !selection.skip_groups {
+        if !selection.skip_groups && !selection.unknown_segments {
             source.add_groups(&positions)?;
         }
         source.inventory.warnings.extend(source.archive.take_skipped());
@@ -174,6 +182,16 @@ fn rebuilds(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Option<St
     let (name, count) =
         (&topic.name, partitions.iter().map(|it| it.rebuilt_indexes()).sum::<usize>());
     let line = format!("{name}: {count} upload(s) have no valid index; their records are used");
+    (count > 0).then_some(line)
+}
+
+fn unknown_segments(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Option<String> {
+    let (name, count) =
+        (&topic.name, partitions.iter().map(|it| it.unknown_segments).sum::<usize>());
+    let line = format!(
+        "{name}: {count} segment(s) that the cluster did not know are left out; \
+         --unknown-segments restores them"
+    );
     (count > 0).then_some(line)
 }
 

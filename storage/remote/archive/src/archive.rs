@@ -30,6 +30,8 @@ pub struct Archive {
     directory: String,
     /// What was skipped and not yet reported; `None` if nothing may be skipped.
     skipped: Option<Mutex<Vec<String>>>,
+    /// Whether to read the segments that have a marker, instead of the others.
+    reads_unknown: bool,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
 }
@@ -50,6 +52,8 @@ pub struct ArchivedPartition {
     pub end_offset: i64,
     /// The ranges before and after those that the partition held at its last report.
     pub missing: Vec<Range<i64>>,
+    /// The number of unknown segments that are left out.
+    pub unknown_segments: usize,
     /// The end of its uploads at that report, or 0.
     reported_upload_end: i64,
     /// The approximate size of the uploaded records.
@@ -88,12 +92,24 @@ impl Archive {
     pub fn open(store: Arc<dyn ObjectStore>, directory: &str) -> Result<Archive, ArchiveError> {
         let key = Layout(directory).topic_catalog();
         let catalog = decode(&key, store.get(&key, None), |bytes| decode_object(&bytes))?;
-        Ok(Archive { store, directory: directory.to_owned(), skipped: None, catalog })
+        Ok(Archive {
+            store,
+            directory: directory.to_owned(),
+            skipped: None,
+            reads_unknown: false,
+            catalog,
+        })
     }
 
     /// Skips what is lost from now on.
     pub fn allow_data_loss(&mut self) {
         self.skipped = Some(Mutex::default());
+    }
+
+    /// Reads the segments that the cluster has marked as unknown, instead of its own. The two are
+    /// never combined: they may be of two histories, with other records at the same offsets.
+    pub fn read_unknown_segments(&mut self) {
+        self.reads_unknown = true;
     }
 
     pub(crate) fn allows_data_loss(&self) -> bool {
@@ -181,9 +197,17 @@ impl Archive {
         let partition = |index| {
             let dir = layout.partition(topic.id, index);
             let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
-            let (reported, reported_upload_end) =
-                offsets.get(&(topic.id, index)).cloned().unwrap_or_default();
-            let names = names.iter().filter_map(|name| SegmentName::parse(name));
+            let (own, unknown) = split_by_marker(&names);
+            let unknown_segments = if self.reads_unknown { 0 } else { unknown.len() };
+            let (names, (reported, reported_upload_end)) = match self.reads_unknown {
+                // The catalogs say nothing about another history.
+                true => {
+                    let start = unknown.iter().map(|name| name.base_offset).min().unwrap_or(0);
+                    (unknown, (start..start, 0))
+                }
+                false => (own, offsets.get(&(topic.id, index)).cloned().unwrap_or_default()),
+            };
+            let names = names.into_iter();
             let names: Vec<_> = names.filter(|name| name.end_offset > reported.start).collect();
             let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } =
                 Uploads::examine(store, &dir, &names, reported.start)?;
@@ -196,6 +220,7 @@ impl Archive {
                 end_offset: chain.end_offset,
                 chain,
                 missing: missing.into_iter().filter(|range| !range.is_empty()).collect(),
+                unknown_segments,
                 reported_upload_end,
                 bytes,
                 first_timestamp_ms,
@@ -261,4 +286,11 @@ impl Archive {
         }
         Ok(objects)
     }
+}
+
+/// The segments in the listing of a partition: those without a marker, and those with one.
+fn split_by_marker(names: &[String]) -> (Vec<SegmentName>, Vec<SegmentName>) {
+    let marked: BTreeSet<_> =
+        names.iter().filter_map(|it| SegmentName::parse(Layout::kept_by(it)?)).collect();
+    names.iter().filter_map(|it| SegmentName::parse(it)).partition(|name| !marked.contains(name))
 }
