@@ -305,6 +305,29 @@ fn a_missing_truncated_or_corrupt_object_is_uploaded_again_before_its_local_copy
 }
 
 #[test]
+fn the_uploads_after_a_lost_one_stay_until_they_are_replaced() {
+    let mut site = Site::new();
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &WARM);
+    // Its timestamps are old, so the last segment is closed and uploaded too.
+    write(&mut node.connect(), 0..25);
+    eventually("uploads", || (offset(&mut node.connect(), LATEST_TIERED)? >= 24).then_some(()));
+    assert!(node.stop().success());
+    let parts = logs(&site.path("bucket"));
+    fs::remove_file(&parts[0]).unwrap();
+
+    // Only one more part gets through.
+    site.settings.push("remote.log.manager.copy.max.bytes.per.second=1".to_owned());
+    let (node, log) = site.start("node");
+    alter_topic(&node, "t", "local.retention.bytes", Some("0"));
+    log.wait_for("uploading them again");
+    eventually("the first new upload", || {
+        logs(&site.path("bucket")).iter().any(|part| !parts.contains(part)).then_some(())
+    });
+    assert!(parts[1..3].iter().all(|part| part.exists()));
+}
+
+#[test]
 fn every_block_in_a_directory_store_is_read_back_before_its_local_copy_goes() {
     let site = Site::new();
     let (node, _log) = site.start("node");

@@ -7,8 +7,8 @@
 //! - or the partition has the same batches (`duplicate.rs`).
 //!
 //! Every other one is reported, and gets a marker that keeps it after the log start offset has
-//! passed it: its offsets may have been used again for other records. After a takeover every unlisted
-//! segment gets one, because the log start offset may have moved while no marker could be written.
+//! passed it: its offsets may have been used again for other records. After a takeover every
+//! unlisted segment gets one: the log start offset may have moved while no marker could be written.
 //!
 //! Deleting needs no confirmation of leadership. A leader has applied everything that earlier epochs
 //! will ever commit, and none of its own uploads is undecided while it collects. It never deletes
@@ -69,6 +69,7 @@ impl Tiering<'_> {
         let mut marked: BTreeSet<_> = marked.collect();
         let (mut garbage, mut unknown, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
         let mut is_sole_leader = None;
+        let rewound = self.rewound(partition);
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         for &name in &present {
             task::yield_if_needed().await;
@@ -89,6 +90,7 @@ impl Tiering<'_> {
                 Kind::Later if is_sole_leader == Some(false) => continue,
                 Kind::Later => Ok(false),
                 Kind::Obsolete => Ok(true),
+                Kind::Unlisted if rewound.contains(&name) => continue,
                 Kind::Unlisted => self.is_redundant(partition, bucket, dir, name).await,
             };
             match is_obsolete {

@@ -101,9 +101,14 @@ impl Tiering<'_> {
         first: SegmentName,
     ) -> bool {
         let offset = first.base_offset;
+        let dropped: Vec<_> = {
+            let state = partition.state.borrow();
+            state.remote.iter().flat_map(|it| it.segments_from(offset)).map(|it| it.name).collect()
+        };
         let change = |version, _| RemoteChange::Rewind { version, offset };
         let is_committed = self.commit(partition, leader_epoch, change).await;
         if is_committed {
+            self.note_rewound(partition.id, dropped);
             tracing::warn!(
                 partition = partition.name(),
                 offset,

@@ -4,13 +4,13 @@
 //! has at most one job at a time: its orphans are never collected during one of its uploads.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
 use metadata::{Image, PartitionId};
-use remote_log::RemoteChange;
+use remote_log::{RemoteChange, SegmentName};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 use storage::log::Backlog;
@@ -42,7 +42,6 @@ pub(super) struct Schedule {
 }
 
 /// What a leader remembers between the checks of one partition.
-#[derive(Clone, Copy)]
 struct Progress {
     /// It is queued, or its job is running.
     has_job: bool,
@@ -55,6 +54,8 @@ struct Progress {
     collect_at: Instant,
     /// Objects of a failed upload or of an earlier leader may still be on their way.
     expects_late_objects: bool,
+    /// The segments that a rewind has dropped, until their offsets are uploaded again.
+    rewound: BTreeSet<SegmentName>,
     /// The high watermark, and when it was first seen.
     idle: (i64, Instant),
 }
@@ -70,6 +71,7 @@ impl Progress {
             collected: None,
             collect_at: now,
             expects_late_objects: false,
+            rewound: BTreeSet::new(),
             idle: (-1, now),
         }
     }
@@ -323,6 +325,21 @@ impl Tiering<'_> {
         Outcome::Failed
     }
 
+    /// Notes the segments that a rewind has dropped from the list.
+    pub(super) fn note_rewound(self, id: PartitionId, names: Vec<SegmentName>) {
+        self.update(id, |progress| progress.rewound.extend(names));
+    }
+
+    /// Those of them whose offsets are not uploaded again yet. A restore may still need them.
+    pub(super) fn rewound(self, partition: &Partition) -> BTreeSet<SegmentName> {
+        let uploaded_end = upload_start(partition);
+        let awaited = self.update(partition.id, |progress| {
+            progress.rewound.retain(|name| name.end_offset > uploaded_end);
+            progress.rewound.clone()
+        });
+        awaited.unwrap_or_default()
+    }
+
     fn collected(self, id: PartitionId, mark: Mark) {
         let interval = self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX);
         self.update(id, |progress| {
@@ -330,6 +347,7 @@ impl Tiering<'_> {
             let is_new_leader = last.is_none_or(|it| it.leader_epoch != mark.leader_epoch);
             let soon = std::mem::take(&mut progress.expects_late_objects)
                 || is_new_leader
+                || !progress.rewound.is_empty()
                 || self.shard.tiering.findings.has(id);
             let intervals = if soon { 1 } else { INTERVALS_PER_LISTING };
             progress.collect_at = Instant::now() + interval.saturating_mul(intervals);
