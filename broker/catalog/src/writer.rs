@@ -92,11 +92,18 @@ impl CatalogWriter {
         replicas.node.remote_store.get().and(replicas.tiering().bucket())
     }
 
-    /// Writes what has changed since the last round; part of a graceful shutdown.
+    /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
     pub async fn flush(&self) {
         let is_admitted = !self.cluster.replicas.tiering().is_on_probation();
         if let Some(bucket) = self.bucket().filter(|_| is_admitted) {
-            let _ = timeout(STOP_TIMEOUT, self.write_round(&bucket)).await;
+            let finish = async {
+                self.write_round(&bucket).await;
+                if is_steward(&self.cluster) {
+                    // A backup that was taken since the last renewal lacks the latest uploads.
+                    let _ = self.custody.supersede_backups(&bucket).await;
+                }
+            };
+            let _ = timeout(STOP_TIMEOUT, finish).await;
         }
     }
 

@@ -229,6 +229,26 @@ fn a_restore_after_a_takeover_gives_the_records_of_one_history() {
 }
 
 #[test]
+fn a_shutdown_supersedes_the_backups_of_the_running_node() {
+    let mut site = Site::new();
+    site.settings.retain(|it| !it.starts_with("remote.log.manager.task.interval.ms"));
+    site.settings.push("remote.log.manager.task.interval.ms=600000".to_owned());
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &COLD);
+    let directory = eventually("the catalog of topics", || {
+        let entries = fs::read_dir(site.path("bucket")).ok()?.flatten();
+        entries.map(|it| it.path()).find(|it| it.join("catalog/topics").exists())
+    });
+    let newest_claim = || {
+        let entries = fs::read_dir(directory.join("owners")).unwrap().flatten();
+        entries.map(|it| it.file_name()).max()
+    };
+    let before = newest_claim();
+    assert!(node.stop().success());
+    assert!(newest_claim() > before);
+}
+
+#[test]
 fn a_backup_is_recognized_in_a_store_of_format_version_6() {
     let mut site = Site::new();
     site.settings.push("millrace.format.auto.finalize=false".to_owned());
