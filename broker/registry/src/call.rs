@@ -143,9 +143,8 @@ impl Call<'_> {
         subject: &str,
     ) -> Result<&'s Arc<Version>, ApiError> {
         let context = Context::of(subject);
-        let subjects = follow_alias(store, subject).map(|it| store.namesakes(&it));
-        let subjects = subjects.unwrap_or_default();
-        let own = store.named(id).find(|it| subjects.contains(&it.subject));
+        let target = follow_alias(store, subject).ok();
+        let own = target.as_deref().and_then(|target| store.named_in(id, target));
         // The ACLs must not decide which schema an id stands for.
         let context = own.map_or(context, |it| it.context());
         let is_meant =

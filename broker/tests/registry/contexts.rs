@@ -102,3 +102,17 @@ fn no_context_is_written_before_the_format_version_is_finalized() {
     ];
     run(&Rest::of(&node), steps);
 }
+
+#[test]
+fn an_id_is_read_in_the_context_whose_version_a_producer_gets() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let found = with(fixed(1), json!({"subject": ":.prod:s", "version": 1}));
+    let steps = vec![
+        ("POST /subjects/:.prod:s/versions", fixed(1), Ok(json!({"id": 1}))),
+        ("POST /subjects/:.prod2:s/versions", fixed(2), Ok(json!({"id": 1}))),
+        ("GET /subjects/s/versions/latest", NONE, Ok(with(found.clone(), json!({"id": 1})))),
+        ("GET /schemas/ids/1?subject=s", NONE, Ok(found)),
+    ];
+    run(&Rest::of(&node), steps);
+}

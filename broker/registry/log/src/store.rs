@@ -233,14 +233,23 @@ impl Store {
         by_id.into_iter().flatten().chain(by_guid.into_iter().flatten())
     }
 
+    /// The version with this id or GUID in the first of the [`Store::namesakes`] that has one.
+    pub fn named_in(&self, id: SchemaId, subject: &str) -> Option<&Arc<Version>> {
+        let is_lacking = self.versions(subject).next().is_none();
+        let found = self.named(id).filter(|it| {
+            it.subject == subject || is_lacking && Context::split(&it.subject).1 == subject
+        });
+        // The order of subjects is not that of their contexts: `:.a2:s` precedes `:.a:s`.
+        found.min_by(|a, b| a.context().cmp(&b.context()))
+    }
+
     /// Whether one of the [`Store::namesakes`] of `subject` has the schema. With `is_prefix`, any
     /// subject of any context counts whose name starts with `subject`.
     pub fn is_registered(&self, id: SchemaId, subject: &str, is_prefix: bool) -> bool {
         if is_prefix {
             return self.named(id).any(|it| Context::split(&it.subject).1.starts_with(subject));
         }
-        let subjects = self.namesakes(subject);
-        self.named(id).any(|it| subjects.contains(&it.subject))
+        self.named_in(id, subject).is_some()
     }
 
     /// The versions of all contexts that have exactly this definition.
