@@ -116,3 +116,22 @@ fn an_id_is_read_in_the_context_whose_version_a_producer_gets() {
     ];
     run(&Rest::of(&node), steps);
 }
+
+#[test]
+fn an_id_keeps_its_context_when_the_default_one_gets_the_subject_too() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let id = |id: i32| Ok(json!({"id": id}));
+    let found = with(fixed(2), json!({"subject": ":.old:s", "version": 1}));
+    let steps = vec![
+        ("POST /subjects/other/versions", fixed(1), id(1)),
+        ("POST /subjects/:.old:s/versions", fixed(2), id(1)),
+        ("POST /subjects/:.old:x/versions", fixed(3), id(2)),
+        ("POST /subjects/s/versions", fixed(4), id(2)),
+        ("GET /schemas/ids/1?subject=s", NONE, Ok(found)),
+        // The default context comes first if the subject has the id in both.
+        ("POST /subjects/x/versions", fixed(4), id(2)),
+        ("GET /schemas/ids/2?subject=x", NONE, Ok(fixed(4))),
+    ];
+    run(&Rest::of(&node), steps);
+}

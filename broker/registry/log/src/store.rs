@@ -233,12 +233,12 @@ impl Store {
         by_id.into_iter().flatten().chain(by_guid.into_iter().flatten())
     }
 
-    /// The version with this id or GUID in the first of the [`Store::namesakes`] that has one.
+    /// The version with this id or GUID in `subject`, or else in a subject of that name in another
+    /// context. Records keep their meaning when their subject appears in the default context too.
     pub fn named_in(&self, id: SchemaId, subject: &str) -> Option<&Arc<Version>> {
-        let is_lacking = self.versions(subject).next().is_none();
-        let found = self.named(id).filter(|it| {
-            it.subject == subject || is_lacking && Context::split(&it.subject).1 == subject
-        });
+        let found = self
+            .named(id)
+            .filter(|it| it.subject == subject || Context::split(&it.subject).1 == subject);
         // The order of subjects is not that of their contexts: `:.a2:s` precedes `:.a:s`.
         found.min_by(|a, b| a.context().cmp(&b.context()))
     }
@@ -249,7 +249,8 @@ impl Store {
         if is_prefix {
             return self.named(id).any(|it| Context::split(&it.subject).1.starts_with(subject));
         }
-        self.named_in(id, subject).is_some()
+        let is_lacking = self.versions(subject).next().is_none();
+        self.named_in(id, subject).is_some_and(|it| is_lacking || it.subject == subject)
     }
 
     /// The versions of all contexts that have exactly this definition.

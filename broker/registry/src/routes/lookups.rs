@@ -30,17 +30,20 @@ pub(super) fn contexts(call: &Call<'_>) -> Result<Value, ApiError> {
 }
 
 pub(super) fn by_id(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
-    let (_, name) = Context::split(call.query.get("subject").unwrap_or_default());
+    let subject = call.query.get("subject").unwrap_or_default();
+    let (_, name) = Context::split(subject);
     call.find_by_age(|store, age| {
         let found = find_id(call, store, id)?;
         // The subject may just have got this id in another context, and clients cache the response
         // for good. A registry that has no contexts stays available.
         let may_be_outdated = match age {
             Age::Latest => false,
-            Age::Recent => true,
-            Age::Unknown => store.contexts().next().is_some(),
+            Age::Recent => found.subject != subject,
+            Age::Unknown => {
+                store.contexts().next().is_some() && Context::split(&found.subject).1 != name
+            }
         };
-        if may_be_outdated && !name.is_empty() && Context::split(&found.subject).1 != name {
+        if may_be_outdated && !name.is_empty() {
             return Err(ApiError::IdNotFound { id: SchemaId::Number(id) });
         }
         let mut view = view::definition(call, store, found)?;
