@@ -45,8 +45,24 @@ impl Registration {
             (mode @ Mode::ReadWrite, Some(_)) => {
                 Err(mode.error(subject, "is not in import mode, so a schema cannot have an id"))
             }
+            (Mode::ReadWrite, None) => {
+                check_new_context(store, Context::of(&self.subject)).map(|()| Mode::ReadWrite)
+            }
             (mode, _) => Ok(mode),
         }
+    }
+}
+
+/// Anyone who may register could evade a read-only default context by naming a new one. So that
+/// needs a mode of its own, which only an administrator can set.
+fn check_new_context(store: &Store, context: Context<'_>) -> Result<(), RegistryError> {
+    let is_known =
+        store.has_context(context) || store.own_mode(context.scope().as_deref()).is_some();
+    match Mode::of(store, None) {
+        mode @ (Mode::ReadOnly | Mode::ReadOnlyOverride) if !is_known => {
+            Err(mode.error(None, "is in read-only mode, so a new context needs a mode of its own"))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -96,3 +96,22 @@ fn another_context_stands_in_only_for_a_subject_that_the_default_one_lacks() {
     log.register(schema("t-value", "z")).unwrap();
     assert_eq!([is_valid(&log, 1), is_valid(&log, 2)], [false, true]);
 }
+
+#[test]
+fn a_read_only_default_context_is_not_evaded_by_creating_another() {
+    for frozen in [Mode::ReadOnly, Mode::ReadOnlyOverride] {
+        let mut log = Log::default();
+        log.register(schema(":.old:s", "x")).unwrap();
+        let modes = [
+            (None, frozen),
+            (Some(":.allowed:"), Mode::ReadWrite),
+            (Some(":.new:own"), Mode::ReadWrite),
+        ];
+        for (scope, mode) in modes {
+            log.commit(|store| set_mode(store, scope, Some(mode), false)).unwrap();
+        }
+        let subjects = ["t", ":.new:t", ":.new:own", ":.old:t", ":.allowed:t"];
+        let accepted = subjects.map(|subject| log.register(schema(subject, "y")).is_ok());
+        assert_eq!(accepted, [false, false, false, true, true], "{frozen:?}");
+    }
+}
