@@ -1,5 +1,8 @@
 //! Records that name their schema in a header or in a context: validation, `consume`, the console.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
 use client::{ErrorCode, NewRecord};
 use serde_json::{Value, json};
 
@@ -79,4 +82,24 @@ fn an_id_is_that_of_the_context_that_has_the_topics_subject() {
     let url = format!("{}/contexts/.a", node.http_url("schema.registry.url"));
     assert!(run(&node, &format!("schema get --id 1 --registry {url}"), "").contains("right"));
     assert!(run(&node, &format!("schema list r --registry {url}"), "").contains(":.a:r"));
+}
+
+#[test]
+fn a_value_that_looks_like_a_guid_is_printed_if_the_registry_has_none() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let value = "\u{1}sixteen bytes or more";
+    run(&node, "produce t", value);
+    let registry = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = registry.local_addr().unwrap();
+    let served = std::thread::spawn(move || {
+        let (mut stream, _) = registry.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        stream.write_all(b"HTTP/1.0 404 Not Found\r\n\r\n{\"error_code\":404}").unwrap();
+        head
+    });
+    let consume = format!("consume t --value-encoding schema --format %s --registry {address}");
+    assert_eq!(run(&node, &consume, ""), value);
+    assert!(served.join().unwrap()[0].starts_with("GET /schemas/guids/"));
 }

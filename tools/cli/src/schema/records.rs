@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The cache is cleared at this size, because binary data can look like any id.
 const CACHED_SCHEMAS_MAX: usize = 10_000;
 const SCHEMA_NOT_FOUND: i64 = 40403;
+/// The response of a registry that has no GUIDs.
+const ROUTE_NOT_FOUND: i64 = 404;
 
 /// Decodes each record with the schema that it names.
 pub struct SchemaDecoder {
@@ -54,7 +56,9 @@ impl SchemaDecoder {
         if self.schemas.len() >= CACHED_SCHEMAS_MAX {
             self.schemas.clear();
         }
-        let is_unknown = |it: &Rejected| it.code == SCHEMA_NOT_FOUND;
+        let is_guid = matches!(id, SchemaId::Guid(_));
+        let is_unknown =
+            |it: &Rejected| it.code == SCHEMA_NOT_FOUND || is_guid && it.code == ROUTE_NOT_FOUND;
         let schema = match self.schemas.entry((id, subject)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => match self.rest.get(&id_path(id, &new.key().1)) {
