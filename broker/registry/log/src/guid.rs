@@ -50,11 +50,16 @@ impl Guid {
         Guid(digest.finalize().into())
     }
 
-    /// The GUID that the further fields of a version state.
-    pub(crate) fn stated(fields: &Map<String, Value>) -> Option<Guid> {
-        let field = |name| fields.get(name)?.as_str();
-        let digest = || BASE64_STANDARD.decode(field(DIGEST_FIELD)?).ok()?.try_into().ok();
-        digest().map(Guid).or_else(|| Guid::parse(field(IMPORTED_FIELD)?))
+    /// The GUID in the further fields of a request. In a stored version that field means nothing,
+    /// because release 0.2 kept it unchecked.
+    pub(crate) fn requested(fields: &Map<String, Value>) -> Option<Guid> {
+        Guid::parse(fields.get(IMPORTED_FIELD)?.as_str()?)
+    }
+
+    /// The GUID in the further fields of a stored version.
+    fn stored(fields: &Map<String, Value>) -> Option<Guid> {
+        let bytes = BASE64_STANDARD.decode(fields.get(DIGEST_FIELD)?.as_str()?).ok()?;
+        bytes.try_into().ok().map(Guid)
     }
 
     /// Makes this the GUID of a new version.
@@ -79,7 +84,7 @@ impl fmt::Display for Guid {
 
 impl Version {
     pub fn guid(&self) -> Guid {
-        let compute = || Guid::stated(&self.other).unwrap_or_else(|| Guid::of(&self.definition));
+        let compute = || Guid::stored(&self.other).unwrap_or_else(|| Guid::of(&self.definition));
         *self.guid.get_or_init(compute)
     }
 }

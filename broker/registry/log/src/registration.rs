@@ -110,7 +110,7 @@ pub fn register(
 
 /// An import keeps its GUID, because the text that is stored here may have another digest.
 fn choose_guid(store: &Store, new: &Version, mode: Mode) -> Guid {
-    let imported = Guid::stated(&new.other).filter(|_| mode == Mode::Import);
+    let imported = Guid::requested(&new.other).filter(|_| mode == Mode::Import);
     let shared = || store.with_id(new.context(), new.id).next().map(|it| it.guid());
     let is_same = |other: &Arc<Version>| {
         let mut references = new.definition.references.iter();

@@ -13,6 +13,11 @@ fn guid_of(log: &mut Log, request: &Registration) -> Guid {
 fn a_guid_is_the_one_that_confluents_registry_computes() {
     let cases = [
         (r"'schema':'\'int\''", "ef524ea1-b91e-7317-3d93-8ade36c1db32"),
+        // Release 0.2 stored any `guid` that a request had.
+        (
+            r"'schema':'\'int\'','guid':'11111111-1111-1111-1111-111111111111'",
+            "ef524ea1-b91e-7317-3d93-8ade36c1db32",
+        ),
         (r"'schema':'\'int\'','metadata':{}", "1d1d1f70-2ee5-5e03-8ce5-4f3b6703c50f"),
         (
             r"'schema':'[\'null\',\'I\']','references':[{'name':'I','subject':'i','version':1}]",
