@@ -84,6 +84,11 @@ impl LastCopies {
         self.by_fingerprint.borrow_mut().insert(records.slice(FINGERPRINT), Rc::new(batch));
     }
 
+    /// Stops watching the partitions of which a fault has destroyed every replica.
+    pub fn forget(&self, is_lost: impl Fn(&TopicPartition) -> bool) {
+        self.by_fingerprint.borrow_mut().retain(|_, batch| !is_lost(&batch.at));
+    }
+
     /// Notes the batches of a file or an object that lose bytes in `range`.
     pub fn threaten(&self, path: &Path, content: &[u8], range: Range<usize>) {
         // A WAL file is overwritten from its start, so a batch loses its header first.

@@ -45,6 +45,8 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
         cluster.nodes[index].with_disk(|disk| disk.delete(dir)).expect("the directory exists");
     }
     raft_group::observer::observe(None);
+    // The survivor's WAL may still have batches of partitions that moved away from it.
+    cluster.last_copies.forget(|at| !factors.contains_key(at));
     let is_kept = |at: &&TopicPartition| {
         cluster.partitions.borrow().contains(at)
             && TopicKind::of(&at.0) == TopicKind::Plain
