@@ -218,6 +218,8 @@ fn the_data_is_found_whatever_the_order_of_log_dirs() {
         assert!(node.stop().success());
     }
     assert!(Node::run(with(&b)).stop().success());
-    let (_node, log) = Node::run_listening(with(&format!("{b},{a}")));
-    log.wait_for(&format!("{a} also holds"));
+    let message = sentence(rejected(with(&format!("{b},{a}"))));
+    assert!(message.contains("each hold writes that the other lacks"), "{message}");
+    let _node = Node::run(with(&a));
+    assert_eq!(read(place, "t"), (0..3).collect());
 }
