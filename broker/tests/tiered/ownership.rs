@@ -329,8 +329,9 @@ fn the_uploads_after_a_lost_one_stay_until_they_are_replaced() {
     let mut site = Site::new();
     let (node, _log) = site.start("node");
     create(&node, "t", 1, &WARM);
-    // Its timestamps are old, so the last segment is closed and uploaded too.
     write(&mut node.connect(), 0..25);
+    // This closes the last segment, so that it is uploaded too.
+    alter_topic(&node, "t", "segment.ms", Some("1"));
     eventually("uploads", || (offset(&mut node.connect(), LATEST_TIERED)? >= 24).then_some(()));
     assert!(node.stop().success());
     let parts = logs(&site.path("bucket"));
