@@ -225,7 +225,7 @@ fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_resume_after_produc
 fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
     on_a_disk(|node| async move {
         let to_delete = || node.with_disk(|disk| disk.files("*.deleted")).len();
-        let config = LogConfig { retention_ms: 0, ..small() };
+        let config = LogConfig { retention_ms: 0, file_delete_delay_ms: 60_000, ..small() };
         let mut model = Model::default();
         let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
         append(&log, &mut model, 0..30).await;
