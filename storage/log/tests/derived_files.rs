@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use record::{BatchBuilder, BatchHeader};
-use storage::log::{CompactionBounds, Log, LogError, LogState, append_copied, restore_epochs};
+use storage::log::{
+    AbortedTransaction, CompactionBounds, Log, LogError, LogState, append_copied, restore_epochs,
+};
 
 use crate::compacted::{MAP_BYTES, NOW, open};
 use crate::scratch::{Image, put_image, take_image};
@@ -275,5 +277,27 @@ fn a_lost_owner_file_and_lost_leader_epochs_are_written_again() {
         }
         log.sync().await.unwrap();
         assert_eq!(take_image(&log.dir()).await, stopped.image);
+    });
+}
+
+#[test]
+fn aborted_transactions_are_found_across_segments_and_restarts() {
+    runtime::block_on(async {
+        let (mut writer, mut expected) = (Writer::new(), Vec::new());
+        for at in 0..20 {
+            writer.record(at, "k").await;
+            writer.end(at, false).await;
+            expected.push(AbortedTransaction {
+                producer_id: at,
+                first_offset: at * 2,
+                last_offset: at * 2 + 1,
+                last_stable_offset: at * 2 + 2,
+            });
+        }
+        assert_eq!(writer.log.aborted_transactions(0, 40).await.unwrap(), expected);
+        assert_eq!(writer.log.aborted_transactions(9, 20).await.unwrap(), expected[4..10]);
+        assert!(writer.log.sync().await.unwrap().active.base_offset > 0);
+        writer.restart_after(|_| {}).await;
+        assert_eq!(writer.log.aborted_transactions(30, 40).await.unwrap(), expected[15..]);
     });
 }
