@@ -169,7 +169,7 @@ pub(super) async fn check_superseded(
     for drive in current {
         let path = stream_dir(drive, stream);
         failure = match inspect(drive, stream).await {
-            // A stream is created anew only after its groups have moved to others.
+            // A stream is created again only after its groups have moved to others.
             Ok(copy) if copy.covers(&superseded) || copy.is_of_another_stream(&superseded) => {
                 return Ok(Superseded::Obsolete);
             }

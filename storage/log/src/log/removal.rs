@@ -67,7 +67,7 @@ impl LogStore {
         self.strays_changed.notify_one();
     }
 
-    /// Durably renames directories that no open log uses, whoever owns them. With
+    /// Durably renames directories that no open log uses, of any topic. With
     /// [`RenameReason::Deletion`], their files are removed in the background.
     pub async fn dispose_of(&self, dirs: &[PathBuf], reason: RenameReason) -> Result<(), LogError> {
         let renamed = rename_dirs(dirs, reason).await?.into_iter().flatten();

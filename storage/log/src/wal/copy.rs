@@ -1,6 +1,6 @@
 //! Decides whether one copy of a mirrored stream has everything that was durable in another.
 //!
-//! A copy is judged by its starts and by the frame headers of its newest files, so it need not be
+//! Copies are compared by their starts and the frame headers of their newest files, so none need be
 //! complete or valid. A frame proves that all frames before its `write_first` were durable in every
 //! copy then in use. The last write proves nothing about itself, so copies may differ by that write.
 
