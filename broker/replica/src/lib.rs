@@ -74,6 +74,7 @@ mod stray_list;
 mod topic_copy;
 mod traffic;
 mod transaction_writer;
+mod unconfirmed_strays;
 mod unreplayed;
 mod wal_ends;
 mod watch;

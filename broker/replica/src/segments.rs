@@ -173,11 +173,7 @@ impl LogOpener<'_> {
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
         state.purge = Purge::restore(extra.purge, compacted_offset(&log));
-        if *placement.replicas == [self.shard.node.node_id()] {
-            let wal = &self.shard.opener.wal_ends;
-            let end = wal.of(placement.id).max(log_state.end_offset);
-            Surplus::of(&log).begins_at(end, &wal.batches(placement.id, placement.group));
-        }
+        self.protect_surplus(&log, placement, log_state.end_offset);
         let partition = self.new_partition(state, log, self.shard.image().index);
         partition.drive.replace(drive);
         if let Some(offline) = &offline {
@@ -188,6 +184,22 @@ impl LogOpener<'_> {
         }
         self.shard.extent_replay().partition_opened(&partition);
         partition
+    }
+
+    /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an offline
+    /// replica, `checkpointed_end` is the end of its spill log.
+    fn protect_surplus(self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
+        let (wal, surplus) = (&self.shard.opener.wal_ends, Surplus::of(log));
+        let end = wal.of(placement.id).max(checkpointed_end);
+        let replayed = wal.batches(placement.id, placement.group);
+        if *placement.replicas == [self.shard.node.node_id()] {
+            surplus.begins_at(end, &replayed);
+        } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
+            // A stale replica may have stopped before it set its segments aside (`rebuild.rs`).
+            surplus.may_begin_at(0, &[]);
+        } else {
+            surplus.may_begin_at(end, &replayed);
+        }
     }
 
     /// The next incarnation of a partition that is in the metadata from index `created_at` on.

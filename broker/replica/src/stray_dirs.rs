@@ -15,7 +15,8 @@
 //! One that has the name of a partition of this node
 //! is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
 //! partition may return, and no checkpoint may then refer to deleted files. So its directory is
-//! removed only after checkpoints that omit it, and until then the partition is not opened here.
+//! removed only after checkpoints that omit it, and until then the partition is not opened here. The
+//! placement may also be older than the directory, so it goes by way of `unconfirmed_strays.rs`.
 //!
 //! The directory of a replica that was being added when the node stopped is kept, and removed if
 //! the replica is no longer being added: its topic may be deleted before this start opens it
@@ -214,7 +215,7 @@ impl StrayDirs<'_> {
         let Some(cluster) = self.shard.cluster().cloned() else { return };
         self.wait_checkpoints_pruned().await;
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
-        let aside = if moved.doomed { RenameReason::Deletion } else { RenameReason::Stray };
+        let aside = if moved.doomed { RenameReason::UnconfirmedStray } else { RenameReason::Stray };
         match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
             Ok(_) if aside == RenameReason::Stray => {}
             Ok(_) => tracing::info!(

@@ -10,9 +10,10 @@ use context::{Sharded, private_dir};
 use metadata::METADATA_SHARD;
 use runtime::fs;
 use runtime::task::Class;
-use storage::log::{LogError, RenameReason, STRAY_DIR_SUFFIX};
+use storage::log::{LogError, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 
 use crate::shard::ReplicaShard;
+use crate::unconfirmed_strays::UnconfirmedStrays;
 
 /// A stray directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,16 +60,25 @@ pub async fn delete_stray(
     Ok(true)
 }
 
-/// Keeps the node's gauge current. One task counts, so that an older count never overwrites a newer.
+/// Keeps the node's gauge current, and has unconfirmed strays examined. One task counts, so that an
+/// older count never overwrites a newer.
 pub(crate) fn start_counting(shard: &Rc<ReplicaShard>) {
+    let unconfirmed = Rc::new(UnconfirmedStrays::default());
+    if shard.id == METADATA_SHARD {
+        let unconfirmed = unconfirmed.clone();
+        shard.spawn(Class::Background, |shard| async move { unconfirmed.run_loop(&shard).await });
+    }
     shard.spawn(Class::Background, |shard| async move {
         loop {
             if shard.id == METADATA_SHARD {
-                let mut count = 0;
+                let mut dirs: Vec<PathBuf> = Vec::new();
                 for drive in shard.node.drives.online() {
-                    count += list_strays(&drive.path).await.map_or(0, |it| it.len() as u64);
+                    let strays = list_strays(&drive.path).await.unwrap_or_default();
+                    dirs.extend(strays.into_iter().map(|stray| stray.path));
                 }
-                shard.metrics.stray_dirs.set(count);
+                shard.metrics.stray_dirs.set(dirs.len() as u64);
+                dirs.retain(|dir| dir.to_string_lossy().ends_with(UNCONFIRMED_DIR_SUFFIX));
+                unconfirmed.set(dirs);
             }
             shard.log_store.strays_changed().await;
             if shard.id != METADATA_SHARD {

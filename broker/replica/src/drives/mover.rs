@@ -27,6 +27,8 @@ pub(super) async fn run_move_loop(shard: Rc<ReplicaShard>) {
     loop {
         let version = drives.version();
         if searched.replace(version) != Some(version) {
+            // A drive takes its strays away, and brings them back.
+            shard.log_store.note_strays_changed();
             for drive in drives.online() {
                 find_leftovers(&shard, &drive).await;
             }

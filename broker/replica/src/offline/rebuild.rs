@@ -5,7 +5,9 @@
 //! log. The replica keeps spilling meanwhile and switches over under the maintenance lock. A crash
 //! at any point restarts from the last checkpoint, which still describes an offline replica.
 //!
-//! Stale segments of a compacted log (`purge.rs`) are discarded, and copied again from the start.
+//! Stale segments of a compacted log (`purge.rs`) are copied again from the start. One chunk does not
+//! show that the source has all their records, so they remain as a stray until the rebuild is complete
+//! (`unconfirmed_strays.rs`).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
-use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest, append_copied};
+use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest, Surplus, append_copied};
 
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
@@ -145,9 +147,10 @@ pub(super) async fn rebuild(
         }
         match extend(shard, partition).await {
             Err(cause @ CopyError::Stale { .. }) => {
-                tracing::warn!(dir = %log.dir().display(), %cause, "discarding a stale replica");
+                tracing::warn!(dir = %log.dir().display(), %cause, "copying a stale replica again");
                 // The next round checkpoints that and reopens the log.
                 log.discard_until(0);
+                Surplus::of(log).may_begin_at(0, &[]);
                 return Ok(());
             }
             extended => extended?,

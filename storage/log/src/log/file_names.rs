@@ -10,6 +10,8 @@ pub(crate) const SWAP_SUFFIX: &str = ".swap";
 pub(crate) const DELETED_DIR_SUFFIX: &str = "-delete";
 /// Suffix of a directory with records that no replica holds. It is kept for an operator.
 pub const STRAY_DIR_SUFFIX: &str = "-stray";
+/// Suffix of a stray that is deleted if the partition's replicas turn out to have its records.
+pub const UNCONFIRMED_DIR_SUFFIX: &str = "-unconfirmed-stray";
 pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The file that holds the topic id of a partition directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";

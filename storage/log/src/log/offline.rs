@@ -57,6 +57,7 @@ impl Log {
             inner.generation = (old.generation | 1) + 1;
             inner.began_dir = old.began_dir;
             inner.surplus_from = old.surplus_from;
+            inner.is_surplus_replicated = old.is_surplus_replicated;
             inner.replayed = old.replayed.clone();
         }
         self.delete_before(old.log_start_offset());

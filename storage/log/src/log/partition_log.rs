@@ -118,8 +118,10 @@ pub(super) struct Inner {
     pub checkpointed_end: i64,
     /// The newest state that is durable in the files; an offline log reopens at it.
     pub synced: LogState,
-    /// Until the directory is reconciled: records in it from this offset on exist nowhere else.
+    /// Until the directory is reconciled: records in it from this offset on may exist nowhere else.
     pub surplus_from: Option<i64>,
+    /// Other replicas are expected to have those records.
+    pub is_surplus_replicated: bool,
     /// Until then too: the base offset and the checksum of each batch that the WAL replays.
     pub replayed: Box<[(i64, u32)]>,
 }
@@ -194,6 +196,7 @@ impl Log {
                 checkpointed_end: state.end_offset,
                 synced: state,
                 surplus_from: None,
+                is_surplus_replicated: false,
                 replayed: Box::default(),
             }),
             mutation: Semaphore::new(1),

@@ -16,7 +16,9 @@ use futures_util::future::join_all;
 use runtime::fs;
 
 use super::error::LogError;
-use super::file_names::{DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX};
+use super::file_names::{
+    DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX,
+};
 use super::partition_log::Log;
 use super::partition_metadata::{DirOwner, TopicId, owner_of_dir, topic_id_from_file};
 use super::prepare::DirRecovery;
@@ -34,6 +36,8 @@ pub enum RenameReason {
     /// Nothing proves the directory's records obsolete, so it is left for an operator to handle.
     /// Kafka renames stray partitions the same way.
     Stray,
+    /// Like [`RenameReason::Stray`], until the partition's replicas are shown to have the records.
+    UnconfirmedStray,
 }
 
 impl LogStore {
@@ -67,6 +71,34 @@ impl LogStore {
         self.strays_changed.notify_one();
     }
 
+    pub(super) fn report_unconfirmed_stray(&self, dir: &Path) {
+        tracing::warn!(
+            dir = %dir.display(),
+            "set records aside until the partition's replicas are shown to have them"
+        );
+        self.strays_changed.notify_one();
+    }
+
+    /// Whether a log is moving records to a stray, which is then incomplete.
+    pub fn is_setting_aside(&self) -> bool {
+        Rc::strong_count(&self.setting_aside) > 1
+    }
+
+    /// Durably turns an unconfirmed stray into one that only an operator deletes.
+    pub async fn confirm_stray(&self, dir: &Path) -> Result<(), LogError> {
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        let Some(stem) = name.strip_suffix(UNCONFIRMED_DIR_SUFFIX) else { return Ok(()) };
+        let stray = dir.with_file_name(format!("{stem}{STRAY_DIR_SUFFIX}"));
+        fs::rename(dir, &stray).await.map_err(LogError::io("rename", dir))?;
+        tracing::error!(
+            dir = %stray.display(),
+            "the partition has continued without these records; its WALs were put back to a backup \
+             or have lost writes"
+        );
+        self.report_stray(&stray);
+        sync_parents(std::iter::once(&*stray)).await
+    }
+
     /// Durably renames directories that no open log uses, whoever owns them. With
     /// [`RenameReason::Deletion`], their files are removed in the background.
     pub async fn dispose_of(&self, dirs: &[PathBuf], reason: RenameReason) -> Result<(), LogError> {
@@ -82,6 +114,7 @@ impl LogStore {
         match reason {
             RenameReason::Deletion => self.reaper.add_dir(renamed, Duration::ZERO),
             RenameReason::Stray => self.report_stray(&renamed),
+            RenameReason::UnconfirmedStray => self.report_unconfirmed_stray(&renamed),
         }
     }
 
@@ -173,11 +206,9 @@ impl DirRecovery<'_> {
             // The shard that hosted the other topic may rename it meanwhile.
             if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
                 sync_parents(std::iter::once(&*renamed)).await?;
-                match reason {
-                    RenameReason::Deletion => {
-                        store.reaper.add_dir(renamed, self.log.delete_delay())
-                    }
-                    RenameReason::Stray => store.report_stray(&renamed),
+                match is_obsolete {
+                    true => store.reaper.add_dir(renamed, self.log.delete_delay()),
+                    false => store.report_stray(&renamed),
                 }
                 return Ok(false);
             }
@@ -250,6 +281,7 @@ fn renamed_path(dir: &Path, reason: RenameReason) -> PathBuf {
     match reason {
         RenameReason::Deletion => unique_path(dir, DELETED_DIR_SUFFIX),
         RenameReason::Stray => unique_path(dir, STRAY_DIR_SUFFIX),
+        RenameReason::UnconfirmedStray => unique_path(dir, UNCONFIRMED_DIR_SUFFIX),
     }
 }
 

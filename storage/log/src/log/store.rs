@@ -29,6 +29,8 @@ pub struct LogStore {
     pub(super) extent_batch_bytes_min: Cell<Option<usize>>,
     /// Notified when a directory is set aside or one that was is deleted.
     pub(super) strays_changed: Notify,
+    /// Cloned by each log that is moving records to a stray.
+    pub(super) setting_aside: Rc<()>,
 }
 
 /// Limits of a [`LogStore`].
@@ -67,6 +69,7 @@ impl LogStore {
             is_deleted_topic: OnceCell::new(),
             extent_batch_bytes_min: Cell::new(None),
             strays_changed: Notify::new(),
+            setting_aside: Rc::new(()),
         })
     }
 

@@ -1,15 +1,18 @@
 //! Surplus records: those in a log's directory that lie beyond both its checkpoint and the WAL.
 //!
 //! Recovery truncates a directory to its checkpoint because the WAL replays the rest. If the WAL and
-//! the checkpoint were put back to a backup, it does not, and for a partition's only replica the
-//! directory has the last copy. Such records go to a stray directory, as valid segments, before
-//! anything is truncated. A crash meanwhile leaves the last segment in place, so they are found again.
+//! the checkpoint were put back to a backup, it does not, and the directory may have the last copy.
+//! Such records go to a stray directory, as valid segments, before anything is truncated. A crash
+//! meanwhile leaves the last segment in place, so they are found again.
 //!
 //! The WAL may have taken new writes at those offsets, and the node crashed, before the directory was
 //! first used. The surplus then begins at the first batch that differs from the WAL's.
 //!
-//! A crash leaves one kind of surplus too: extents that the WAL never came to refer to, and that
-//! were therefore never committed (`extents.rs`). They are truncated.
+//! A crash leaves surplus too. In a partition's only replica it consists of extents that the WAL never
+//! came to refer to, and that were therefore never committed (`extents.rs`). They are truncated. In
+//! other replicas it consists of batches that were copied, or that a majority elsewhere committed.
+//! Nothing local tells those from a rollback, so their stray is *unconfirmed*: the caller deletes it
+//! once it has seen that the partition has the records.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -22,7 +25,9 @@ use runtime::fs::{self, File, OpenOptions};
 use super::corruption::read_small;
 use super::error::LogError;
 use super::extents::Extents;
-use super::file_names::{self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
+use super::file_names::{
+    self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX, segment_path,
+};
 use super::offset_index;
 use super::partition_log::Log;
 use super::partition_metadata::{self, TopicId};
@@ -63,6 +68,13 @@ impl<'a> Surplus<'a> {
         let mut inner = self.log.inner.borrow_mut();
         inner.replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
         inner.surplus_from = Some(offset);
+        inner.is_surplus_replicated = false;
+    }
+
+    /// Like [`Surplus::begins_at`], for records that other replicas are expected to have.
+    pub fn may_begin_at(self, offset: i64, replayed: &[Bytes]) {
+        self.begins_at(offset, replayed);
+        self.log.inner.borrow_mut().is_surplus_replicated = true;
     }
 
     /// Sets any surplus aside now, because the directory is about to be deleted.
@@ -142,7 +154,10 @@ impl<'a> Surplus<'a> {
         if last_batch_of(&dir, last).await?.is_none_or(|batch| batch.next_offset() <= from) {
             return Ok(false);
         }
-        Ok(last > active.base_offset || !self.is_unreferenced_extent(from, listing).await?)
+        let is_replicated = self.log.inner.borrow().is_surplus_replicated;
+        Ok(is_replicated
+            || last > active.base_offset
+            || !self.is_unreferenced_extent(from, listing).await?)
     }
 
     /// The segment with surplus records that compaction has put in the active one's place, if the
@@ -190,18 +205,25 @@ impl<'a> Surplus<'a> {
 
     async fn keep(self, from: i64, listing: &mut Listing) -> Result<(), LogError> {
         let dir = self.log.dir();
-        let stray = unique_path(&dir, STRAY_DIR_SUFFIX);
+        let _in_progress = Rc::clone(&self.log.store.setting_aside);
+        let is_replicated = self.log.inner.borrow().is_surplus_replicated;
+        let suffix = if is_replicated { UNCONFIRMED_DIR_SUFFIX } else { STRAY_DIR_SUFFIX };
+        let stray = unique_path(&dir, suffix);
         if let Err(error) = self.copy_active(from, listing, &stray).await {
             // On a full disk every attempt would leave a part behind.
             let _ = fs::remove_dir_all(&stray).await;
             return Err(error);
         }
-        tracing::error!(
-            dir = %dir.display(), offset = from,
-            "the partition's files are newer than the WAL, which was put back to a backup or has \
-             lost writes; the partition continues at this offset without its later records"
-        );
-        self.log.store.report_stray(&stray);
+        if is_replicated {
+            self.log.store.report_unconfirmed_stray(&stray);
+        } else {
+            tracing::error!(
+                dir = %dir.display(), offset = from,
+                "the partition's files are newer than the WAL, which was put back to a backup or \
+                 has lost writes; the partition continues at this offset without its later records"
+            );
+            self.log.store.report_stray(&stray);
+        }
         let active = self.log.inner.borrow().state.active.base_offset;
         let later = listing.keys().filter(|(base, kind)| *base > active && *kind == FileKind::Log);
         for (base, kind) in later.copied().collect::<Vec<_>>() {
@@ -268,6 +290,21 @@ async fn finish_stray(stray: &Path, topic_id: &TopicId) -> Result<(), LogError> 
     fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
     let parent = stray.parent().unwrap_or(stray);
     fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))
+}
+
+/// The header of the first valid batch that begins a segment of a partition directory.
+pub async fn first_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
+    for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))? {
+        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
+        let mut cursor = scan(dir, base, 0).await?;
+        match cursor.next_verified().await {
+            // No checksum covers the base offset, which a power loss may have zeroed.
+            Ok(Some((header, _))) if header.base_offset >= base => return Ok(Some(header)),
+            Err(error) if !error.is_corruption() => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(None)
 }
 
 /// The header of the last valid batch in a partition directory, whatever any checkpoint says.

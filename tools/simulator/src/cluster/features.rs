@@ -75,6 +75,8 @@ pub enum Feature {
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
     Recovery,
+    /// At the end, the WALs of all nodes are put back to a snapshot
+    WalRollback,
     /// Keys of a compacted topic are deleted, also while a replica is absent
     Tombstones,
     /// Check: partitions with a healthy majority accept writes during faults
@@ -113,6 +115,7 @@ impl Feature {
             Feature::ShardDirect => 25,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
+            Feature::WalRollback => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,
             Feature::SmallVolume => 5,

@@ -176,8 +176,11 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
         }
         let known = view(client.metadata().await);
         for path in node.with_disk(|disk| disk.files("-stray/")) {
-            // A failed drive or an extent may leave records that a node cannot prove obsolete.
-            match cluster.has(Feature::Drives) || cluster.has(Feature::Extents) {
+            // A failed drive or an extent may leave records that a node cannot prove obsolete, and a
+            // power cut may take records of the `memory` topic from every WAL.
+            let may_be_lost = path.to_string_lossy().contains("/memory-")
+                && !cluster.has(Feature::ProcessCrashes);
+            match cluster.has(Feature::Drives) || cluster.has(Feature::Extents) || may_be_lost {
                 true => cluster.mark("a node kept a stray file"),
                 false => cluster.violation(format!("node {index} kept {}", path.display())),
             }

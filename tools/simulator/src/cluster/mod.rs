@@ -60,6 +60,7 @@ mod transactional;
 mod transactions;
 mod unregistered;
 mod voters;
+mod wal_rollback;
 mod wal_tail;
 mod watermarks;
 mod workloads;

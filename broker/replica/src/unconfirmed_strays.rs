@@ -1,0 +1,244 @@
+//! Confirms or deletes the strays whose records the partition's replicas are expected to have.
+//!
+//! A replica's files may reach beyond its WAL because a copy was interrupted, or because the WALs of
+//! all replicas were put back to a backup. The node cannot tell which when it truncates them, and
+//! leader epochs do not help: terms are reused after a rollback. The same doubt concerns a directory
+//! that the metadata places elsewhere at a start, and the segments of a stale replica. Such records
+//! become an *unconfirmed* stray, whose first and last batch are compared with the committed ones:
+//!
+//! - If the partition has both, or has released them, the stray is deleted.
+//! - If it has another batch in the place of one, the stray stays for an operator.
+//! - Until it has reached their offsets, the stray is listed like any other.
+//!
+//! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Sharded;
+use metadata::{PartitionId, TopicId};
+use record::BatchHeader;
+use record::layout::BATCH_OVERHEAD;
+use runtime::fs;
+use runtime::sync::Notify;
+use runtime::task::yield_if_slice_used;
+use runtime::time::sleep;
+use storage::log::{
+    DirOwner, LogError, PARTITION_METADATA, ReadRequest, RenameReason, first_batch_in,
+    last_batch_in, owner_of_dir,
+};
+
+use crate::read::ReadError;
+use crate::shard::ReplicaShard;
+use crate::stray_dirs::{is_deleted, partition_of};
+
+/// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What the committed log shows about records in a stray. Of several, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Finding {
+    /// The partition has them, or has released them.
+    Redundant,
+    Unknown,
+    /// The partition has continued without them.
+    Lost,
+}
+
+/// The part of a stray that is compared.
+#[derive(Clone, Copy)]
+struct Sample {
+    id: PartitionId,
+    first: BatchHeader,
+    last: BatchHeader,
+}
+
+/// The unconfirmed strays of a node.
+#[derive(Default)]
+pub(crate) struct UnconfirmedStrays {
+    /// A listing of the drives that the task has yet to take.
+    listed: RefCell<Option<Vec<PathBuf>>>,
+    changed: Notify,
+}
+
+impl UnconfirmedStrays {
+    /// Replaces the directories to be examined.
+    pub fn set(&self, dirs: Vec<PathBuf>) {
+        self.listed.replace(Some(dirs));
+        self.changed.notify_one();
+    }
+
+    pub async fn run_loop(&self, shard: &Rc<ReplicaShard>) {
+        let mut pending: BTreeMap<PathBuf, Option<Sample>> = BTreeMap::new();
+        loop {
+            if let Some(dirs) = self.listed.take() {
+                let known = std::mem::take(&mut pending);
+                for dir in dirs {
+                    let sample = known.get(&dir).copied().flatten();
+                    pending.insert(dir, sample);
+                }
+            }
+            if pending.is_empty() {
+                self.changed.notified().await;
+                continue;
+            }
+            // A directory may have been listed while its files were still being moved into it.
+            let is_idle =
+                |there: Rc<ReplicaShard>| async move { !there.log_store.is_setting_aside() };
+            if shard.all_shards(is_idle).await {
+                for (dir, mut sample) in std::mem::take(&mut pending) {
+                    let resolved = resolve(shard, &dir, &mut sample).await;
+                    if let Err(error) = &resolved {
+                        tracing::debug!(%error, "failed to examine a stray directory; will retry");
+                    }
+                    if !matches!(resolved, Ok(true)) {
+                        pending.insert(dir, sample);
+                    }
+                    yield_if_slice_used().await;
+                }
+            }
+            sleep(ROUND_INTERVAL).await;
+        }
+    }
+}
+
+/// Deletes or confirms a stray, and returns whether it could do either.
+async fn resolve(
+    shard: &Rc<ReplicaShard>,
+    dir: &Path,
+    sample: &mut Option<Sample>,
+) -> Result<bool, LogError> {
+    if sample.is_none() {
+        *sample = read_sample(dir).await?;
+    }
+    let finding = match *sample {
+        Some(sample) => examine(shard, sample).await,
+        None => Finding::Redundant,
+    };
+    match finding {
+        Finding::Unknown => return Ok(false),
+        Finding::Lost => shard.log_store.confirm_stray(dir).await?,
+        Finding::Redundant => {
+            shard.log_store.dispose_of(&[dir.to_owned()], RenameReason::Deletion).await?;
+            tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
+        }
+    }
+    Ok(true)
+}
+
+/// `None` for a stray without batches, and for one that a crash left without its topic's id: nothing
+/// is truncated before that is written.
+async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
+    let topic = match owner_of_dir(dir).await? {
+        DirOwner::Topic(topic) => TopicId(topic),
+        DirOwner::Unfinished => return Ok(None),
+        DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
+            Ok(false) => return Ok(None),
+            // No topic has this id, so a stray with a corrupt file stays.
+            Ok(true) | Err(_) => TopicId([0; 16]),
+        },
+    };
+    let Some(last) = last_batch_in(dir).await? else { return Ok(None) };
+    let first = first_batch_in(dir).await?.unwrap_or(last);
+    // No checksum covers the base offset, which a power loss may have zeroed.
+    let last = if last.base_offset < first.base_offset { first } else { last };
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let source = name.rsplit_once('.').and_then(|(source, _)| partition_of(source));
+    // No partition has this index, so a stray that was renamed stays.
+    let index = source.map_or(-1, |(_, index)| index);
+    Ok(Some(Sample { id: PartitionId { topic, index }, first, last }))
+}
+
+async fn examine(shard: &Rc<ReplicaShard>, sample: Sample) -> Finding {
+    let (id, image) = (sample.id, shard.image());
+    let (Some(topic), Some(placement)) = (image.topic_by_id(id.topic), image.placement_by_id(id))
+    else {
+        return if is_deleted(&image, id.topic) { Finding::Redundant } else { Finding::Unknown };
+    };
+    // A replica that has lost its sources fills their offsets as compaction would.
+    let may_compact = topic.config.cleanup_policy.compact
+        && shard.has_other_replicas(id)
+        && !image.may_have_lost_topics();
+    if placement.replicas.contains(&image.node) {
+        let ask = move |there: Rc<ReplicaShard>| examine_here(there, sample, may_compact);
+        return shard.on(placement.shard, ask).await;
+    }
+    let log_start = shard.events().log_start_of_peers(id).await.unwrap_or(0);
+    let mut finding = Finding::Redundant;
+    for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
+        let offset = kept.last_offset();
+        let request =
+            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        let read = shard.events().read_elsewhere(id, request, ReadError::Storage).await;
+        let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
+        finding = finding.max(compare(kept, found.as_ref(), may_compact));
+    }
+    finding
+}
+
+/// Compares with this shard's replica, which must also have no hole between the two batches.
+async fn examine_here(shard: Rc<ReplicaShard>, sample: Sample, may_compact: bool) -> Finding {
+    let Some(partition) = shard.partition(sample.id).filter(|it| !it.is_offline()) else {
+        return Finding::Unknown;
+    };
+    // The local log of a tiered partition begins after what was uploaded.
+    let log_start =
+        partition.log.log_start_offset().max(partition.state.borrow().log_start_offset());
+    let mut finding = Finding::Redundant;
+    for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
+        let read = shard.reader().read_committed_batches(sample.id, kept.last_offset(), 1).await;
+        let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
+        finding = finding.max(compare(kept, found.as_ref(), may_compact));
+    }
+    let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
+    if finding == Finding::Redundant && may_lack(&partition.log.dir(), offsets).await {
+        return Finding::Unknown;
+    }
+    finding
+}
+
+/// Compares a batch of a stray with the first committed batch that reaches its last offset.
+fn compare(kept: &BatchHeader, found: Option<&BatchHeader>, may_compact: bool) -> Finding {
+    let Some(found) = found else { return Finding::Unknown };
+    let identity =
+        |it: &BatchHeader| (it.base_offset, it.last_offset_delta, it.producer_id, it.base_sequence);
+    let is_in_place = identity(kept) == identity(found);
+    if kept.records_count == 0 || (is_in_place && kept.crc == found.crc) {
+        return Finding::Redundant;
+    }
+    // Replicas compact independently, so either batch may have been rewritten.
+    let is_rewritten = |it: &BatchHeader| {
+        it.records_count <= it.last_offset_delta
+            || (it.attributes.has_delete_horizon() && kept.max_timestamp == found.max_timestamp)
+    };
+    let is_compacted = found.records_count == 0
+        || found.base_offset > kept.last_offset()
+        || (is_in_place && (is_rewritten(kept) || is_rewritten(found)));
+    if may_compact && is_compacted { Finding::Redundant } else { Finding::Lost }
+}
+
+/// Whether a log's directory cannot be listed, or has a placeholder for any of these offsets.
+async fn may_lack(dir: &Path, offsets: Range<i64>) -> bool {
+    if offsets.is_empty() {
+        return false;
+    }
+    let Ok(files) = fs::read_dir(dir).await else { return true };
+    let mut end = i64::MAX;
+    for file in files.iter().rev() {
+        if let Some(base) = file.name.strip_suffix(".log").and_then(|it| it.parse::<i64>().ok()) {
+            let is_placeholder = (1..BATCH_OVERHEAD as u64).contains(&file.len);
+            if is_placeholder && base < offsets.end && offsets.start < end {
+                return true;
+            }
+            end = base;
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests;

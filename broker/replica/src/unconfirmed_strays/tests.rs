@@ -1,0 +1,101 @@
+//! Strays of partition 0 on one shard, whose records are numbered by their timestamps.
+
+use bytes::Bytes;
+use record::BatchBuilder;
+use storage::log::{PARTITION_METADATA, UNCONFIRMED_DIR_SUFFIX};
+
+use super::*;
+use crate::fixture::{Bench, TOPIC, on_a_shard};
+use crate::without_records;
+
+fn batch(base_offset: i64, timestamps: &[i64]) -> Bytes {
+    let mut batch = BatchBuilder::new().base_offset(base_offset);
+    for timestamp in timestamps {
+        batch.push(*timestamp, None, Some(b"v"), &[]).unwrap();
+    }
+    Bytes::copy_from_slice(batch.finish().unwrap())
+}
+
+fn header(batch: &[u8]) -> BatchHeader {
+    BatchHeader::parse(batch).unwrap()
+}
+
+/// Commits one record, and leaves a stray with those that were to follow it.
+async fn stray_after_a_record(bench: &Bench, timestamps: &[i64]) -> PathBuf {
+    bench.write(0, 10).await;
+    bench.shard.flusher().flush_throttled().await.unwrap();
+    let data_dir = &bench.shard.node.config.data_dir;
+    let dir = data_dir.join(format!("t-0.0123{UNCONFIRMED_DIR_SUFFIX}"));
+    fs::create_dir_all(&dir).await.unwrap();
+    let owner = fs::read(data_dir.join("t-0").join(PARTITION_METADATA)).await.unwrap();
+    fs::write_atomic(dir.join(PARTITION_METADATA), &owner).await.unwrap();
+    let batches: Vec<Bytes> = (1..).zip(timestamps).map(|(at, it)| batch(at, &[*it])).collect();
+    let bytes: Vec<u8> = batches.concat();
+    fs::write_atomic(dir.join("00000000000000000001.log"), &bytes).await.unwrap();
+    dir
+}
+
+async fn is_resolved(bench: &Bench, dir: &Path) -> bool {
+    resolve(&bench.shard, dir, &mut None).await.unwrap()
+}
+
+async fn strays(bench: &Bench) -> Vec<String> {
+    let listed = crate::list_strays(&bench.shard.node.config.data_dir).await.unwrap();
+    listed.iter().map(|it| it.path.file_name().unwrap().to_string_lossy().into_owned()).collect()
+}
+
+#[test]
+fn a_stray_is_deleted_once_the_replica_has_all_its_batches_again() {
+    on_a_shard(|bench| async move {
+        let dir = stray_after_a_record(&bench, &[11, 12]).await;
+        for timestamp in [11, 12] {
+            assert!(!is_resolved(&bench, &dir).await);
+            bench.write(0, timestamp).await;
+        }
+        assert!(is_resolved(&bench, &dir).await);
+        assert_eq!(strays(&bench).await, [] as [String; 0]);
+    });
+}
+
+#[test]
+fn a_stray_stays_for_good_once_another_batch_has_taken_its_first_offset() {
+    on_a_shard(|bench| async move {
+        let dir = stray_after_a_record(&bench, &[11, 12]).await;
+        bench.write(0, 99).await;
+        assert!(is_resolved(&bench, &dir).await);
+        assert_eq!(strays(&bench).await, ["t-0.0123-stray"]);
+    });
+}
+
+#[test]
+fn a_stray_waits_while_the_replica_has_a_hole_among_its_offsets() {
+    on_a_shard(|bench| async move {
+        let dir = stray_after_a_record(&bench, &[11, 12, 13]).await;
+        for timestamp in [11, 12, 13] {
+            bench.write(0, timestamp).await;
+        }
+        let own = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap().log.dir();
+        let placeholder = own.join("00000000000000000002.log");
+        fs::write_atomic(&placeholder, &[0]).await.unwrap();
+        assert!(!is_resolved(&bench, &dir).await);
+        fs::remove_file(&placeholder).await.unwrap();
+        assert!(is_resolved(&bench, &dir).await);
+        assert_eq!(strays(&bench).await, [] as [String; 0]);
+    });
+}
+
+#[test]
+fn only_compaction_explains_a_batch_that_is_missing_or_has_fewer_records() {
+    use Finding::{Lost, Redundant};
+    let kept = header(&batch(5, &[1, 2]));
+    let thinned = BatchHeader { records_count: 1, crc: !kept.crc, ..kept };
+    let findings = |found: BatchHeader| [true, false].map(|it| compare(&kept, Some(&found), it));
+    assert_eq!(findings(kept), [Redundant, Redundant]);
+    for compacted in [thinned, header(&without_records(4, 9, 0)), header(&batch(7, &[3]))] {
+        assert_eq!(findings(compacted), [Redundant, Lost]);
+    }
+    for other in [batch(5, &[1, 3]), batch(6, &[2])] {
+        assert_eq!(findings(header(&other)), [Lost, Lost]);
+    }
+    assert_eq!(compare(&thinned, Some(&kept), true), Redundant);
+}
