@@ -14,10 +14,10 @@ use crate::node::process::{binary, rejected};
 use crate::node::requests::{batch, produce};
 use crate::node::{Node, eventually};
 
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// The files below `dir`, by their relative paths.
-fn files(dir: &Path) -> Files {
+pub fn files(dir: &Path) -> Files {
     let mut found = Files::new();
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let name = PathBuf::from(entry.file_name());
@@ -31,7 +31,7 @@ fn files(dir: &Path) -> Files {
     found
 }
 
-fn put_back(dir: &Path, snapshot: &Files) {
+pub fn put_back(dir: &Path, snapshot: &Files) {
     fs::remove_dir_all(dir).unwrap();
     for (path, bytes) in snapshot {
         fs::create_dir_all(dir.join(path).parent().unwrap()).unwrap();
@@ -68,18 +68,18 @@ fn path(place: &Place, name: char) -> String {
     drive(place, name).display().to_string()
 }
 
-fn create_on(place: &Place, topic: &str, name: char) {
+pub fn create_on(place: &Place, topic: &str, name: char) {
     create(place, topic, 1, 1);
     succeed(place, &["move", "1", &path(place, name), "--topic", topic]);
 }
 
-fn strays(place: &Place) -> Vec<PathBuf> {
+pub fn strays(place: &Place) -> Vec<PathBuf> {
     let mut client = Client::connect(&place.address()).unwrap();
-    let contents = LogDirs::of(&mut client).contents(1).unwrap().unwrap().into_iter();
+    let contents = LogDirs::of(&mut client).contents(place.id).unwrap().unwrap().into_iter();
     contents.filter(|it| it.kind == ContentKind::Stray).map(|it| it.path.into()).collect()
 }
 
-fn records_in(dir: &Path) -> i64 {
+pub fn records_in(dir: &Path) -> i64 {
     let segments = files(dir).into_iter().filter(|it| it.0.extension() == Some("log".as_ref()));
     let count = |(_, bytes): (PathBuf, Vec<u8>)| -> i64 {
         let headers = record::batches(&bytes).map(|batch| batch.unwrap().header);

@@ -34,6 +34,7 @@ mod hosts;
 mod import;
 mod installation;
 mod isolation;
+mod kept_strays;
 mod large_requests;
 mod last_copies;
 mod limits;

@@ -225,6 +225,8 @@ pub const ALL: &[MutantSpec] = &[
         "a missing transaction index means that nothing was aborted",
     )
     .with(&[Feature::Transactions, Feature::LostIndexes]),
+    in_cluster(Mutant::NewerRecordsTruncated, "records that every WAL lacks are truncated")
+        .with(&[Feature::WalRollback]),
     in_cluster(Mutant::EarlierAssignmentContinued, "a returning replica continues its old files")
         .with(&[Feature::ReturningReplica]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")

@@ -1,0 +1,168 @@
+//! Directories that may hold a last copy become strays, and those that provably do not are deleted.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::drives::{command, drive};
+use crate::last_copies::{create_on, files, put_back, records_in, strays};
+use crate::node::place::{Place, create, places, read, start_all, voters, wait_in_sync, write};
+use crate::node::requests::batch;
+use crate::node::segments::stored_bytes;
+use crate::node::{Node, eventually};
+
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
+
+/// Leaves a stopped node with three records of `t` on the second drive, and returns their directory.
+fn three_records(place: &Place) -> PathBuf {
+    let node = Node::run(command(place, "", "ab"));
+    create_on(place, "t", 'b');
+    write(place, "t", 0..3);
+    assert!(node.stop().success());
+    drive(place, 'b').join("t-0")
+}
+
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    put_back(to, &files(from));
+}
+
+/// Adds a batch at `offset` to the only segment of a directory.
+fn extend(dir: &Path, offset: i64) {
+    let mut next = batch(10, None);
+    record::stamp(&mut next, offset, 0);
+    fs::write(dir.join(FIRST_SEGMENT), [stored_bytes(dir), next].concat()).unwrap();
+}
+
+/// Waits until these directories are renamed, and returns the number of records in each stray.
+fn kept_of(place: &Place, dirs: &[&PathBuf]) -> Vec<i64> {
+    eventually("the directories are renamed", || dirs.iter().all(|it| !it.exists()).then_some(()));
+    strays(place).iter().map(|dir| records_in(dir)).collect()
+}
+
+#[test]
+fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_last_batch() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let own = three_records(place);
+    let owner = fs::read_to_string(own.join("partition.metadata")).unwrap();
+    let topic_id = owner.split_whitespace().last().unwrap();
+    let [copied, longer] =
+        [1, 2].map(|id| drive(place, 'a').join(format!(".millrace/spill-{topic_id}-0-{id:016x}")));
+    copy_dir(&own, &copied);
+    copy_dir(&own, &longer);
+    extend(&longer, 3);
+    let _node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&copied, &longer]), [4]);
+}
+
+#[test]
+fn the_old_directory_of_a_move_is_kept_only_if_it_has_more_than_the_replica() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let (own, old) = (three_records(place), drive(place, 'a').join("t-0"));
+    copy_dir(&own, &old);
+    let node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&old]), [] as [i64; 0]);
+    assert!(node.stop().success());
+
+    copy_dir(&own, &old);
+    extend(&old, 3);
+    let _node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&old]), [4]);
+}
+
+#[test]
+fn the_unfinished_copy_of_a_move_is_kept_only_if_its_source_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let (own, future) = (three_records(place), drive(place, 'a').join("t-0.0123-future"));
+    copy_dir(&own, &future);
+    let node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&future]), [] as [i64; 0]);
+    assert!(node.stop().success());
+
+    copy_dir(&own, &future);
+    fs::rename(drive(place, 'b'), drive(place, 'x')).unwrap();
+    let _node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&future]), [3]);
+}
+
+/// Three nodes with a replica of `t` each.
+struct Trio {
+    all: Vec<Place>,
+}
+
+impl Trio {
+    /// Starts the nodes, and stops them after `work`.
+    fn run(&self, work: impl FnOnce(&Place)) {
+        let nodes = start_all(&self.all, &voters(&self.all));
+        work(&self.all[0]);
+        for node in nodes {
+            assert!(node.stop().success());
+        }
+    }
+
+    /// Writes records, and waits until the segments of every node end with the last one.
+    fn write(&self, numbers: std::ops::Range<u32>) {
+        let last = (numbers.end - 1).to_string();
+        write(&self.all[0], "t", numbers);
+        for place in &self.all {
+            eventually("the records are flushed", || {
+                let stored = stored_bytes(&place.home.join("data/t-0"));
+                let batch = record::batches(&stored).map_while(Result::ok).last()?;
+                let record = batch.records().ok()?.last()?.ok()?;
+                (record.value == Some(last.as_bytes())).then_some(())
+            });
+        }
+    }
+
+    /// Writes records before and after a backup of each node's WAL, and puts back the first `count`.
+    fn with_wals_put_back(dir: &Path, count: usize) -> Trio {
+        let trio = Trio { all: places(dir, &[1, 2, 3]) };
+        trio.run(|first| {
+            create(first, "t", 1, 3);
+            trio.write(0..1);
+        });
+        let private = trio.all.iter().map(|place| place.home.join("data/.millrace"));
+        let backups: Vec<_> = private.take(count).map(|dir| (files(&dir), dir)).collect();
+        trio.run(|_| trio.write(1..3));
+        for (backup, dir) in &backups {
+            put_back(dir, backup);
+        }
+        trio
+    }
+}
+
+#[test]
+fn newer_records_are_kept_when_the_wals_of_all_replicas_are_put_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::with_wals_put_back(dir.path(), 3);
+    let stored = records_in(&trio.all[0].home.join("data/t-0"));
+    trio.run(|first| {
+        trio.write(100..101);
+        assert_eq!(read(first, "t"), [0, 100].into());
+        for place in &trio.all {
+            eventually("a confirmed stray", || {
+                let [stray] = <[PathBuf; 1]>::try_from(strays(place)).ok()?;
+                let is_confirmed = !stray.to_string_lossy().contains("-unconfirmed-");
+                is_confirmed.then_some(())
+            });
+        }
+    });
+    trio.run(|first| {
+        let kept = records_in(&strays(first)[0]);
+        assert!((2..stored).contains(&kept), "{kept} of {stored} records");
+    });
+}
+
+#[test]
+fn a_replica_that_gets_its_newer_records_back_from_the_others_keeps_no_stray() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::with_wals_put_back(dir.path(), 1);
+    trio.run(|first| {
+        trio.write(100..101);
+        wait_in_sync(first, "t", 3);
+        assert_eq!(read(first, "t"), [0, 1, 2, 100].into());
+        eventually("the stray is deleted", || strays(first).is_empty().then_some(()));
+    });
+}
