@@ -76,12 +76,17 @@ pub(crate) async fn build(
         ];
         let headers = headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
         let (mut key, mut value) = copies.remove(&letter.offset).unwrap_or_default();
-        let size = batch.record_size(now_ms, key.as_deref(), value.as_deref(), &headers);
-        if batch.size() + size > bytes_max {
+        let fits = |key: Option<&[u8]>, value: Option<&[u8]>| {
+            batch.size() + batch.record_size(now_ms, key, value, &headers) <= bytes_max
+        };
+        if !fits(key.as_deref(), value.as_deref()) {
             if !batch.is_empty() {
                 break;
             }
-            (key, value) = (None, None);
+            value = emptied(value.as_deref());
+            if !fits(key.as_deref(), value.as_deref()) {
+                key = None;
+            }
         }
         let pushed = batch.push(now_ms, key.as_deref(), value.as_deref(), &headers);
         pushed.map_err(|error| Failure::Permanent(error.to_string()))?;
@@ -91,6 +96,11 @@ pub(crate) async fn build(
         .finish()
         .map(Bytes::copy_from_slice)
         .map_err(|error| Failure::Permanent(error.to_string()))
+}
+
+/// Stands in for a value that is too large. In a compacted topic, null would make a tombstone.
+fn emptied(value: Option<&[u8]>) -> Option<Vec<u8>> {
+    value.map(|_| Vec::new())
 }
 
 /// Copies about `bytes_max` of the letters' records, and truncates the letters to those examined.
@@ -110,6 +120,10 @@ fn copy(hosted: &Hosted, read: &Read, letters: &mut Vec<Letter>, bytes_max: usiz
             if is_letter && record.size <= bytes_max {
                 copies.insert(offset, (record.key.map(Vec::from), record.value.map(Vec::from)));
                 bytes += record.size;
+            } else if is_letter {
+                let key = record.key.filter(|key| key.len() <= bytes_max);
+                copies.insert(offset, (key.map(Vec::from), emptied(record.value)));
+                bytes += key.map_or(0, <[u8]>::len);
             }
             if bytes > bytes_max {
                 examined = offset;

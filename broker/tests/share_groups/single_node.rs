@@ -212,3 +212,28 @@ fn a_dead_letter_that_the_topic_rejects_is_dropped_without_its_neighbours() {
     assert_eq!(keys.join(" "), "15 16 17 18 19 21 22 23 24");
     assert_eq!(metric(&http, "share_dead_letters_dropped_total"), 1.0);
 }
+
+#[test]
+fn an_oversized_dead_letter_keeps_its_key_and_is_no_tombstone() {
+    let (_data, node) = start();
+    let enabled = ("errors.deadletterqueue.group.enable", "true");
+    let configs = [enabled, ("cleanup.policy", "compact"), ("max.message.bytes", "1000")];
+    create(&node, "dlq.t", 1, &configs);
+    let mut admin = node.connect();
+    configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t");
+    configure(&mut admin, "errors.deadletterqueue.copy.record.enable", "true");
+    // The first is too large by itself, and the second only with the headers.
+    write(&node, "t", 20, 21, 5_000);
+    write(&node, "t", 21, 22, 900);
+
+    let mut a = Consumer::new(node.connect(), "a");
+    a.request.max_records = 22;
+    let mut end = 0;
+    while end < 22 {
+        end = a.acquire().last().unwrap().1 + 1;
+    }
+    assert_eq!(a.acknowledge(&[(0, 19, ACCEPT), (20, 21, REJECT)]), ErrorCode::None);
+    let letters = dead_letters(&mut node.client(), 2).into_iter();
+    let letters: Vec<_> = letters.map(|it| (it.key.unwrap(), it.value.unwrap().len())).collect();
+    assert_eq!(letters, [(b"20".to_vec(), 0), (b"21".to_vec(), 0)]);
+}
