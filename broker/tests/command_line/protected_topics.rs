@@ -33,3 +33,13 @@ fn a_rejected_trim_names_the_key_that_protects_the_topic() {
     shell.output("millrace topic create t --partitions 1; seq 3 | millrace produce t");
     shell.transcript(&["millrace topic trim t --before end !> millrace.protected.topics"]);
 }
+
+#[test]
+fn a_dry_run_of_a_trim_fails_exactly_while_the_topic_is_protected() {
+    let shell = Shell::start(&["millrace.protected.topics=t*"]);
+    shell.output("millrace topic create t --partitions 1; seq 3 | millrace produce t");
+    let dry_run = "millrace topic trim t --before end --dry-run";
+    shell.transcript(&[&format!("{dry_run} !> millrace.protected.topics")]);
+    shell.output("millrace cluster config set 'millrace.protected.topics=t*,!t'");
+    shell.transcript(&[&format!("{dry_run} => 0 0 3"), "millrace consume t --format %s == 123"]);
+}

@@ -4,7 +4,7 @@ use crate::connect::{Connect, Output};
 use crate::output::{json, note, table};
 use crate::position::{self, FORMS, Position};
 use anyhow::{Result, bail};
-use client::{Client, ConfigResource, Configs, Consumer, Isolation, Partitions, Start};
+use client::{Client, ConfigResource, Configs, Consumer, ErrorCode, Isolation, Partitions, Start};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -50,7 +50,10 @@ pub fn run(args: &Args) -> Result<()> {
     }
     check_cleanup_policy(consumer.client(), args)?;
     match args.dry_run {
-        true => note("dry run: nothing is deleted"),
+        true => {
+            check_with_broker(consumer.client(), topic, &new)?;
+            note("dry run: nothing is deleted");
+        }
         false => new = Partitions::of(consumer.client()).delete_records(topic, &new)?,
     }
     let rows = new.iter().map(|(index, new)| (index, old.get(index).unwrap_or(new), new));
@@ -65,7 +68,22 @@ pub fn run(args: &Args) -> Result<()> {
     table(&["partition", "old start", "new start"], rows)
 }
 
-/// DeleteRecords cannot validate only, so a dry run depends on this copy of the broker's rule.
+/// DeleteRecords cannot validate only, but one before offset 0 is validated like any other, for
+/// example against `millrace.protected.topics`, and deletes nothing.
+fn check_with_broker(client: &mut Client, topic: &str, new: &BTreeMap<i32, i64>) -> Result<()> {
+    let nothing: BTreeMap<i32, i64> = new.keys().map(|partition| (*partition, 0)).collect();
+    match Partitions::of(client).delete_records(topic, &nothing) {
+        Ok(_) => {}
+        // A preview does not require the permission to delete.
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            note(&format!("millrace: the topic's protection is not checked: {error}"));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+/// Repeats one of the broker's rules, because the response to DeleteRecords carries no message.
 fn check_cleanup_policy(client: &mut Client, args: &Args) -> Result<()> {
     let topic = &args.topic;
     let entries = match Configs::of(client).describe(&ConfigResource::Topic(topic.clone())) {
