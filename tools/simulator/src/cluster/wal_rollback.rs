@@ -37,7 +37,7 @@ async fn roll_back(cluster: &Rc<Cluster>) -> Result<(), String> {
     let topic = Topic { partitions: 1, replication: 3 };
     Client::new(cluster).create_configured(TOPIC, topic, configs).await?;
     write(cluster, "older", cluster.below(20)).await;
-    sleep(Duration::from_millis(cluster.below(2_000))).await;
+    sleep(Duration::from_millis(500 + cluster.below(2_000))).await;
     let dir = Path::new(drives::dirs(&cluster.plan)[0]).join(".millrace");
     let back_up = |node: &NodeHandle| node.with_disk(|disk| disk.back_up(&dir));
     let snapshots: Vec<_> = cluster.nodes.iter().map(back_up).collect();
