@@ -108,7 +108,7 @@ fn messages_and_calls_keep_their_numbers() {
         "100=VerifyPartitions 101=WriteMarkers 120=ShareCoordinator 121=ShareHasMembers \
          122=ShareHighWatermark 123=ShareAppend 160=ForwardRequest 161=NodeStats \
          170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
-         191=FindSchemaGuids 210=RemoteSegments \
+         191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd \
          220=LinkProgress 221=LinkCommit 222=LinkDrain 223=LinkNotices 240=MeasureLoad \
          241=DescribeBalancer 281=NodeHealth"
     );

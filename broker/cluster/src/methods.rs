@@ -132,6 +132,8 @@ method_enum! {
         FindSchemaGuids = 191,
         /// A partition's segments in the object store.
         RemoteSegments = 210,
+        /// The offset up to which a partition's uploads have begun.
+        BegunEnd = 211,
         /// The progress of mirrors.
         LinkProgress = 220,
         /// Commits the group offsets that a link copies.

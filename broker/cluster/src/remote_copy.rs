@@ -7,7 +7,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::PartitionId;
+use metadata::{FormatVersion, PartitionId};
 use remote_log::{RemoteUpdate, SegmentName};
 use replica::{CopyError, Partition};
 use rpc::PeerId;
@@ -67,6 +67,20 @@ impl PeerCall for RemoteSegments {
     }
 }
 
+/// Asks for [`remote_log::RemoteLog::begun_end`], which a mark does not cover. From format version 7
+/// on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BegunEnd(PartitionId);
+
+impl PeerCall for BegunEnd {
+    const METHOD: RegisteredMethod = RegisteredMethod::BegunEnd;
+    type Response = Option<i64>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+        shard.replicas.partition(self.0).and_then(|it| it.state.borrow().begun_end())
+    }
+}
+
 /// Brings the partition's remote log up to the source's `mark`. This must precede a reset to the
 /// source's local start, whose checkpoint would otherwise record the uploaded records as deleted.
 /// Returns the leader epochs of the records that the copy leaves out.
@@ -76,6 +90,14 @@ pub(crate) async fn copy_remote_log(
     partition: &Rc<Partition>,
     mark: RemoteMark,
 ) -> Result<LeaderEpochs, CopyError> {
+    let is_tiered = mark.is_set() || partition.state.borrow().is_tiered();
+    if is_tiered && shard.image().format_version() >= FormatVersion::V7 {
+        let response = shard.calls().call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
+        let silent = || CopyError::Invalid("the source did not describe its uploads".to_owned());
+        if let Some(end) = response.ok_or_else(silent)? {
+            partition.state.borrow_mut().remote.get_or_insert_default().begin(end);
+        }
+    }
     let mut epochs = LeaderEpochs::default();
     if RemoteMark::of(partition).includes(mark) || Mutant::CopyForgetsRemoteSegments.is_on() {
         return Ok(epochs);
@@ -106,5 +128,11 @@ mod tests {
         assert_eq!(encode(&RemoteMark { version: 3, start: 4 }), [3, 8][..]);
         let id = PartitionId { topic: TopicId([b'T'; 16]), index: 1 };
         assert_eq!(encode(&RemoteSegments { id, last: None }), b"TTTTTTTTTTTTTTTT\x02\0"[..]);
+    }
+
+    #[test]
+    fn the_call_for_the_begun_uploads_has_the_bytes_of_version_7() {
+        let id = PartitionId { topic: TopicId([b'T'; 16]), index: 1 };
+        assert_eq!(encode(&BegunEnd(id)), b"TTTTTTTTTTTTTTTT\x02"[..]);
     }
 }

@@ -70,6 +70,7 @@ impl ClusterShard {
         shard.calls().register::<crate::health::NodeHealth>();
         shard.calls().register::<FindSchemaGuids>();
         shard.calls().register::<crate::remote_copy::RemoteSegments>();
+        shard.calls().register::<crate::remote_copy::BegunEnd>();
         shard
     }
 

@@ -15,6 +15,7 @@ const SHARD_MOVES_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
 const REMOTE_TAG: u16 = 1;
 const PURGE_TAG: u16 = 20;
+const BEGUN_END_TAG: u16 = 24;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +33,7 @@ pub(crate) struct PartitionExtra {
     /// A tagged field.
     #[serde(skip)]
     pub drives: Option<ReplicaDrives>,
-    /// The uploaded segments, in the field [`REMOTE_TAG`].
+    /// The uploaded segments, in the fields [`REMOTE_TAG`] and [`BEGUN_END_TAG`].
     #[serde(skip)]
     pub remote: Option<Box<RemoteLog>>,
     /// The field [`PURGE_TAG`], from format version 7 on.
@@ -71,6 +72,9 @@ impl PartitionExtra {
         if let Some(remote) = &self.remote {
             extensions = extensions.with(REMOTE_TAG, remote);
         }
+        if let Some(end) = self.remote.as_ref().and_then(|remote| remote.begun_end()) {
+            extensions = extensions.with(BEGUN_END_TAG, &end);
+        }
         if let Some(purge) = &self.purge {
             extensions = extensions.with(PURGE_TAG, purge);
         }
@@ -83,6 +87,9 @@ impl PartitionExtra {
         extra.added_by = extensions.take(ADDED_BY_TAG)?;
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.remote = extensions.take(REMOTE_TAG)?;
+        if let Some(end) = extensions.take(BEGUN_END_TAG)? {
+            extra.remote.get_or_insert_default().begin(end);
+        }
         extra.purge = extensions.take(PURGE_TAG)?;
         extensions.finish()?;
         Ok(extra)
@@ -143,6 +150,14 @@ mod tests {
         let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0]].concat();
         let extra = PartitionExtra::decode(&blob).unwrap();
         assert_eq!(extra.remote.as_ref().map(|it| (it.version(), it.start())), Some((3, 4)));
+        assert_eq!(extra.encode(), blob);
+    }
+
+    #[test]
+    fn the_end_of_the_begun_uploads_is_field_24() {
+        let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0, 24, 1, 18]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!(extra.remote.as_ref().and_then(|it| it.begun_end()), Some(9));
         assert_eq!(extra.encode(), blob);
     }
 

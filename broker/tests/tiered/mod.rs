@@ -6,4 +6,6 @@ mod ownership;
 mod restore;
 #[cfg(feature = "s3-tests")]
 mod s3;
+mod site;
+mod starts;
 mod tiers;

@@ -22,6 +22,11 @@ impl PartitionState {
         self.remote.as_ref()?.end()
     }
 
+    /// See [`RemoteLog::begun_end`].
+    pub fn begun_end(&self) -> Option<i64> {
+        self.remote.as_ref()?.begun_end()
+    }
+
     /// Whether the partition has remote segments or may get some. Its log start offset then moves
     /// only through the Raft log, even on a sole replica.
     pub fn is_tiered(&self) -> bool {

@@ -3,11 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::FormatVersion;
 use remote_log::{RemoteChange, RemoteUpdate};
 use runtime::time::sleep;
 
 use super::tiering::Tiering;
 use crate::entry::ItemKind;
+use crate::partition::PartitionState;
 use crate::shard::Partition;
 
 /// How often a leader checks whether its proposal is decided.
@@ -87,13 +89,42 @@ impl Tiering<'_> {
         leader_epoch: i32,
         offset: i64,
     ) {
+        let is_applied = |state: &PartitionState| state.log_start_offset() >= offset;
+        let change = RemoteChange::LocalStart(offset);
+        self.commit_unversioned(partition, leader_epoch, change, is_applied).await;
+    }
+
+    /// Permits uploads up to `end`. The caller has marked the segments of other histories. Returns
+    /// false if the leader epoch has ended.
+    pub(super) async fn commit_begin(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        end: i64,
+    ) -> bool {
+        // One entry covers a whole backlog.
+        let change = RemoteChange::Begin(partition.state.borrow().high_watermark().max(end));
+        let is_applied = |state: &PartitionState| state.begun_end() >= Some(end);
+        self.shard.image().format_version() < FormatVersion::V7
+            || self.commit_unversioned(partition, leader_epoch, change, is_applied).await
+    }
+
+    async fn commit_unversioned(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        change: RemoteChange,
+        is_applied: impl Fn(&PartitionState) -> bool,
+    ) -> bool {
         let mut is_proposed = false;
-        while self.leads_in(partition, leader_epoch)
-            && partition.state.borrow().log_start_offset() < offset
-        {
-            is_proposed = is_proposed || self.propose(partition, RemoteChange::LocalStart(offset));
+        while self.leads_in(partition, leader_epoch) {
+            if is_applied(&partition.state.borrow()) {
+                return true;
+            }
+            is_proposed = is_proposed || self.propose(partition, change);
             sleep(POLL_INTERVAL).await;
         }
+        false
     }
 
     /// Whether this shard still leads the partition in that epoch.

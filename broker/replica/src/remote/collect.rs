@@ -2,13 +2,15 @@
 //! that are provably obsolete.
 //!
 //! An unlisted segment may come from a history that this cluster has forgotten, after a restore from
-//! a backup or a recovery without a majority. It is deleted only if
+//! a backup or a recovery without a majority, and its offsets may have been used again for other
+//! records. It is deleted only if this history has begun uploads up to its end, and
 //! - the log start offset has passed it, or tiering was turned off with its remote records;
 //! - or the partition has the same batches (`duplicate.rs`).
 //!
-//! Every other one is reported, and gets a marker that keeps it after the log start offset has
-//! passed it: its offsets may have been used again for other records. After a takeover every
-//! unlisted segment gets one: the log start offset may have moved while no marker could be written.
+//! Every other one is reported, and gets a marker. A leader begins no upload before it has written
+//! these markers, so a segment without one that ends within the begun uploads has this history's
+//! records. Two histories that ran at once break that rule, so after a takeover every unlisted
+//! segment gets a marker.
 //!
 //! Deleting needs no confirmation of leadership. A leader has applied everything that earlier epochs
 //! will ever commit, and none of its own uploads is undecided while it collects. It never deletes
@@ -17,6 +19,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use metadata::FormatVersion;
 use remote_log::{Layout, SegmentName, StoreError};
 use runtime::{Mutant, task};
 
@@ -33,12 +36,21 @@ enum Kind {
     Listed,
     /// Of a later leader, or of another history.
     Later,
+    /// It ends after every upload that this history has begun.
+    Foreign,
     Obsolete,
     /// Its objects decide.
     Unlisted,
 }
 
-fn kind_of(name: SegmentName, state: &PartitionState) -> Kind {
+/// The offset up to which uploads may be this history's. Those from before format version 7 have no
+/// recorded bound.
+fn own_end(state: &PartitionState, format: FormatVersion) -> i64 {
+    let is_unrecorded = format < FormatVersion::V7 || state.remote_version() > 0;
+    state.begun_end().unwrap_or(if is_unrecorded { i64::MAX } else { 0 })
+}
+
+fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> Kind {
     let tiering = state.config.tiering;
     let is_given_up = !tiering.is_enabled && tiering.deletes_on_disable;
     let obsolete_end = if is_given_up { state.high_watermark() } else { state.earliest_offset() };
@@ -46,7 +58,11 @@ fn kind_of(name: SegmentName, state: &PartitionState) -> Kind {
         Kind::Listed
     } else if name.leader_epoch > state.leader_epoch {
         Kind::Later
-    } else if name.end_offset <= obsolete_end || Mutant::UnknownSegmentsDeleted.is_on() {
+    } else if Mutant::UnknownSegmentsDeleted.is_on() {
+        Kind::Obsolete
+    } else if name.end_offset > own_end(state, format).min(state.high_watermark()) {
+        Kind::Foreign
+    } else if name.end_offset <= obsolete_end {
         Kind::Obsolete
     } else {
         Kind::Unlisted
@@ -68,15 +84,16 @@ impl Tiering<'_> {
         let marked = names.iter().filter_map(|it| SegmentName::parse(Layout::kept_by(it)?));
         let mut marked: BTreeSet<_> = marked.collect();
         let (mut garbage, mut unknown, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
-        let mut is_sole_leader = None;
+        let (mut is_sole_leader, mut are_others_marked) = (None, true);
+        let format = self.shard.image().format_version();
         let rewound = self.rewound(partition);
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
-        for &name in &present {
+        for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
             task::yield_if_needed().await;
-            if !self.leads_in(partition, leader_epoch) || Mutant::RemoteOrphansStay.is_on() {
+            if !self.leads_in(partition, leader_epoch) {
                 return Ok(());
             }
-            let kind = kind_of(name, &partition.state.borrow());
+            let kind = kind_of(name, &partition.state.borrow(), format);
             if kind == Kind::Later && is_sole_leader.is_none() {
                 is_sole_leader = Some(self.is_sole_leader(partition, leader_epoch).await);
             }
@@ -87,23 +104,39 @@ impl Tiering<'_> {
                     continue;
                 }
                 _ if is_taken_over => Ok(false),
-                Kind::Later if is_sole_leader == Some(false) => continue,
+                Kind::Later if is_sole_leader == Some(false) => {
+                    are_others_marked = false;
+                    continue;
+                }
                 Kind::Later => Ok(false),
+                Kind::Foreign => bucket.list(&name.dir(dir)).await.map(|it| it.is_empty()),
                 Kind::Obsolete => Ok(true),
                 Kind::Unlisted if rewound.contains(&name) => continue,
                 Kind::Unlisted => self.is_redundant(partition, bucket, dir, name).await,
             };
-            match is_obsolete {
-                Ok(true) => garbage.push(name.dir(dir)),
+            let handled = match is_obsolete {
+                Ok(true) => {
+                    garbage.push(name.dir(dir));
+                    Ok(())
+                }
                 Ok(false) => {
                     unknown.push(name);
-                    outcome = outcome.and(bucket.keep(&name.dir(dir)).await);
+                    bucket.keep(&name.dir(dir)).await
                 }
-                Err(error) => outcome = Err(error),
-            }
+                Err(error) => Err(error),
+            };
+            are_others_marked &= handled.is_ok() || !matches!(kind, Kind::Later | Kind::Foreign);
+            outcome = outcome.and(handled);
         }
         if !self.leads_in(partition, leader_epoch) {
             return Ok(());
+        }
+        if are_others_marked {
+            self.note_others_marked(partition.id, leader_epoch);
+            if partition.state.borrow().remote_version() > 0 {
+                // Records a bound for the uploads from before format version 7.
+                self.commit_begin(partition, leader_epoch, 0).await;
+            }
         }
         let missing = self.rewind_absent(partition, leader_epoch, &present).await;
         let finding = Finding { name: partition.name(), unknown, missing };
@@ -125,9 +158,6 @@ impl Tiering<'_> {
         dir: &str,
         name: SegmentName,
     ) -> Result<bool, StoreError> {
-        if name.end_offset > partition.state.borrow().high_watermark() {
-            return Ok(bucket.list(&name.dir(dir)).await?.is_empty());
-        }
         let mut own = OwnRecords::new(self.shard, partition, bucket, dir);
         match bucket.read_index(dir, name).await? {
             Some(index) => own.include(&index).await,
@@ -184,7 +214,9 @@ impl Tiering<'_> {
                 continue;
             };
             let dir = name.dir(&dir);
-            if dirs.contains(&dir) && kind_of(name, &partition.state.borrow()) != Kind::Listed {
+            let is_listed =
+                partition.state.borrow().remote.as_ref().is_some_and(|it| it.contains(name));
+            if dirs.contains(&dir) && !is_listed {
                 bucket.delete_kept(&dir).await?;
                 self.shard.metrics.remote_deleted_segments.add(1);
                 let forget = |it: &mut Finding| it.unknown.retain(|other| *other != name);

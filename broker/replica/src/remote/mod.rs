@@ -10,6 +10,8 @@
 //! - A segment is proposed only after all its objects are in the bucket, and the bucket still has
 //!   the cluster's identity object.
 //! - Only the history that owns the cluster's directory writes or deletes there.
+//! - A leader marks the segments of other histories, and commits `RemoteChange::Begin`, before it
+//!   uploads. No segment that ends after the begun uploads is deleted unless it is empty.
 //! - A local copy is given up only after its objects were read back.
 //! - Only records below the last stable offset are uploaded.
 //! - No lock that a request or a checkpoint needs is held while the store is awaited.

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::{Image, PartitionId};
+use metadata::{FormatVersion, Image, PartitionId};
 use remote_log::{RemoteChange, SegmentName};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -52,6 +52,8 @@ struct Progress {
     /// The mark of the last collection.
     collected: Option<Mark>,
     collect_at: Instant,
+    /// The leader epoch in which a collection has marked all segments of other histories.
+    others_marked_in: Option<i32>,
     /// Objects of a failed upload or of an earlier leader may still be on their way.
     expects_late_objects: bool,
     /// The segments that a rewind has dropped, until their offsets are uploaded again.
@@ -70,6 +72,7 @@ impl Progress {
             release_to: None,
             collected: None,
             collect_at: now,
+            others_marked_in: None,
             expects_late_objects: false,
             rewound: BTreeSet::new(),
             idle: (-1, now),
@@ -91,6 +94,7 @@ struct Mark {
     leader_epoch: i32,
     dropped_segments: u64,
     confirmations: u64,
+    format: FormatVersion,
 }
 
 impl Mark {
@@ -100,6 +104,7 @@ impl Mark {
             leader_epoch: state.leader_epoch,
             dropped_segments: state.remote.as_ref().map_or(0, |remote| remote.dropped()),
             confirmations: image.remote_ownership.as_ref().map_or(0, |it| it.confirmations),
+            format: image.format_version(),
         }
     }
 }
@@ -316,13 +321,22 @@ impl Tiering<'_> {
             return outcome;
         };
         let is_lagging = backlog.closed_segments > 1;
-        if self.upload(partition, epoch, upload_start(partition)..end, is_lagging).await {
+        let offsets = upload_start(partition)..end;
+        if self.update(id, |progress| progress.others_marked_in) == Some(Some(epoch))
+            && self.commit_begin(partition, epoch, end).await
+            && self.upload(partition, epoch, offsets, is_lagging).await
+        {
             return Outcome::Advanced;
         }
         self.update(id, |progress| {
             (progress.collect_at, progress.expects_late_objects) = (Instant::now(), true);
         });
         Outcome::Failed
+    }
+
+    /// Permits uploads in this leader epoch.
+    pub(super) fn note_others_marked(self, id: PartitionId, leader_epoch: i32) {
+        self.update(id, |progress| progress.others_marked_in = Some(leader_epoch));
     }
 
     /// Notes the segments that a rewind has dropped from the list.

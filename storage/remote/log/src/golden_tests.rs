@@ -105,6 +105,7 @@ fn keys_have_the_form_of_version_5() {
 #[test]
 fn rewinds_owners_and_markers_have_the_form_of_version_7() {
     assert_eq!(body(&RemoteChange::Rewind { version: 9, offset: 2 }), [3, 9, 4]);
+    assert_eq!(body(&RemoteChange::Begin(9)), [4, 18]);
     assert_eq!(Layout("c").owners(), "c/owners");
     assert_eq!(Layout::placeholder(&Layout::marker("p/s")), "p/s.kept/exists");
     assert_eq!([Layout::kept_by("s.kept"), Layout::kept_by("s")], [Some("s"), None]);

@@ -40,6 +40,9 @@ pub enum RemoteChange {
         /// The base offset of the first segment to drop.
         offset: i64,
     },
+    /// Uploads of the records before this offset may begin. The leader has marked the segments of
+    /// other histories before. From format version 7 on.
+    Begin(i64),
 }
 
 /// The remote segments of a partition.
@@ -49,6 +52,9 @@ pub struct RemoteLog {
     start: i64,
     bytes: u64,
     segments: VecDeque<RemoteSegment>,
+    /// Stored and sent apart from the other fields, which keep the bytes of format version 5.
+    #[serde(skip)]
+    begun_end: Option<i64>,
 }
 
 /// What a lagging replica lacks of another replica's [`RemoteLog`].
@@ -75,6 +81,16 @@ impl RemoteLog {
     /// The offset after the last segment, if there is one.
     pub fn end(&self) -> Option<i64> {
         self.segments.back().map(|last| last.name.end_offset)
+    }
+
+    /// The offset of the latest [`RemoteChange::Begin`]. No upload of this history ends after it.
+    pub fn begun_end(&self) -> Option<i64> {
+        self.begun_end
+    }
+
+    /// Applies a [`RemoteChange::Begin`].
+    pub fn begin(&mut self, end: i64) {
+        self.begun_end = self.begun_end.max(Some(end));
     }
 
     /// The size of all segments.
@@ -118,7 +134,7 @@ impl RemoteLog {
                 self.advance_start(log_start.max(first));
             }
             RemoteChange::Clear { version } if version > self.version => {
-                *self = RemoteLog { version, start: self.start, ..RemoteLog::default() };
+                (self.version, self.segments, self.bytes) = (version, VecDeque::new(), 0);
             }
             RemoteChange::Rewind { version, offset } if version > self.version => {
                 self.version = version;
@@ -129,6 +145,7 @@ impl RemoteLog {
             }
             RemoteChange::Add { .. } | RemoteChange::Clear { .. } | RemoteChange::Rewind { .. } => {
             }
+            RemoteChange::Begin(end) => self.begin(end),
             RemoteChange::LocalStart(offset) => return self.end().map(|end| offset.min(end)),
         }
         None
@@ -227,6 +244,14 @@ mod tests {
                 assert_eq!(replica, source, "from {older} to {newer}");
             }
         }
+    }
+
+    #[test]
+    fn the_end_of_the_begun_uploads_outlives_their_segments_and_never_goes_back() {
+        let begun = [RemoteChange::Begin(50), RemoteChange::Begin(10)];
+        let mut log = after(&[&begun[..], &history()[..]].concat());
+        log.advance_start(99);
+        assert_eq!((log.end(), log.begun_end()), (None, Some(50)));
     }
 
     #[test]
