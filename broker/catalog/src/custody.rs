@@ -16,18 +16,15 @@ use std::time::Duration;
 
 use cluster::{Change, ClusterShard};
 use context::Sharded;
-use futures_util::future::try_join_all;
-use metadata::{
-    Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing, TopicId,
-};
-use remote_log::{Layout, TopicCatalog, decode_object};
+use metadata::{Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing};
 use replica::Bucket;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
 
-use crate::deleted_topics::{Absent, DeletedTopics};
+use crate::deleted_topics::DeletedTopics;
 use crate::error::CustodyError;
+use crate::other_history::OtherHistory;
 use crate::steward::{catch_up, is_steward};
 
 /// The bounds of the pause between two checks of the directory.
@@ -36,8 +33,6 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// A probation lasts this much longer than two check intervals.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Requests that a takeover sends at a time.
-const REQUESTS_MAX: usize = 32;
 /// Begins the name of a starting node's entry among the claims.
 const STARTING: &str = "starting-";
 const CONFLICT: &str = "store-conflict";
@@ -63,6 +58,7 @@ struct View {
 pub(crate) struct Custody {
     cluster: Rc<ClusterShard>,
     topics: Rc<DeletedTopics>,
+    pub other: OtherHistory,
     one_at_a_time: Semaphore,
     admission: Cell<Admission>,
     /// The last claim that this node has written, and when.
@@ -76,6 +72,7 @@ pub(crate) struct Custody {
 impl Custody {
     pub fn new(cluster: Rc<ClusterShard>, topics: Rc<DeletedTopics>) -> Custody {
         Custody {
+            other: OtherHistory::new(cluster.clone(), topics.clone()),
             cluster,
             topics,
             one_at_a_time: Semaphore::new(1),
@@ -113,6 +110,9 @@ impl Custody {
     async fn check(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let _lock = self.one_at_a_time.acquire(1).await;
         let view = self.view_as_owner(bucket).await?;
+        if self.may_be_backup(bucket, &view).await? {
+            self.take_over_unless_older(bucket).await?;
+        }
         let admission = self.admission.get();
         // Before the first claim, no original would respond.
         let may_be_clone = view.ownership.is_some() && !Mutant::StartNotAnnounced.is_on();
@@ -169,7 +169,7 @@ impl Custody {
         let is_foreign = match view.standing {
             Standing::Superseded if !self.has_claims() => return Err(CustodyError::Format),
             Standing::Superseded => true,
-            _ => has_identity && self.lacks_topics_of_catalog(bucket, &view).await?,
+            _ => has_identity && self.may_be_backup(bucket, &view).await?,
         };
         if is_foreign && !force {
             return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
@@ -178,7 +178,7 @@ impl Custody {
             bucket.write_identity().await?;
         }
         if is_foreign {
-            self.keep_other_history(bucket).await?;
+            self.other.keep(bucket).await?;
         }
         if self.has_claims() {
             self.renew(bucket, view, true).await?;
@@ -186,32 +186,6 @@ impl Custody {
         tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
         self.topics.request_check();
         self.report(Ok(()));
-        Ok(())
-    }
-
-    /// Marks everything that may hold the other history's records. What this one has deleted since
-    /// the fork, be it a topic or a range of offsets, proves nothing about those.
-    async fn keep_other_history(&self, bucket: &Bucket) -> Result<(), CustodyError> {
-        let layout = bucket.layout();
-        for Absent { topic, .. } in self.topics.absent(bucket).await? {
-            bucket.keep(&layout.topic(topic.0)).await?;
-        }
-        let names = bucket.list(&layout.topics()).await?;
-        let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
-        topics.retain(|id| self.image().topic_by_id(TopicId(*id)).is_some());
-        let mut unlisted = Vec::new();
-        for topics in topics.chunks(REQUESTS_MAX) {
-            let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
-            let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
-            for (id, names) in topics.iter().zip(listings) {
-                for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
-                    unlisted.push(Layout::unlisted(&layout.partition(*id, index)));
-                }
-            }
-        }
-        for dirs in unlisted.chunks(REQUESTS_MAX) {
-            try_join_all(dirs.iter().map(|dir| bucket.keep(dir))).await?;
-        }
         Ok(())
     }
 
@@ -238,31 +212,27 @@ impl Custody {
             _ if Mutant::OwnerNotChecked.is_on() => Ok(view),
             Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
             Standing::Superseded => Err(CustodyError::Superseded(directory())),
-            _ if self.lacks_topics_of_catalog(bucket, &view).await? => {
-                Err(CustodyError::Superseded(directory()))
-            }
             Standing::Owner | Standing::Renewing | Standing::Unclaimed => Ok(view),
         }
     }
 
-    /// Whether a starting node is a backup, as far as a directory without claims can tell: the
-    /// catalog names a topic that has segments, and of which the metadata knows nothing.
-    async fn lacks_topics_of_catalog(
-        &self,
-        bucket: &Bucket,
-        view: &View,
-    ) -> Result<bool, CustodyError> {
-        if view.ownership.is_some() || self.admission.get() == Admission::Admitted {
-            return Ok(false);
+    /// Whether a starting node may be a backup, as far as a directory without claims can tell.
+    async fn may_be_backup(&self, bucket: &Bucket, view: &View) -> Result<bool, CustodyError> {
+        let is_open = view.ownership.is_none() && self.admission.get() != Admission::Admitted;
+        Ok(is_open && self.other.has_unknown_topic(bucket).await?)
+    }
+
+    /// A node that lacks nothing but a topic may just have deleted it. A takeover is right in both
+    /// cases, because it keeps that topic.
+    async fn take_over_unless_older(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        if self.other.has_newer_records(bucket).await? {
+            return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
         }
-        let (key, decode) =
-            (bucket.layout().topic_catalog(), |it: bytes::Bytes| decode_object(&it).ok());
-        let Some(TopicCatalog { topics, .. }) = bucket.read_valid(&key, None, decode).await? else {
-            return Ok(false);
-        };
-        let is_named = |id: TopicId| topics.iter().any(|topic| topic.id == id.0);
-        let absent = self.topics.absent(bucket).await?;
-        Ok(absent.iter().any(|it| !it.is_deleted && !it.is_kept && is_named(it.topic)))
+        match is_steward(&self.cluster) {
+            true => self.other.keep(bucket).await,
+            // The steward may have seen the deletion.
+            false => Err(CustodyError::NotAdmitted),
+        }
     }
 
     /// Replaces the claims of `view`.

@@ -10,6 +10,7 @@ mod contents;
 mod custody;
 mod deleted_topics;
 mod error;
+mod other_history;
 mod steward;
 mod writer;
 

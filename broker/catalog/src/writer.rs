@@ -236,7 +236,10 @@ impl CatalogWriter {
     async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
         // A backup that lacks a topic of the catalog must not own the directory.
         let is_of_topics = update.key == bucket.layout().topic_catalog();
-        if is_of_topics && self.custody.supersede_backups(bucket).await.is_err() {
+        if is_of_topics
+            && (self.custody.supersede_backups(bucket).await.is_err()
+                || self.custody.other.save_entries(bucket).await.is_err())
+        {
             return false;
         }
         // A failed write may have replaced the object.

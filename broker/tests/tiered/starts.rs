@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 
 use super::site::*;
 use super::tiers::*;
-use crate::node::records::{self, create};
+use crate::node::records::{self, assert_once_each, create, read_all};
 use crate::node::requests::delete_records;
 use crate::node::{Node, eventually};
 
@@ -73,4 +73,40 @@ fn uploads_of_format_version_6_still_expire_after_the_upgrade() {
     let (node, _log) = site.start("node");
     trim(&node, 10);
     eventually("the deletion", || logs(&site.path("bucket")).is_empty().then_some(()));
+}
+
+#[test]
+fn a_topic_deleted_at_format_version_6_without_the_store_is_kept_and_stops_nothing() {
+    let mut site = Site::new();
+    site.settings.push("millrace.format.auto.finalize=false".to_owned());
+    let (node, _log) = site.start("node");
+    finalize(&node, 6);
+    create(&node, "deleted", 1, &COLD);
+    records::write(&node, "deleted", 0, 5, 10);
+    let part = eventually("an upload", || {
+        logs(&site.path("bucket")).pop().filter(|it| it.with_file_name("index").exists())
+    });
+    create(&node, "t", 1, &COLD);
+    write(&mut node.connect(), 0..10);
+    wait_until_cold(&mut node.connect(), 10);
+    assert!(node.stop().success());
+    fs::rename(site.path("bucket"), site.path("away")).unwrap();
+    let (node, _log) = site.start("node");
+    node.client().delete_topic("deleted").unwrap();
+    assert!(node.stop().success());
+    fs::rename(site.path("away"), site.path("bucket")).unwrap();
+
+    site.settings.pop();
+    let (node, _log) = site.start("node");
+    write(&mut node.connect(), 10..20);
+    wait_until_cold(&mut node.connect(), 20);
+    wait_for_problem(&node, "unknown-objects");
+    assert!(!millrace(&node, &["cluster", "health", "-o", "json"]).1.contains("store-conflict"));
+    assert!(node.stop().success());
+    assert!(part.exists());
+
+    // The node could as well have been a backup from before that topic.
+    let new = Node::start(&site.path("new"), 1, &PROMPT);
+    succeeds(&new, &["restore", &site.url(), "--topic", "deleted", "--unknown-segments"]);
+    assert_once_each(&read_all(&new, "deleted"), 5);
 }

@@ -47,7 +47,7 @@ pub(super) struct Selection {
     /// Skip lost records and transactions whose outcome is lost, and report their offsets.
     #[arg(long)]
     allow_data_loss: bool,
-    /// Restore the segments that the cluster reported as unknown, instead of its own.
+    /// Restore the segments and topics that the cluster reported as unknown, instead of its own.
     #[arg(long)]
     unknown_segments: bool,
 }
@@ -68,7 +68,7 @@ impl BucketSource {
             archive.allow_data_loss();
         }
         if selection.unknown_segments {
-            archive.read_unknown_segments();
+            archive.read_unknown_segments().map_err(explain)?;
         }
         let catalog = &archive.catalog;
         let is_known = |name: &&String| catalog.topics.iter().any(|topic| topic.name == **name);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use remote_log::{
     Aborted, CatalogGroup, CatalogTopic, CorruptObject, GroupCatalog, Layout, ObjectStore,
-    OffsetCatalog, SegmentName, TopicCatalog, TopicId, decode_object, encode_object,
+    OffsetCatalog, SegmentName, StoreError, TopicCatalog, TopicId, decode_object, encode_object,
 };
 use runtime::Mutant;
 
@@ -32,6 +32,8 @@ pub struct Archive {
     skipped: Option<Mutex<Vec<String>>>,
     /// Whether to read the segments that have a marker, instead of the others.
     reads_unknown: bool,
+    /// The topics that were added to the catalog because the cluster does not know them.
+    unknown_topics: BTreeSet<TopicId>,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
 }
@@ -97,6 +99,7 @@ impl Archive {
             directory: directory.to_owned(),
             skipped: None,
             reads_unknown: false,
+            unknown_topics: BTreeSet::new(),
             catalog,
         })
     }
@@ -108,8 +111,32 @@ impl Archive {
 
     /// Reads the segments that the cluster has marked as unknown, instead of its own. The two are
     /// never combined: they may be of two histories, with other records at the same offsets.
-    pub fn read_unknown_segments(&mut self) {
+    ///
+    /// The topics that the cluster does not know join the catalog. One whose name is taken gets its
+    /// id appended.
+    pub fn read_unknown_segments(&mut self) -> Result<(), ArchiveError> {
         self.reads_unknown = true;
+        let layout = Layout(&self.directory);
+        let names = list(&*self.store, &layout.topics())?;
+        let known = BTreeSet::from_iter(self.catalog.topics.iter().map(|topic| topic.id));
+        let ids = names.iter().filter_map(|name| Layout::parse_topic(name));
+        for id in ids.filter(|id| !known.contains(id)) {
+            let key = layout.saved_topic(id);
+            let parse = |bytes: bytes::Bytes| decode_object::<CatalogTopic>(&bytes);
+            match decode(&key, self.store.get(&key, None), parse) {
+                Ok(mut topic) => {
+                    if self.catalog.topics.iter().any(|other| other.name == topic.name) {
+                        topic.name = format!("{}.{:032x}", topic.name, u128::from_be_bytes(id));
+                    }
+                    self.unknown_topics.insert(id);
+                    self.catalog.topics.push(topic);
+                }
+                // It is newer than the catalog, or is being deleted.
+                Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => {}
+                Err(error) => self.skip("an unknown topic".to_owned(), error)?,
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn allows_data_loss(&self) -> bool {
@@ -202,6 +229,8 @@ impl Archive {
             let (names, (reported, reported_upload_end)) = match self.reads_unknown {
                 // The catalogs say nothing about another history.
                 true => {
+                    let unknown =
+                        if self.unknown_topics.contains(&topic.id) { own } else { unknown };
                     let start = unknown.iter().map(|name| name.base_offset).min().unwrap_or(0);
                     (unknown, (start..start, 0))
                 }

@@ -110,3 +110,11 @@ fn rewinds_owners_and_markers_have_the_form_of_version_7() {
     assert_eq!(Layout::placeholder(&Layout::marker("p/s")), "p/s.kept/exists");
     assert_eq!([Layout::kept_by("s.kept"), Layout::kept_by("s")], [Some("s"), None]);
 }
+
+#[test]
+fn the_saved_entry_of_a_topic_has_the_form_of_version_7() {
+    assert_eq!(Layout("c").saved_topic(TOPIC), format!("c/segments/{}/topic", "54".repeat(16)));
+    let (name, configs) = ("t".to_owned(), Vec::new());
+    let topic = CatalogTopic { id: TOPIC, name, partitions: 1, replication_factor: 3, configs };
+    assert_eq!(body(&topic), b"TTTTTTTTTTTTTTTT\x01t\x02\x06\0");
+}

@@ -94,6 +94,11 @@ impl Layout<'_> {
         format!("{}/segments/{:032x}", self.0, u128::from_be_bytes(topic))
     }
 
+    /// The key of the [`CatalogTopic`](crate::CatalogTopic) of a topic that the catalog no longer has.
+    pub fn saved_topic(self, topic: TopicId) -> String {
+        format!("{}/topic", self.topic(topic))
+    }
+
     /// The topic of an entry of [`Layout::topics`].
     pub fn parse_topic(name: &str) -> Option<TopicId> {
         let id = u128::from_str_radix(name, 16).ok()?;
