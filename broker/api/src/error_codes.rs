@@ -27,7 +27,7 @@ pub trait KafkaCode {
 impl KafkaCode for CustodyError {
     fn code(&self) -> ErrorCode {
         match self {
-            CustodyError::Store(_) => ErrorCode::KafkaStorageError,
+            CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
             CustodyError::Metadata => ErrorCode::NotController,
             CustodyError::Superseded(_)
             | CustodyError::StoreIsOlder(_)

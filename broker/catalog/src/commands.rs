@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use metadata::METADATA_SHARD;
 
 use crate::error::CustodyError;
+use crate::steward::catch_up;
 use crate::writer::CatalogWriter;
 
 /// Accepts the store in its present state. With `force`, the cluster also takes its directory from
@@ -44,9 +45,9 @@ pub async fn remove_unknown_objects(
         let bucket = there.bucket().ok_or(CustodyError::Unused)?;
         let mut topics = there.topics.unknown(&bucket);
         topics.retain(|(_, dir)| dirs.contains(dir));
-        if !topics.is_empty() {
-            // A node that is cut off would take a new topic for an unknown one.
-            there.custody.supersede_backups(&bucket).await?;
+        // A node that is cut off would take a new topic for an unknown one.
+        if !topics.is_empty() && !catch_up(&there.cluster).await {
+            return Err(CustodyError::Metadata);
         }
         for (topic, _) in topics {
             there.topics.remove(&bucket, topic).await?;

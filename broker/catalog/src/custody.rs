@@ -8,6 +8,10 @@
 //! A clone of a running cluster may still have the newest claim. A starting node therefore announces
 //! itself in the directory, and stays on probation for longer than a steward takes to renew. Only a
 //! node of the same history learns the new claim.
+//!
+//! An original that is too late counters the clone's claim with one of the same generation,
+//! which stops both. The clone has done no harm by then, because deletions wait much longer than
+//! uploads. If the store rejects writes, no original can respond, and only an operator ends a probation.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -32,6 +36,9 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// A probation lasts this much longer than two check intervals.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
+/// After a probation, deletions wait for this many task intervals, up to the maximum.
+const DELETION_DELAY_INTERVALS: u32 = 4;
+const DELETION_DELAY_MAX: Duration = Duration::from_secs(if cfg!(simulation) { 5 } else { 120 });
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Begins the name of a starting node's entry among the claims.
 const STARTING: &str = "starting-";
@@ -61,6 +68,8 @@ pub(crate) struct Custody {
     pub other: OtherHistory,
     one_at_a_time: Semaphore,
     admission: Cell<Admission>,
+    /// The cluster's confirmations of the store when a write of this probation first failed.
+    blocked_at: Cell<Option<u64>>,
     /// The last claim that this node has written, and when.
     renewed: Cell<Option<(Claim, Instant)>>,
     /// The announcements before that renewal, which stay if the store rejects deletions.
@@ -77,6 +86,7 @@ impl Custody {
             topics,
             one_at_a_time: Semaphore::new(1),
             admission: Cell::new(Admission::Starting),
+            blocked_at: Cell::default(),
             renewed: Cell::default(),
             announcements: RefCell::default(),
             was_lost: Cell::default(),
@@ -113,11 +123,25 @@ impl Custody {
         if self.may_be_backup(bucket, &view).await? {
             self.take_over_unless_older(bucket).await?;
         }
-        let admission = self.admission.get();
+        let confirmations = view.ownership.as_ref().map_or(0, |it| it.confirmations);
+        if self.blocked_at.get().is_some_and(|then| then < confirmations) {
+            self.admit(Duration::ZERO);
+        }
+        match self.advance(bucket, view).await {
+            Err(CustodyError::Store(error)) if self.admission.get() != Admission::Admitted => {
+                self.blocked_at.update(|first| first.or(Some(confirmations)));
+                Err(CustodyError::Unwritable(error))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Takes the next step of the probation, and renews the claim if that is due.
+    async fn advance(&self, bucket: &Bucket, view: View) -> Result<(), CustodyError> {
         // Before the first claim, no original would respond.
         let may_be_clone = view.ownership.is_some() && !Mutant::StartNotAnnounced.is_on();
         let probation = 2 * self.check_interval() + RENEWAL_TIME;
-        match admission {
+        match self.admission.get() {
             Admission::Starting if may_be_clone => {
                 bucket.add_owner(&format!("{STARTING}{:016x}", runtime::random::u64())).await?;
                 self.admission.set(Admission::Announced(Instant::now()));
@@ -129,12 +153,35 @@ impl Custody {
         if is_steward(&self.cluster) && self.has_claims() && self.is_renewal_due(&view) {
             self.renew(bucket, view, false).await?;
         }
+        let interval = self.cluster.replicas.node.config.remote.task_interval;
+        let delay = interval.saturating_mul(DELETION_DELAY_INTERVALS).min(DELETION_DELAY_MAX);
+        self.admit(if may_be_clone { delay } else { Duration::ZERO });
+        Ok(())
+    }
+
+    fn admit(&self, deletion_delay: Duration) {
+        self.blocked_at.set(None);
         if self.admission.replace(Admission::Admitted) != Admission::Admitted {
             for to in self.cluster.shards() {
-                self.cluster.send_to(to, |there| there.replicas.tiering().set_probation(false));
+                self.cluster
+                    .send_to(to, move |there| there.replicas.tiering().admit(deletion_delay));
             }
         }
-        Ok(())
+    }
+
+    /// Stops the history that has superseded a running owner. Once the directory has rival claims,
+    /// this node is a starting one again, so that it does not undo an operator's decision.
+    async fn contest(&self, bucket: &Bucket, view: &View) {
+        if self.admission.get() != Admission::Admitted {
+            return;
+        }
+        if let [Claim { generation, .. }] = Claim::newest(&view.names)[..] {
+            let rival = Claim { generation, token: runtime::random::u64() };
+            // The next check repeats it if necessary.
+            let _ = bucket.add_owner(&rival.to_string()).await;
+        } else {
+            self.admission.set(Admission::Starting);
+        }
     }
 
     fn is_renewal_due(&self, view: &View) -> bool {
@@ -181,12 +228,28 @@ impl Custody {
             self.other.keep(bucket).await?;
         }
         if self.has_claims() {
-            self.renew(bucket, view, true).await?;
+            let is_owner = !is_foreign && view.standing.permits_changes();
+            match self.renew(bucket, view, true).await {
+                // The store may be full, and an owner needs no new claim.
+                Err(CustodyError::Store(_)) if is_owner => self.count_confirmation().await?,
+                outcome => outcome?,
+            }
         }
         tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
         self.topics.request_check();
         self.report(Ok(()));
         Ok(())
+    }
+
+    async fn count_confirmation(&self) -> Result<(), CustodyError> {
+        let commit = self.cluster.controller().change_metadata(|image| {
+            let counted = image.remote_ownership.clone().map(|mut ownership| {
+                ownership.confirmations += 1;
+                MetadataRecord::Remote(RemoteRecord::Ownership(ownership))
+            });
+            Change { records: Vec::from_iter(counted), response: () }
+        });
+        commit.await.or(Err(CustodyError::Metadata))
     }
 
     /// Fails if the metadata changes or lags, so that a conflict is never a mere delay.
@@ -211,7 +274,10 @@ impl Custody {
         match view.standing {
             _ if Mutant::OwnerNotChecked.is_on() => Ok(view),
             Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
-            Standing::Superseded => Err(CustodyError::Superseded(directory())),
+            Standing::Superseded => {
+                self.contest(bucket, &view).await;
+                Err(CustodyError::Superseded(directory()))
+            }
             Standing::Owner | Standing::Renewing | Standing::Unclaimed => Ok(view),
         }
     }
@@ -293,7 +359,7 @@ impl Custody {
                 problems.report(CONFLICT, SUBJECT, error.to_string());
                 gauge.set(1);
             }
-            Err(error @ CustodyError::Store(_)) => {
+            Err(error @ (CustodyError::Store(_) | CustodyError::Unwritable(_))) => {
                 problems.report(FAILING, SUBJECT, error.to_string());
             }
             Err(_) => {}

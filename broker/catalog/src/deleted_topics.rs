@@ -106,6 +106,9 @@ impl DeletedTopics {
         let (garbage, unknown): (Vec<_>, Vec<_>) =
             self.absent(bucket).await?.into_iter().partition(is_garbage);
         self.report(unknown.iter().map(|it| it.topic).collect());
+        if !garbage.is_empty() && bucket.defers_deletions() {
+            return Err(CustodyError::NotAdmitted);
+        }
         for Absent { topic, .. } in garbage {
             bucket.delete_dirs(&[bucket.layout().topic(topic.0)]).await?;
             tracing::info!(topic_id = %topic, "deleted the remote segments of a deleted topic");

@@ -8,6 +8,13 @@ pub enum CustodyError {
     /// A request failed, or the store lacks the identity object.
     #[error("the object store fails: {0}")]
     Store(#[from] StoreError),
+    /// A write that a probation needs has failed.
+    #[error(
+        "this node cannot write to the object store, so it cannot rule out that it is a clone, and \
+         deletes nothing there. If the store is full and no other copy of this cluster runs, \
+         `millrace store confirm` lets it delete: {0}"
+    )]
+    Unwritable(StoreError),
     /// Another history owns the directory.
     #[error(
         "a newer or forked state of this cluster owns {0} in the object store, so this is a backup \

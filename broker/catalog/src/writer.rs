@@ -81,7 +81,7 @@ impl CatalogWriter {
     pub fn start(self: &Rc<Self>) {
         let replicas = &self.cluster.replicas;
         if replicas.node.remote_store.get().is_some() {
-            replicas.tiering().set_probation(true);
+            replicas.tiering().begin_probation();
             self.spawn(Class::Background, CatalogWriter::run_write_loop);
         }
     }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use protocol::ErrorCode;
+use rustix::process::{Signal, kill_process};
 
 use super::site::*;
 use super::tiers::*;
@@ -109,4 +110,62 @@ fn a_topic_deleted_at_format_version_6_without_the_store_is_kept_and_stops_nothi
     let new = Node::start(&site.path("new"), 1, &PROMPT);
     succeeds(&new, &["restore", &site.url(), "--topic", "deleted", "--unknown-segments"]);
     assert_once_each(&read_all(&new, "deleted"), 5);
+}
+
+#[test]
+fn a_clone_that_outruns_a_paused_original_deletes_nothing_and_is_stopped() {
+    let mut site = Site::new();
+    let (original, _log) = site.start("original");
+    create(&original, "t", 1, &COLD);
+    write(&mut original.connect(), 0..20);
+    wait_until_cold(&mut original.connect(), 20);
+    let parts = logs(&site.path("bucket"));
+    kill_process(original.pid(), Signal::STOP).unwrap();
+    eventually("every thread has stopped", || {
+        let mut threads = fs::read_dir(format!("/proc/{}/task", original.id())).ok()?.flatten();
+        let is_stopped = |stat: String| stat.contains(") T ");
+        threads
+            .all(|it| fs::read_to_string(it.path().join("stat")).is_ok_and(is_stopped))
+            .then_some(())
+    });
+    site.copy("original", "clone");
+
+    site.renew_rarely();
+    let (clone, log) = site.start("clone");
+    trim(&clone, 20);
+    // A collection precedes the upload.
+    write(&mut clone.connect(), 20..25);
+    wait_until_cold(&mut clone.connect(), 25);
+    assert!(parts.iter().all(|part| part.exists()));
+    clone.client().delete_topic("t").unwrap();
+
+    kill_process(original.pid(), Signal::CONT).unwrap();
+    log.wait_for(SUPERSEDED);
+    wait_for_problem(&original, "store-conflict");
+    assert!(clone.stop().success());
+    succeeds(&original, &["store", "confirm", "--force"]);
+    write(&mut original.connect(), 20..30);
+    wait_until_cold(&mut original.connect(), 30);
+    assert_eq!(read(&original.address), Vec::from_iter(0..30));
+}
+
+#[test]
+fn a_node_that_cannot_announce_itself_deletes_once_the_store_is_confirmed() {
+    let site = Site::new();
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &COLD);
+    write(&mut node.connect(), 0..10);
+    wait_until_cold(&mut node.connect(), 10);
+    let owners = site.directory().join("owners");
+    assert!(node.stop().success());
+    // Nothing can be written below a file.
+    fs::remove_dir_all(&owners).unwrap();
+    fs::write(&owners, "").unwrap();
+
+    let (node, _log) = site.start("node");
+    trim(&node, 10);
+    wait_for_problem(&node, "lets it delete");
+    assert!(!logs(&site.path("bucket")).is_empty());
+    succeeds(&node, &["store", "confirm"]);
+    eventually("the deletion", || logs(&site.path("bucket")).is_empty().then_some(()));
 }

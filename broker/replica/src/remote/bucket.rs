@@ -46,6 +46,8 @@ pub(super) struct Health {
     /// When the last successful confirmation of ownership began.
     confirmed_at: Cell<Option<Instant>>,
     pub is_on_probation: Cell<bool>,
+    /// The end of the delay of deletions after the probation.
+    pub deletes_from: Cell<Option<Instant>>,
     /// A failure was logged, and no recovery since.
     is_reported: Cell<bool>,
     failure_log: LogRateLimiter,
@@ -171,6 +173,12 @@ impl Bucket {
     pub async fn list(&self, dir: &str) -> Result<Vec<String>, StoreError> {
         self.verify_identity().await?;
         self.request("list", dir, |store| store.list(dir)).await
+    }
+
+    /// Whether obsolete records still have to stay. This node may be a clone whose original needs
+    /// them, and has been too slow to contest its claim.
+    pub fn defers_deletions(&self) -> bool {
+        self.shard.tiering.health.deletes_from.get().is_some_and(|from| Instant::now() < from)
     }
 
     /// Deletes directories with everything in them.

@@ -70,14 +70,14 @@ fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> 
 }
 
 impl Tiering<'_> {
-    /// Fails if a segment could not be examined or deleted.
+    /// Fails if a segment could not be examined or deleted. Returns whether deletions were deferred.
     pub(super) async fn collect(
         self,
         partition: &Rc<Partition>,
         leader_epoch: i32,
         bucket: &Bucket,
         dir: &str,
-    ) -> Result<(), StoreError> {
+    ) -> Result<bool, StoreError> {
         bucket.confirm().await?;
         let names = bucket.list(dir).await?;
         let present: BTreeSet<_> = names.iter().filter_map(|it| SegmentName::parse(it)).collect();
@@ -91,7 +91,7 @@ impl Tiering<'_> {
         for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
             task::yield_if_needed().await;
             if !self.leads_in(partition, leader_epoch) {
-                return Ok(());
+                return Ok(false);
             }
             let kind = kind_of(name, &partition.state.borrow(), format);
             if kind == Kind::Later && is_sole_leader.is_none() {
@@ -129,7 +129,7 @@ impl Tiering<'_> {
             outcome = outcome.and(handled);
         }
         if !self.leads_in(partition, leader_epoch) {
-            return Ok(());
+            return Ok(false);
         }
         if are_others_marked {
             self.note_others_marked(partition.id, leader_epoch);
@@ -141,13 +141,17 @@ impl Tiering<'_> {
         let missing = self.rewind_absent(partition, leader_epoch, &present).await;
         let finding = Finding { name: partition.name(), unknown, missing };
         self.shard.tiering.findings.set(partition.id, finding, &self.shard.node.problems);
+        let is_deferred = !garbage.is_empty() && bucket.defers_deletions();
+        if is_deferred {
+            garbage.clear();
+        }
         bucket.delete_dirs(&garbage).await?;
         self.shard.metrics.remote_deleted_segments.add(garbage.len() as u64);
         let mut needless = Vec::from_iter(marked.iter().map(|name| Layout::marker(&name.dir(dir))));
         if is_taken_over && outcome.is_ok() {
             needless.push(Layout::marker(&Layout::unlisted(dir)));
         }
-        bucket.delete_dirs(&needless).await.and(outcome)
+        bucket.delete_dirs(&needless).await.and(outcome).map(|()| is_deferred)
     }
 
     /// Whether an unlisted segment holds no record that the partition lacks.

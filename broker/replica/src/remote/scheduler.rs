@@ -309,7 +309,7 @@ impl Tiering<'_> {
         let mark = Mark::of(partition, &self.shard.image());
         if self.update(id, |progress| progress.is_collection_due(partition, mark)) == Some(true) {
             match self.collect(partition, epoch, &bucket, &dir).await {
-                Ok(()) => self.collected(id, mark),
+                Ok(is_deferred) => self.collected(id, mark, is_deferred),
                 // Uploads go on without the permission to delete.
                 Err(_) => outcome = Outcome::Failed,
             }
@@ -354,12 +354,13 @@ impl Tiering<'_> {
         awaited.unwrap_or_default()
     }
 
-    fn collected(self, id: PartitionId, mark: Mark) {
+    fn collected(self, id: PartitionId, mark: Mark, is_deferred: bool) {
         let interval = self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX);
         self.update(id, |progress| {
             let last = progress.collected.replace(mark);
             let is_new_leader = last.is_none_or(|it| it.leader_epoch != mark.leader_epoch);
             let soon = std::mem::take(&mut progress.expects_late_objects)
+                || is_deferred
                 || is_new_leader
                 || !progress.rewound.is_empty()
                 || self.shard.tiering.findings.has(id);

@@ -106,11 +106,18 @@ impl Tiering<'_> {
 
     /// While a shard is on probation, it changes nothing in the bucket. A starting node is, until it
     /// knows that it is no backup or clone.
-    pub fn set_probation(self, is_on_probation: bool) {
-        self.shard.tiering.health.is_on_probation.set(is_on_probation);
+    pub fn begin_probation(self) {
+        self.shard.tiering.health.is_on_probation.set(true);
     }
 
-    /// See [`Tiering::set_probation`].
+    /// Ends the probation. Records are deleted from the bucket only after the delay.
+    pub fn admit(self, deletion_delay: Duration) {
+        let health = &self.shard.tiering.health;
+        health.is_on_probation.set(false);
+        health.deletes_from.set(Some(Instant::now() + deletion_delay));
+    }
+
+    /// See [`Tiering::begin_probation`].
     pub fn is_on_probation(self) -> bool {
         self.shard.tiering.health.is_on_probation.get()
     }

@@ -145,5 +145,21 @@ async fn put_the_store_back(cluster: &Cluster, site: &Site) -> Result<(), String
     site.kill().await;
     site.start();
     cluster.mark("the object store was put back or emptied");
-    site.read("t", &written).await
+    site.read("t", &written).await?;
+    restart_with_a_full_store(cluster, site).await
+}
+
+async fn restart_with_a_full_store(cluster: &Cluster, site: &Site) -> Result<(), String> {
+    site.kill().await;
+    site.store.state().is_full = true;
+    let before = site.store.state().objects.clone();
+    site.start();
+    site.delete("t").await?;
+    sleep(SETTLING_TIME).await;
+    are_kept(site, &before, "/segments/", "a node that could not announce itself")?;
+    site.confirm(false).await?;
+    let is_freed = || !site.store.state().objects.keys().any(|key| key.contains("/segments/"));
+    site.wait_until("the deleted topic has left the full store", is_freed).await?;
+    cluster.mark("nodes started with a full object store");
+    Ok(())
 }

@@ -36,6 +36,8 @@ pub struct Store(Arc<Mutex<State>>);
 pub struct State {
     pub objects: BTreeMap<String, Bytes>,
     pub weather: Weather,
+    /// Every write fails.
+    pub is_full: bool,
     /// Writes that were reported as failed and are still on their way.
     pub late: Vec<(String, Bytes)>,
     /// The objects at some time during the faults, for a restore.
@@ -96,6 +98,9 @@ impl ObjectStore for Store {
         let link = self.state().link.clone().filter(|_| key.ends_with(".log"));
         let size = bytes.len();
         let request = self.request(move |state| {
+            if state.is_full {
+                return failed("the store is full");
+            }
             if state.weather == Weather::Flaky && below(10) == 0 {
                 state.late.push((key, bytes));
                 return failed("the request timed out");
