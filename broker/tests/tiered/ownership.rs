@@ -253,7 +253,7 @@ fn every_block_in_a_directory_store_is_read_back_before_its_local_copy_goes() {
 }
 
 #[test]
-fn an_upload_without_its_index_stays_if_it_has_the_last_valid_copy_of_a_batch() {
+fn an_upload_without_its_index_is_served_if_it_has_the_last_valid_copy_of_a_batch() {
     let site = Site::new();
     let (node, _log) = site.start("node");
     create(&node, "t", 1, &WARM);
@@ -269,7 +269,7 @@ fn an_upload_without_its_index_stays_if_it_has_the_last_valid_copy_of_a_batch() 
     alter_topic(&node, "t", "local.retention.bytes", Some("0"));
     wait_until_cold(&mut node.connect(), 20);
     assert!(part.exists());
-    wait_for_problem(&node, "unknown-objects");
+    assert_eq!(read(&node.address), Vec::from_iter(0..20));
 }
 
 #[test]

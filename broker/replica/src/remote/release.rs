@@ -2,24 +2,28 @@
 //!
 //! That an upload was committed proves only that the store once had it. If the store has lost it
 //! since, the segment and all later ones are dropped from the list, so that they are uploaded again.
+//! A segment that has lost only its index stays listed if its local copy has lost records.
 //!
 //! Both run in the partition's job, and a release waits until it is applied. A rewind therefore never
 //! drops a segment whose local copy an earlier entry gives up.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use metadata::FormatVersion;
-use remote_log::{RemoteChange, SegmentName, StoreError};
+use remote_log::{RemoteChange, SegmentIndex, SegmentName, StoreError};
 use runtime::Mutant;
 use runtime::time::Instant;
 
 use super::bucket::Bucket;
 use super::findings::Finding;
+use super::reindex::Reindex;
+use super::salvage::{self, Salvaged};
 use super::scheduler::local_start;
 use super::tiering::Tiering;
-use crate::shard::Partition;
+use crate::shard::{Partition, ReplicaShard};
 
 /// Segments that one job releases.
 const SEGMENTS_MAX: usize = 64;
@@ -51,7 +55,12 @@ impl Tiering<'_> {
         let (mut confirmed_end, mut lost) = (None, Ok(None));
         let began = Instant::now();
         for name in names {
-            lost = is_intact(bucket, dir, name).await.map(|is_intact| (!is_intact).then_some(name));
+            let is_usable = match bucket.read_index(dir, name).await {
+                Ok(Some(index)) => is_intact(bucket, dir, &index).await,
+                Ok(None) => is_better_copy(self.shard, partition, bucket, dir, name).await,
+                Err(error) => Err(error),
+            };
+            lost = is_usable.map(|is_usable| (!is_usable).then_some(name));
             if lost != Ok(None) && !Mutant::ReleasedWithoutReadingBack.is_on() {
                 break;
             }
@@ -119,10 +128,46 @@ impl Tiering<'_> {
     }
 }
 
-/// Whether the store has a segment's index, every part at its full length, and a valid last block.
+/// Whether the parts of a segment without an index are complete, while a new upload would not be.
+/// Reads rebuild its index.
+async fn is_better_copy(
+    shard: &Rc<ReplicaShard>,
+    partition: &Rc<Partition>,
+    bucket: &Bucket,
+    dir: &str,
+    name: SegmentName,
+) -> Result<bool, StoreError> {
+    let offsets = name.base_offset.max(local_start(partition))..name.end_offset;
+    if !has_lost_records(shard, partition, offsets).await? {
+        return Ok(false);
+    }
+    let mut reindex = Reindex::new(shard, bucket, dir, name);
+    let index = reindex.read_segment(name).await;
+    let index = index.map_err(|_| StoreError::Failed(format!("{name} cannot be read")))?;
+    Ok(index.lost().next().is_none())
+}
+
+/// Whether no replica can read some of these local records.
+async fn has_lost_records(
+    shard: &Rc<ReplicaShard>,
+    partition: &Rc<Partition>,
+    mut offsets: Range<i64>,
+) -> Result<bool, StoreError> {
+    while !offsets.is_empty() {
+        match salvage::read(shard, partition, offsets.clone()).await {
+            Ok(Salvaged::Batches(read)) => offsets.start = read.next_offset,
+            Ok(Salvaged::LostUntil(_)) => return Ok(true),
+            Err(error) => return Err(StoreError::Failed(error.to_string())),
+        }
+        runtime::task::yield_if_needed().await;
+    }
+    Ok(false)
+}
+
+/// Whether the store has every part of a segment at its full length, and a valid last block.
 /// Reading all blocks doubles the traffic, so that is done only if the store has no checksums.
-async fn is_intact(bucket: &Bucket, dir: &str, name: SegmentName) -> Result<bool, StoreError> {
-    let Some(index) = bucket.read_index(dir, name).await? else { return Ok(false) };
+async fn is_intact(bucket: &Bucket, dir: &str, index: &SegmentIndex) -> Result<bool, StoreError> {
+    let name = index.name;
     if !bucket.guards_objects() {
         for block in index.blocks.iter().filter(|block| !block.is_lost()) {
             if bucket.read_block(dir, name, *block).await?.is_none() {
