@@ -9,9 +9,9 @@
 //! itself in the directory, and stays on probation for longer than a steward takes to renew. Only a
 //! node of the same history learns the new claim.
 //!
-//! An original that is too late counters the clone's claim with one of the same generation,
-//! which stops both. The clone has done no harm by then, because deletions wait much longer than
-//! uploads. If the store rejects writes, no original can respond, and only an operator ends a probation.
+//! An original that is too late counters the clone's claim with one of the same generation, which
+//! stops both. Deletions wait much longer than uploads, so that the clone has done no harm by then.
+//! If the store rejects writes, no original can respond, and only an operator ends a probation.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -169,18 +169,13 @@ impl Custody {
         }
     }
 
-    /// Stops the history that has superseded a running owner. Once the directory has rival claims,
-    /// this node is a starting one again, so that it does not undo an operator's decision.
+    /// Stops the history that has superseded a running owner. Every check repeats this, because a
+    /// renewal of that history may overtake the rival claim.
     async fn contest(&self, bucket: &Bucket, view: &View) {
-        if self.admission.get() != Admission::Admitted {
-            return;
-        }
-        if let [Claim { generation, .. }] = Claim::newest(&view.names)[..] {
-            let rival = Claim { generation, token: runtime::random::u64() };
-            // The next check repeats it if necessary.
+        let newest = Claim::newest(&view.names);
+        if let (Admission::Admitted, [only]) = (self.admission.get(), newest.as_slice()) {
+            let rival = Claim { generation: only.generation, token: runtime::random::u64() };
             let _ = bucket.add_owner(&rival.to_string()).await;
-        } else {
-            self.admission.set(Admission::Starting);
         }
     }
 

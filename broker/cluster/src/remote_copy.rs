@@ -67,8 +67,8 @@ impl PeerCall for RemoteSegments {
     }
 }
 
-/// Asks for [`remote_log::RemoteLog::begun_end`], which a mark does not cover. From format version 7
-/// on.
+/// Asks for [`remote_log::RemoteLog::begun_end`], which a mark does not cover. From format
+/// version 7 on.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct BegunEnd(PartitionId);
 

@@ -70,7 +70,7 @@ fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> 
 }
 
 impl Tiering<'_> {
-    /// Fails if a segment could not be examined or deleted. Returns whether deletions were deferred.
+    /// Returns whether deletions were deferred. Fails if a segment was not examined or deleted.
     pub(super) async fn collect(
         self,
         partition: &Rc<Partition>,

@@ -94,7 +94,7 @@ impl Layout<'_> {
         format!("{}/segments/{:032x}", self.0, u128::from_be_bytes(topic))
     }
 
-    /// The key of the [`CatalogTopic`](crate::CatalogTopic) of a topic that the catalog no longer has.
+    /// The key of the [`CatalogTopic`](crate::CatalogTopic) of a topic that has left the catalog.
     pub fn saved_topic(self, topic: TopicId) -> String {
         format!("{}/topic", self.topic(topic))
     }
