@@ -8,6 +8,10 @@
 //! A clone of a running cluster may still have the newest claim. A starting node therefore announces
 //! itself in the directory, and stays on probation for longer than a steward takes to renew. Only a
 //! node of the same history learns the new claim.
+//!
+//! An original that is too late counters the clone's claim with one of the same generation, which
+//! stops both. Deletions wait much longer than uploads, so that the clone has done no harm by then.
+//! If the store rejects writes, no original can respond, and only an operator ends a probation.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,18 +20,15 @@ use std::time::Duration;
 
 use cluster::{Change, ClusterShard};
 use context::Sharded;
-use futures_util::future::try_join_all;
-use metadata::{
-    Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing, TopicId,
-};
-use remote_log::{Layout, TopicCatalog, decode_object};
+use metadata::{Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing};
 use replica::Bucket;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
 
-use crate::deleted_topics::{Absent, DeletedTopics};
+use crate::deleted_topics::DeletedTopics;
 use crate::error::CustodyError;
+use crate::other_history::OtherHistory;
 use crate::steward::{catch_up, is_steward};
 
 /// The bounds of the pause between two checks of the directory.
@@ -35,9 +36,10 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// A probation lasts this much longer than two check intervals.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
+/// After a probation, deletions wait for this many task intervals, up to the maximum.
+const DELETION_DELAY_INTERVALS: u32 = 4;
+const DELETION_DELAY_MAX: Duration = Duration::from_secs(if cfg!(simulation) { 5 } else { 120 });
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Requests that a takeover sends at a time.
-const REQUESTS_MAX: usize = 32;
 /// Begins the name of a starting node's entry among the claims.
 const STARTING: &str = "starting-";
 const CONFLICT: &str = "store-conflict";
@@ -63,8 +65,11 @@ struct View {
 pub(crate) struct Custody {
     cluster: Rc<ClusterShard>,
     topics: Rc<DeletedTopics>,
+    pub other: OtherHistory,
     one_at_a_time: Semaphore,
     admission: Cell<Admission>,
+    /// The cluster's confirmations of the store when a write of this probation first failed.
+    blocked_at: Cell<Option<u64>>,
     /// The last claim that this node has written, and when.
     renewed: Cell<Option<(Claim, Instant)>>,
     /// The announcements before that renewal, which stay if the store rejects deletions.
@@ -76,10 +81,12 @@ pub(crate) struct Custody {
 impl Custody {
     pub fn new(cluster: Rc<ClusterShard>, topics: Rc<DeletedTopics>) -> Custody {
         Custody {
+            other: OtherHistory::new(cluster.clone(), topics.clone()),
             cluster,
             topics,
             one_at_a_time: Semaphore::new(1),
             admission: Cell::new(Admission::Starting),
+            blocked_at: Cell::default(),
             renewed: Cell::default(),
             announcements: RefCell::default(),
             was_lost: Cell::default(),
@@ -113,11 +120,28 @@ impl Custody {
     async fn check(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let _lock = self.one_at_a_time.acquire(1).await;
         let view = self.view_as_owner(bucket).await?;
-        let admission = self.admission.get();
+        if self.may_be_backup(bucket, &view).await? {
+            self.take_over_unless_older(bucket).await?;
+        }
+        let confirmations = view.ownership.as_ref().map_or(0, |it| it.confirmations);
+        if self.blocked_at.get().is_some_and(|then| then < confirmations) {
+            self.admit(Duration::ZERO);
+        }
+        match self.advance(bucket, view).await {
+            Err(CustodyError::Store(error)) if self.admission.get() != Admission::Admitted => {
+                self.blocked_at.update(|first| first.or(Some(confirmations)));
+                Err(CustodyError::Unwritable(error))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Takes the next step of the probation, and renews the claim if that is due.
+    async fn advance(&self, bucket: &Bucket, view: View) -> Result<(), CustodyError> {
         // Before the first claim, no original would respond.
         let may_be_clone = view.ownership.is_some() && !Mutant::StartNotAnnounced.is_on();
         let probation = 2 * self.check_interval() + RENEWAL_TIME;
-        match admission {
+        match self.admission.get() {
             Admission::Starting if may_be_clone => {
                 bucket.add_owner(&format!("{STARTING}{:016x}", runtime::random::u64())).await?;
                 self.admission.set(Admission::Announced(Instant::now()));
@@ -129,12 +153,30 @@ impl Custody {
         if is_steward(&self.cluster) && self.has_claims() && self.is_renewal_due(&view) {
             self.renew(bucket, view, false).await?;
         }
+        let interval = self.cluster.replicas.node.config.remote.task_interval;
+        let delay = interval.saturating_mul(DELETION_DELAY_INTERVALS).min(DELETION_DELAY_MAX);
+        self.admit(if may_be_clone { delay } else { Duration::ZERO });
+        Ok(())
+    }
+
+    fn admit(&self, deletion_delay: Duration) {
+        self.blocked_at.set(None);
         if self.admission.replace(Admission::Admitted) != Admission::Admitted {
             for to in self.cluster.shards() {
-                self.cluster.send_to(to, |there| there.replicas.tiering().set_probation(false));
+                self.cluster
+                    .send_to(to, move |there| there.replicas.tiering().admit(deletion_delay));
             }
         }
-        Ok(())
+    }
+
+    /// Stops the history that has superseded a running owner. Every check repeats this, because a
+    /// renewal of that history may overtake the rival claim.
+    async fn contest(&self, bucket: &Bucket, view: &View) {
+        let newest = Claim::newest(&view.names);
+        if let (Admission::Admitted, [only]) = (self.admission.get(), newest.as_slice()) {
+            let rival = Claim { generation: only.generation, token: runtime::random::u64() };
+            let _ = bucket.add_owner(&rival.to_string()).await;
+        }
     }
 
     fn is_renewal_due(&self, view: &View) -> bool {
@@ -169,7 +211,7 @@ impl Custody {
         let is_foreign = match view.standing {
             Standing::Superseded if !self.has_claims() => return Err(CustodyError::Format),
             Standing::Superseded => true,
-            _ => has_identity && self.lacks_topics_of_catalog(bucket, &view).await?,
+            _ => has_identity && self.may_be_backup(bucket, &view).await?,
         };
         if is_foreign && !force {
             return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
@@ -178,10 +220,15 @@ impl Custody {
             bucket.write_identity().await?;
         }
         if is_foreign {
-            self.keep_other_history(bucket).await?;
+            self.other.keep(bucket).await?;
         }
         if self.has_claims() {
-            self.renew(bucket, view, true).await?;
+            let is_owner = !is_foreign && view.standing.permits_changes();
+            match self.renew(bucket, view, true).await {
+                // The store may be full, and an owner needs no new claim.
+                Err(CustodyError::Store(_)) if is_owner => self.count_confirmation().await?,
+                outcome => outcome?,
+            }
         }
         tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
         self.topics.request_check();
@@ -189,30 +236,15 @@ impl Custody {
         Ok(())
     }
 
-    /// Marks everything that may hold the other history's records. What this one has deleted since
-    /// the fork, be it a topic or a range of offsets, proves nothing about those.
-    async fn keep_other_history(&self, bucket: &Bucket) -> Result<(), CustodyError> {
-        let layout = bucket.layout();
-        for Absent { topic, .. } in self.topics.absent(bucket).await? {
-            bucket.keep(&layout.topic(topic.0)).await?;
-        }
-        let names = bucket.list(&layout.topics()).await?;
-        let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
-        topics.retain(|id| self.image().topic_by_id(TopicId(*id)).is_some());
-        let mut unlisted = Vec::new();
-        for topics in topics.chunks(REQUESTS_MAX) {
-            let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
-            let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
-            for (id, names) in topics.iter().zip(listings) {
-                for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
-                    unlisted.push(Layout::unlisted(&layout.partition(*id, index)));
-                }
-            }
-        }
-        for dirs in unlisted.chunks(REQUESTS_MAX) {
-            try_join_all(dirs.iter().map(|dir| bucket.keep(dir))).await?;
-        }
-        Ok(())
+    async fn count_confirmation(&self) -> Result<(), CustodyError> {
+        let commit = self.cluster.controller().change_metadata(|image| {
+            let counted = image.remote_ownership.clone().map(|mut ownership| {
+                ownership.confirmations += 1;
+                MetadataRecord::Remote(RemoteRecord::Ownership(ownership))
+            });
+            Change { records: Vec::from_iter(counted), response: () }
+        });
+        commit.await.or(Err(CustodyError::Metadata))
     }
 
     /// Fails if the metadata changes or lags, so that a conflict is never a mere delay.
@@ -237,32 +269,31 @@ impl Custody {
         match view.standing {
             _ if Mutant::OwnerNotChecked.is_on() => Ok(view),
             Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
-            Standing::Superseded => Err(CustodyError::Superseded(directory())),
-            _ if self.lacks_topics_of_catalog(bucket, &view).await? => {
+            Standing::Superseded => {
+                self.contest(bucket, &view).await;
                 Err(CustodyError::Superseded(directory()))
             }
             Standing::Owner | Standing::Renewing | Standing::Unclaimed => Ok(view),
         }
     }
 
-    /// Whether a starting node is a backup, as far as a directory without claims can tell: the
-    /// catalog names a topic that has segments, and of which the metadata knows nothing.
-    async fn lacks_topics_of_catalog(
-        &self,
-        bucket: &Bucket,
-        view: &View,
-    ) -> Result<bool, CustodyError> {
-        if view.ownership.is_some() || self.admission.get() == Admission::Admitted {
-            return Ok(false);
+    /// Whether a starting node may be a backup, as far as a directory without claims can tell.
+    async fn may_be_backup(&self, bucket: &Bucket, view: &View) -> Result<bool, CustodyError> {
+        let is_open = view.ownership.is_none() && self.admission.get() != Admission::Admitted;
+        Ok(is_open && self.other.has_unknown_topic(bucket).await?)
+    }
+
+    /// A node that lacks nothing but a topic may just have deleted it. A takeover is right in both
+    /// cases, because it keeps that topic.
+    async fn take_over_unless_older(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        if self.other.has_newer_records(bucket).await? {
+            return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
         }
-        let (key, decode) =
-            (bucket.layout().topic_catalog(), |it: bytes::Bytes| decode_object(&it).ok());
-        let Some(TopicCatalog { topics, .. }) = bucket.read_valid(&key, None, decode).await? else {
-            return Ok(false);
-        };
-        let is_named = |id: TopicId| topics.iter().any(|topic| topic.id == id.0);
-        let absent = self.topics.absent(bucket).await?;
-        Ok(absent.iter().any(|it| !it.is_deleted && !it.is_kept && is_named(it.topic)))
+        match is_steward(&self.cluster) {
+            true => self.other.keep(bucket).await,
+            // The steward may have seen the deletion.
+            false => Err(CustodyError::NotAdmitted),
+        }
     }
 
     /// Replaces the claims of `view`.
@@ -323,7 +354,7 @@ impl Custody {
                 problems.report(CONFLICT, SUBJECT, error.to_string());
                 gauge.set(1);
             }
-            Err(error @ CustodyError::Store(_)) => {
+            Err(error @ (CustodyError::Store(_) | CustodyError::Unwritable(_))) => {
                 problems.report(FAILING, SUBJECT, error.to_string());
             }
             Err(_) => {}

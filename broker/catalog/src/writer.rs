@@ -81,7 +81,7 @@ impl CatalogWriter {
     pub fn start(self: &Rc<Self>) {
         let replicas = &self.cluster.replicas;
         if replicas.node.remote_store.get().is_some() {
-            replicas.tiering().set_probation(true);
+            replicas.tiering().begin_probation();
             self.spawn(Class::Background, CatalogWriter::run_write_loop);
         }
     }
@@ -236,7 +236,10 @@ impl CatalogWriter {
     async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
         // A backup that lacks a topic of the catalog must not own the directory.
         let is_of_topics = update.key == bucket.layout().topic_catalog();
-        if is_of_topics && self.custody.supersede_backups(bucket).await.is_err() {
+        if is_of_topics
+            && (self.custody.supersede_backups(bucket).await.is_err()
+                || self.custody.other.save_entries(bucket).await.is_err())
+        {
             return false;
         }
         // A failed write may have replaced the object.
