@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Limits;
+use crate::presence::watching;
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
 /// they have sent everything, and would otherwise see a reset connection instead of the error.
@@ -36,7 +38,7 @@ pub struct Peer {
     pub certificate: Option<Arc<[u8]>>,
 }
 
-/// A request with its whole body, and its [`Peer`] among the extensions.
+/// A request with its whole body. Its extensions are its [`Peer`] and its `Presence`.
 pub type Request = hyper::Request<Bytes>;
 /// A response with its whole body.
 pub type Response = hyper::Response<Bytes>;
@@ -73,16 +75,17 @@ pub(crate) async fn run(
     let Ok(mut address) = stream.peer_addr() else { return };
     address.set_ip(address.ip().to_canonical());
     let _ = stream.set_nodelay(true);
+    let Ok(socket) = stream.as_fd().try_clone_to_owned() else { return };
     let mut peer = Peer { address, certificate: None };
     let Some(config) = handler.tls() else {
-        return serve_requests(stream, peer, handler, limits, last_active).await;
+        return serve_requests(stream, &socket, peer, handler, limits, last_active).await;
     };
     let deadline = last_active.get() + limits.connection_timeout;
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             peer.certificate = chain.first().map(|certificate| Arc::from(&certificate[..]));
-            serve_requests(stream, peer, handler, limits, last_active).await;
+            serve_requests(stream, &socket, peer, handler, limits, last_active).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
         Err(_) => {}
@@ -91,6 +94,7 @@ pub(crate) async fn run(
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    socket: &OwnedFd,
     peer: Peer,
     handler: &impl Handler,
     limits: Limits,
@@ -99,7 +103,11 @@ async fn serve_requests(
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         last_active.set(Instant::now());
-        async move { Ok::<_, Infallible>(respond(request, handler, limits).await.map(Full::new)) }
+        let response = watching(socket, move |presence| {
+            request.extensions_mut().insert(presence);
+            respond(request, handler, limits)
+        });
+        async move { Ok::<_, Infallible>(response.await.map(Full::new)) }
     });
     let mut builder = http1::Builder::new();
     // Some probes shut down their sending side as soon as the request is out.

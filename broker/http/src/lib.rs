@@ -13,6 +13,7 @@
     reason = "a side thread may use the operating system directly; it does not run in the simulator"
 )]
 
+mod admission;
 mod broker;
 mod connection;
 mod in_process;
@@ -20,12 +21,14 @@ mod limits;
 mod login;
 mod metrics;
 mod port;
+mod presence;
 mod readiness;
 mod replica_health;
 mod routes;
 mod server;
 mod workers;
 
+pub use admission::Admission;
 pub use authentication::HttpCredentials;
 pub use broker::{Broker, Caller, Denied};
 pub use bytes::Bytes;
@@ -35,6 +38,7 @@ pub use in_process::{Gateway, Respond};
 pub use limits::Limits;
 pub use login::LoginError;
 pub use port::Port;
+pub use presence::Presence;
 pub use routes::serve_node;
 pub use server::serve;
 pub use workers::blocking;
