@@ -27,6 +27,18 @@ pub struct Console {
     pub wave: Wave,
 }
 
+impl Console {
+    pub fn new(broker: &Broker, registry: &Registry) -> Console {
+        Console {
+            broker: broker.clone(),
+            registry: registry.clone(),
+            load: LoadHistory::new(broker),
+            searches: Pacer::of(&broker.node().config),
+            wave: Wave::default(),
+        }
+    }
+}
+
 /// Everything that a route's handler needs. Handlers run on a worker and may block.
 pub struct Call<'a> {
     pub console: &'a Console,

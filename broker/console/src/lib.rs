@@ -17,6 +17,7 @@ mod api;
 mod assets;
 mod call;
 mod error;
+mod fuzzing;
 mod guard;
 mod load;
 mod records;
@@ -24,4 +25,5 @@ mod routes;
 mod server;
 mod sessions;
 
+pub use fuzzing::status_of;
 pub use server::serve;

@@ -19,20 +19,26 @@ pub struct Route {
     /// Below `/api/`. `*` stands for one segment, and a final `**` for the rest.
     path: &'static str,
     pub is_change: bool,
+    /// Whether it may hold megabytes whatever the size of the request.
+    pub is_large: bool,
     pub handler: Handler,
 }
 
 const fn read(method: &'static str, path: &'static str, handler: Handler) -> Route {
-    Route { method, path, is_change: false, handler }
+    Route { method, path, is_change: false, is_large: false, handler }
 }
 
 const fn change(method: &'static str, path: &'static str, handler: Handler) -> Route {
-    Route { method, path, is_change: true, handler }
+    Route { method, path, is_change: true, is_large: false, handler }
+}
+
+const fn large(route: Route) -> Route {
+    Route { is_large: true, ..route }
 }
 
 static ROUTES: &[Route] = &[
     read("GET", "overview", overview::get),
-    read("GET", "topics", topics::list),
+    large(read("GET", "topics", topics::list)),
     change("POST", "topics", topics::create),
     read("GET", "topics/*", topics::describe),
     change("DELETE", "topics/*", topics::delete),
@@ -40,14 +46,14 @@ static ROUTES: &[Route] = &[
     read("GET", "topics/*/configs", topics::configs),
     change("PATCH", "topics/*/configs", topics::alter_configs),
     read("GET", "topics/*/groups", groups::list_of_topic),
-    read("POST", "topics/*/search", records::search),
-    change("POST", "topics/*/records", records::produce),
-    read("GET", "groups", groups::list),
+    large(read("POST", "topics/*/search", records::search)),
+    large(change("POST", "topics/*/records", records::produce)),
+    large(read("GET", "groups", groups::list)),
     read("GET", "groups/*", groups::describe),
     change("DELETE", "groups/*", groups::delete),
     read("POST", "groups/*/offsets/preview", groups::preview_reset),
     change("PUT", "groups/*/offsets", groups::reset),
-    read("GET", "acls", access::acls),
+    large(read("GET", "acls", access::acls)),
     change("POST", "acls", access::create_acls),
     change("DELETE", "acls", access::delete_acls),
     read("GET", "users", access::users),
@@ -59,7 +65,7 @@ static ROUTES: &[Route] = &[
     read("GET", "quotas", access::quotas),
     change("PATCH", "quotas", access::alter_quotas),
     read("GET", "reassignments", reassignments::list),
-    read("POST", "reassignments/plan", reassignments::plan),
+    large(read("POST", "reassignments/plan", reassignments::plan)),
     change("POST", "reassignments", reassignments::start),
     change("DELETE", "reassignments", reassignments::cancel),
     read("GET", "registry/**", schemas::forward),

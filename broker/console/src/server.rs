@@ -5,19 +5,16 @@ use std::time::Duration;
 
 use http_server::header::{self, HeaderValue};
 use http_server::{
-    Broker, Caller, Handler, HttpCredentials, Limits, LoginError, Method, Peer, Port, Request,
-    Response, StatusCode, blocking,
+    Admission, Broker, Caller, Handler, HttpCredentials, Limits, LoginError, Method, Peer, Port,
+    Request, Response, StatusCode,
 };
 use registry::Registry;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::api::reassignments::Wave;
 use crate::call::{Call, Console, parse_body};
 use crate::error::{ApiError, Result};
 use crate::guard::{self, Hosts};
-use crate::load::LoadHistory;
-use crate::records::Pacer;
 use crate::sessions::Sessions;
 use crate::{assets, routes};
 
@@ -51,24 +48,21 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
 pub fn serve(broker: &Broker, registry: &Registry, port: Port) -> Result<(), String> {
     let config = &broker.node().config;
     let read_only = config.values.get("millrace.console.read.only");
-    let console = Console {
-        broker: broker.clone(),
-        registry: registry.clone(),
-        load: LoadHistory::new(broker),
-        searches: Pacer::of(config),
-        wave: Wave::default(),
-    };
+    let admission = Admission::new(broker.node().memory.total_bytes(), LIMITS.workers_max);
+    let limits = Limits { workers_max: admission.workers(), ..LIMITS };
     let server = Server {
-        console: Arc::new(console),
+        admission,
+        console: Arc::new(Console::new(broker, registry)),
         hosts: Hosts::of(config),
         sessions: Sessions::new(port.address().port(), broker.has_tls()),
         read_only: read_only.map(|text| text.eq_ignore_ascii_case("true")),
         is_loopback: port.address().ip().is_loopback(),
     };
-    port.serve(LIMITS, server)
+    port.serve(limits, server)
 }
 
 struct Server {
+    admission: Admission,
     console: Arc<Console>,
     hosts: Hosts,
     sessions: Sessions,
@@ -114,11 +108,13 @@ impl Server {
             return Err(ApiError::ReadOnly);
         }
         let console = Arc::clone(&self.console);
-        blocking(move || {
+        let user = caller.identity.principal.clone();
+        let is_large = route.is_large || Registry::is_large(&request);
+        let work = move || {
             let call = Call { console: &console, caller, parameters, request };
-            Ok(json_response(StatusCode::OK, &(route.handler)(&call)?))
-        })
-        .await
+            (route.handler)(&call).map(|body| json_response(StatusCode::OK, &body))
+        };
+        self.admission.run(user.as_str(), is_large, work).await
     }
 
     async fn caller(&self, request: &Request) -> Result<Caller> {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http_server::{Caller, StatusCode};
-use registry_log::{Context, SchemaId, Store, Version};
+use registry_log::{Context, SchemaId, Store, Version, parsed_bytes};
+use schema_worker::Session;
 use security::{Operation, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -23,6 +24,8 @@ use crate::registry::Shared;
 const API: &str = "SchemaRegistry";
 /// How long a schema that this node knows waits for `_schemas`, and then how long it does not.
 const KNOWN_SCHEMA_TIMEOUT: Duration = Duration::from_secs(1);
+/// The arrays and objects of a request's body, once parsed: about 10,000 values.
+const BODY_STRUCTURE_BYTES_MAX: usize = 1 << 20;
 
 /// How far a state may lag behind `_schemas`.
 #[derive(Clone, Copy)]
@@ -36,6 +39,7 @@ pub(crate) enum Age {
 pub(crate) struct Call<'a> {
     pub registry: &'a Shared,
     pub caller: &'a Caller,
+    pub worker: Session<'a>,
     pub query: Query,
     pub body: &'a [u8],
     /// Set if the call must not block, and then reads only this.
@@ -44,6 +48,11 @@ pub(crate) struct Call<'a> {
 
 impl Call<'_> {
     pub(crate) fn json_body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        if parsed_bytes(self.body) > BODY_STRUCTURE_BYTES_MAX {
+            let message = "Invalid request body: outside the schema's text, it exceeds the limit of \
+                           about 10,000 JSON values or 1,000 objects";
+            return Err(ApiError::http(StatusCode::UNPROCESSABLE_ENTITY, message));
+        }
         serde_json::from_slice(self.body).map_err(|error| {
             let status = if error.is_data() {
                 StatusCode::UNPROCESSABLE_ENTITY

@@ -1,17 +1,19 @@
 //! The schema in a request: its canonical form, its equivalent in a subject, and its compatibility.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use registry_log::{Context, Definition, Level, Mode, Reference, Registration, Store, Version};
+use registry_log::{
+    Context, Definition, JsonText, Level, Mode, Reference, Registration, Store, Version,
+};
+use schema_worker::{Source, WorkerError};
 use schemas::limits::DEPENDENCIES_MAX;
-use schemas::{Budget, IndexMatch, Schema, SchemaError, SchemaType};
+use schemas::{Budget, IndexMatch, SchemaError, SchemaType};
 use security::Operation;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::parsed::{dependencies, parse, schema_type, unresolved};
+use crate::sources::{check_size, source, stored, unresolved};
 use crate::submission::{NamedVersion, Submission};
 
 /// A check stops after the version that brings it to this many reasons.
@@ -24,13 +26,15 @@ const KEEPS_ORDER: &str = "keepsMessageOrder";
 pub(crate) struct Candidate<'a> {
     call: &'a Call<'a>,
     store: &'a Store,
-    pub schema: Schema,
     pub registration: Registration,
     normalize: bool,
-    identity: String,
-    /// The schema as the request has it.
-    submitted: String,
+    fingerprint: u64,
+    /// The type, the references and the text as the request has them.
+    submitted: Definition,
 }
+
+/// The outcome of a search among the versions of a subject.
+pub(crate) type Found<'a> = Result<Option<&'a Arc<Version>>, ApiError>;
 
 impl<'a> Candidate<'a> {
     pub(crate) fn new(
@@ -43,98 +47,115 @@ impl<'a> Candidate<'a> {
         let references = body.references.as_deref().unwrap_or_default();
         let is_configured = store.setting(Some(subject), "normalize").is_some_and(|it| it == true);
         let normalize = call.query.flag("normalize") || is_configured;
-        let mut definition = Definition {
+        let text = |object: &Map<String, Value>| JsonText::of(&object.clone().into());
+        let submitted = Definition {
             schema_type: body
                 .schema_type
                 .clone()
                 .filter(|it| !it.is_empty() && it != SchemaType::Avro.name()),
             references: resolve(call, store, context, references)?,
-            metadata: body.metadata.clone().map(Value::Object),
-            rule_set: body.rule_set.clone().map(Value::Object),
+            metadata: body.metadata.as_ref().map(text),
+            rule_set: body.rule_set.as_ref().map(text),
             schema: body.schema.clone().unwrap_or_default(),
         };
-        let (submitted, dependencies) =
-            (definition.schema.clone(), dependencies(store, context, &definition)?);
-        let mut schema = Schema::parse(schema_type(&definition)?, &submitted, &dependencies)?;
-        // Only the parameter, because a serializer does not know the subject's config.
-        if call.query.flag("normalize") {
-            schema = schema.renumbered(&dependencies)?;
-        }
+        let compiled =
+            call.worker.compile(&submitted_source(call, store, context, &submitted)?, normalize)?;
+        let mut definition = submitted.clone();
         // Text that another registry has stored keeps its form, and so its id.
         if normalize || store.with_definition(&definition).next().is_none() {
-            definition.schema = schema.text(normalize);
             // Formatting adds white space, and the stored text must remain readable.
-            if definition.schema.len() > schemas::limits::SCHEMA_BYTES_MAX {
-                let (bytes, max) = (definition.schema.len(), schemas::limits::SCHEMA_BYTES_MAX);
-                return Err(SchemaError::TooLarge { bytes, max }.into());
-            }
+            check_size(&compiled.text)?;
+            definition.schema = compiled.text;
         }
         if normalize {
             definition.references.sort();
         }
         let (id, version) = (body.id.filter(|it| *it >= 0), body.version.filter(|it| *it > 0));
         // An import is the print of another registry.
-        if id.is_none() && schema.has_ambiguous_indexes() {
+        if id.is_none() && compiled.has_ambiguous_indexes {
             other.insert(KEEPS_ORDER.to_owned(), true.into());
         }
         let registration =
             Registration { subject: subject.to_owned(), definition, id, version, other };
-        let identity = schema.identity(normalize);
-        Ok(Candidate { call, store, schema, registration, normalize, identity, submitted })
+        let fingerprint = compiled.fingerprint;
+        Ok(Candidate { call, store, registration, normalize, fingerprint, submitted })
+    }
+
+    /// Applies the stricter checks for a new schema.
+    pub(crate) fn validate(&self) -> Result<(), ApiError> {
+        Ok(self.call.worker.validate(&self.source()?)?)
     }
 
     /// The version of the subject that `accepts` and that has an equivalent schema. If there are
     /// several, each is still found by its own text; otherwise the newest wins.
-    pub(crate) fn find(&self, accepts: impl Fn(&Version) -> bool) -> Option<&'a Arc<Version>> {
+    pub(crate) fn find(&self, accepts: impl Fn(&Version) -> bool) -> Found<'a> {
         let own = &self.registration.definition;
-        let versions = || self.store.versions(&self.registration.subject).filter(|it| accepts(it));
-        let same = versions().rfind(|it| it.definition == *own);
-        let fingerprint = hash(&self.identity);
-        let is_equivalent =
-            |it: &&Arc<Version>| self.compare(it, &self.identity, fingerprint) == IndexMatch::Exact;
-        same.or_else(|| {
-            versions().rfind(|it| it.definition.schema == own.schema && is_equivalent(it))
-        })
-        .or_else(|| versions().rfind(is_equivalent))
+        let mut versions = self.store.versions(&self.registration.subject);
+        if let Some(same) = versions.rfind(|it| accepts(it) && it.definition == *own) {
+            return Ok(Some(same));
+        }
+        let (source, exact) = (self.source()?, [IndexMatch::Exact]);
+        let has_text = |it: &Version| accepts(it) && it.definition.schema == own.schema;
+        match self.newest(has_text, &source, self.fingerprint, &exact)? {
+            None => self.newest(&accepts, &source, self.fingerprint, &exact),
+            found => Ok(found),
+        }
     }
 
     /// Like [`Candidate::find`], for a request that cannot add a version. A close one then serves
     /// too: one whose message indexes suit only some readers, or whose numbers an earlier release
     /// has rounded.
-    pub(crate) fn find_closest(
-        &self,
-        accepts: impl Fn(&Version) -> bool,
-    ) -> Option<&'a Arc<Version>> {
-        let newest = |identity: &str| {
-            let (mut versions, fingerprint) =
-                (self.store.versions(&self.registration.subject), hash(identity));
-            versions.rfind(|it| {
-                accepts(it) && self.compare(it, identity, fingerprint) != IndexMatch::Different
-            })
+    pub(crate) fn find_closest(&self, accepts: impl Fn(&Version) -> bool) -> Found<'a> {
+        let (source, close) = (self.source()?, [IndexMatch::Exact, IndexMatch::LookupOnly]);
+        if let Some(found) = self.find(&accepts)? {
+            return Ok(Some(found));
+        }
+        if let Some(found) = self.newest(&accepts, &source, self.fingerprint, &close)? {
+            return Ok(Some(found));
+        }
+        let worker = &self.call.worker;
+        let Some(text) = worker.rounded(&source, self.normalize)? else { return Ok(None) };
+        let rounded = Source { text: &text, is_renumbered: false, ..source };
+        let Some(fingerprints) = unless_permanent(worker.fingerprints(&rounded))? else {
+            return Ok(None);
         };
-        (self.find(&accepts).or_else(|| newest(&self.identity)))
-            .or_else(|| newest(&self.rounded_identity()?))
+        self.newest(&accepts, &rounded, fingerprints[usize::from(self.normalize)], &close)
     }
 
-    fn rounded_identity(&self) -> Option<String> {
-        let schema =
-            self.schema.schema_type().with_rounded_numbers(&self.submitted, self.normalize)?;
-        let rounded = Definition { schema, ..self.registration.definition.clone() };
-        Some(parse(self.store, self.context(), &rounded).ok()?.0.identity(self.normalize))
+    /// The newest version that `accepts`, and for which [`Candidate::compare`] is among `matches`.
+    fn newest(
+        &self,
+        accepts: impl Fn(&Version) -> bool,
+        model: &Source<'_>,
+        fingerprint: u64,
+        matches: &[IndexMatch],
+    ) -> Found<'a> {
+        for version in self.store.versions(&self.registration.subject).rev() {
+            if accepts(version) && matches.contains(&self.compare(version, model, fingerprint)?) {
+                return Ok(Some(version));
+            }
+        }
+        Ok(None)
+    }
+
+    fn source(&self) -> Result<Source<'_>, SchemaError> {
+        submitted_source(self.call, self.store, self.context(), &self.submitted)
     }
 
     fn context(&self) -> Context<'_> {
         Context::of(&self.registration.subject)
     }
 
-    /// `Different` unless the version has this identity. Metadata, rules and references count only
-    /// if the request has them. A class that is generated from Avro has the types of its references
-    /// in place.
-    fn compare(&self, version: &Arc<Version>, identity: &str, fingerprint: u64) -> IndexMatch {
+    /// `Different` unless the version has the identity of `model`. Metadata, rules and references
+    /// count only if the request has them. A class that is generated from Avro has the types of its
+    /// references in place.
+    fn compare(
+        &self,
+        version: &Version,
+        model: &Source<'_>,
+        fingerprint: u64,
+    ) -> Result<IndexMatch, ApiError> {
         let (own, other) = (&self.registration.definition, &version.definition);
-        let parsed = || self.call.registry.parsed.get(self.store, version);
-        let fingerprints =
-            || parsed().map_or([0; 2], |it| [false, true].map(|form| hash(&it.identity(form))));
         let is_same = |a: &Reference, b: &Reference| {
             (&a.name, a.version) == (&b.name, b.version)
                 && a.target(self.context()) == b.target(self.context())
@@ -144,27 +165,43 @@ impl<'a> Candidate<'a> {
                 && own.references.iter().all(|a| other.references.iter().any(|b| is_same(a, b)))
         };
         let is_likely = own.schema_type == other.schema_type
-            && version.fingerprints.get_or_init(fingerprints)[usize::from(self.normalize)]
-                == fingerprint
+            && self.fingerprints_of(version)?[usize::from(self.normalize)] == fingerprint
             && own.is_contract_of(other)
             && (own.references.is_empty() || has_same_references());
-        match is_likely.then(parsed) {
-            Some(Ok(stored)) if stored.identity(self.normalize) == identity => {
-                self.schema.index_match(&stored, version.other.contains_key(KEEPS_ORDER))
-            }
-            _ => IndexMatch::Different,
+        let Some(Ok(earlier)) = is_likely.then(|| stored(self.store, version)) else {
+            return Ok(IndexMatch::Different);
+        };
+        let (source, keeps_order) = (self.source()?, version.other.contains_key(KEEPS_ORDER));
+        Ok(self.call.worker.index_match([&source, model, &earlier], self.normalize, keeps_order)?)
+    }
+
+    /// Zeros for a schema that cannot be parsed. A passing failure must not be remembered, or an
+    /// equivalent schema would become a new version.
+    fn fingerprints_of(&self, version: &Version) -> Result<[u64; 2], ApiError> {
+        if let Some(known) = version.fingerprints.get() {
+            return Ok(*known);
         }
+        let computed = match stored(self.store, version) {
+            Ok(source) => unless_permanent(self.call.worker.fingerprints(&source))?,
+            Err(_) => None,
+        };
+        Ok(*version.fingerprints.get_or_init(|| computed.unwrap_or_default()))
     }
 
     /// Completes the definition as Confluent's registry does. A new version inherits the metadata
     /// and rules that it does not state, and an import shares the text that its id already has.
-    pub(crate) fn complete(&mut self, mode: Mode) {
+    pub(crate) fn complete(&mut self, mode: Mode) -> Result<(), ApiError> {
         let Registration { subject, id, .. } = &self.registration;
         let holder = id.and_then(|id| self.store.with_id(Context::of(subject), id).next());
-        if let Some(holder) = holder
-            && self.compare(holder, &self.identity, hash(&self.identity)) != IndexMatch::Different
-        {
-            self.registration.definition = holder.definition.clone();
+        let shared = match holder {
+            Some(holder) => {
+                let found = self.compare(holder, &self.source()?, self.fingerprint)?;
+                (found != IndexMatch::Different).then(|| holder.definition.clone())
+            }
+            None => None,
+        };
+        if let Some(shared) = shared {
+            self.registration.definition = shared;
         } else if let Some(previous) = self.store.live_versions(subject).next_back()
             && mode != Mode::Import
         {
@@ -172,6 +209,7 @@ impl<'a> Candidate<'a> {
             own.metadata = own.metadata.take().or_else(|| previous.metadata.clone());
             own.rule_set = own.rule_set.take().or_else(|| previous.rule_set.clone());
         }
+        Ok(())
     }
 
     /// The reasons why the subject's level rejects the schema after `versions`, which are newest
@@ -183,26 +221,27 @@ impl<'a> Candidate<'a> {
         let subject = Some(self.registration.subject.as_str());
         let level = Level::of(self.store, subject);
         let property = self.store.setting(subject, "compatibilityGroup").and_then(Value::as_str);
-        let group =
-            |it: &Definition| it.metadata.as_ref()?.get("properties")?.get(property?).cloned();
+        let group = |it: &Definition| {
+            let (property, metadata) = (property?, it.metadata.as_ref()?.value());
+            metadata.get("properties")?.get(property).cloned()
+        };
         let own_group = group(&self.registration.definition);
         let count = if level.is_transitive {
             usize::MAX
         } else {
             usize::from(level.is_backward || level.is_forward)
         };
-        let (mut reasons, mut budget) = (Vec::new(), Budget::default());
+        let (new, mut reasons, mut budget) = (self.source()?, Vec::new(), Budget::default());
         for version in versions.filter(|it| group(&it.definition) == own_group).take(count) {
-            let (old, before) =
-                (self.call.registry.parsed.get(self.store, version)?, reasons.len());
+            let (old, before) = (stored(self.store, version)?, reasons.len());
             let directions = [
-                (level.is_backward, (&self.schema, "new"), (&*old, "old")),
-                (level.is_forward, (&*old, "old"), (&self.schema, "new")),
+                (level.is_backward, (&new, "new"), (&old, "old")),
+                (level.is_forward, (&old, "old"), (&new, "new")),
             ];
             for (_, reader, writer) in directions.into_iter().filter(|(applies, ..)| *applies) {
-                reasons.extend(reader.0.check_reads(writer.0, &mut budget)?.iter().map(|it| {
-                    let description = it.describe(reader.1, writer.1);
-                    format!("{{errorType:'{}', description:'{description}'}}", it.kind)
+                let findings = self.call.worker.check_reads(reader, writer, &mut budget)?;
+                reasons.extend(findings.iter().map(|(kind, description)| {
+                    format!("{{errorType:'{kind}', description:'{description}'}}")
                 }));
             }
             if reasons.len() > before {
@@ -216,6 +255,25 @@ impl<'a> Candidate<'a> {
             reasons.push(format!("{{compatibility: '{}'}}", level.name));
         }
         Ok(reasons)
+    }
+}
+
+fn submitted_source<'s>(
+    call: &Call<'_>,
+    store: &'s Store,
+    context: Context<'_>,
+    submitted: &'s Definition,
+) -> Result<Source<'s>, SchemaError> {
+    // Only the parameter, because a serializer does not know the subject's config.
+    let is_renumbered = call.query.flag("normalize");
+    Ok(Source { is_renumbered, ..source(store, context, submitted)? })
+}
+
+/// `None` if the job will always fail.
+fn unless_permanent<T>(result: Result<T, WorkerError>) -> Result<Option<T>, WorkerError> {
+    match result {
+        Err(error) if error.is_permanent() => Ok(None),
+        result => result.map(Some),
     }
 }
 
@@ -248,10 +306,4 @@ fn resolve(
         Ok(Reference { name: reference.name.clone(), subject: subject.to_owned(), version })
     });
     resolved.collect()
-}
-
-fn hash(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
-    hasher.finish()
 }

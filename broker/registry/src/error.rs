@@ -2,7 +2,8 @@
 
 use http_server::{Denied, StatusCode};
 use registry_log::{RegistryError, SchemaId};
-use schemas::{RecordError, SchemaError};
+use schema_worker::{Rejection, WorkerError};
+use schemas::SchemaError;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +13,7 @@ pub enum ApiError {
     #[error("Invalid schema: {0}")]
     Schema(#[from] SchemaError),
     #[error(transparent)]
-    Record(#[from] RecordError),
+    Worker(WorkerError),
     #[error(transparent)]
     Denied(#[from] Denied),
     #[error("Schema {id} belongs to subjects that this user is not authorized to describe")]
@@ -62,13 +63,23 @@ pub enum ApiError {
     Http { status: StatusCode, message: String },
 }
 
+impl From<WorkerError> for ApiError {
+    fn from(error: WorkerError) -> ApiError {
+        match error {
+            WorkerError::Rejected(Rejection::TooLarge { bytes, max }) => {
+                SchemaError::TooLarge { bytes, max }.into()
+            }
+            WorkerError::Rejected(Rejection::Schema { reason }) => {
+                SchemaError::Invalid { reason }.into()
+            }
+            other => ApiError::Worker(other),
+        }
+    }
+}
+
 impl ApiError {
     pub(crate) fn http(status: StatusCode, message: impl ToString) -> ApiError {
         ApiError::Http { status, message: message.to_string() }
-    }
-
-    pub(crate) fn invalid_schema(reason: impl Into<String>) -> ApiError {
-        SchemaError::Invalid { reason: reason.into() }.into()
     }
 
     /// The `error_code` of the response. Its first three digits are the HTTP status.
@@ -89,7 +100,11 @@ impl ApiError {
             ApiError::InvalidMode => 42204,
             ApiError::ContextsNotFinalized => 42205,
             ApiError::InvalidSubject { .. } => 42208,
-            ApiError::Unsupported { .. } | ApiError::Record(_) => 422,
+            ApiError::Unsupported { .. } | ApiError::Worker(WorkerError::Rejected(_)) => 422,
+            ApiError::Worker(WorkerError::Memory { .. } | WorkerError::CpuTime { .. }) => 42201,
+            ApiError::Worker(WorkerError::Unavailable { .. } | WorkerError::Abandoned { .. }) => {
+                503
+            }
             ApiError::Unavailable { .. } => 50001,
             ApiError::TimedOut { .. } => 50002,
             ApiError::Http { status, .. } => status.as_u16(),
@@ -116,7 +131,10 @@ fn state_code(error: &RegistryError) -> u16 {
         | RegistryError::NotEmpty
         | RegistryError::IdTaken { .. }
         | RegistryError::VersionTaken { .. }
-        | RegistryError::Exhausted { .. } => 42205,
+        | RegistryError::Exhausted { .. }
+        | RegistryError::TooManyContexts { .. }
+        | RegistryError::Full { .. } => 42205,
+        RegistryError::AnnotationsTooLarge { .. } => 42209,
         RegistryError::Referenced { .. } => 42206,
         RegistryError::ContextNotEmpty { .. } => 42211,
     }

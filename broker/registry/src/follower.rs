@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use http_server::Broker;
-use registry_log::Store;
+use registry_log::{Entry, Store};
 
 use crate::error::ApiError;
 use crate::topic::{SchemasTopic, Snapshot, TopicError};
@@ -23,6 +23,8 @@ pub(crate) struct Follower {
     state: Mutex<State>,
     requested: Condvar,
     completed: Condvar,
+    /// Whether the state exists only here, without a topic.
+    pub is_detached: bool,
 }
 
 #[derive(Default)]
@@ -41,13 +43,35 @@ struct State {
 
 impl Follower {
     pub(crate) fn new(broker: &Broker) -> Arc<Follower> {
+        Follower::create(broker, false)
+    }
+
+    pub(crate) fn detached(broker: &Broker) -> Arc<Follower> {
+        Follower::create(broker, true)
+    }
+
+    fn create(broker: &Broker, is_detached: bool) -> Arc<Follower> {
         let (state, requested, completed) = Default::default();
-        Arc::new(Follower { broker: broker.clone(), state, requested, completed })
+        Arc::new(Follower { broker: broker.clone(), state, requested, completed, is_detached })
+    }
+
+    /// Changes a detached state by way of the stored form, as a catch-up would.
+    pub(crate) fn apply(&self, entries: &[Entry]) {
+        let mut state = self.lock();
+        let store = &mut state.snapshot.get_or_insert_default().store;
+        for (key, value) in entries.iter().map(Entry::encode) {
+            store.apply(
+                Entry::decode(&key, value.as_deref()).expect("a written record is readable"),
+            );
+        }
     }
 
     /// The state with every change that was acknowledged before the call, on any node.
     pub(crate) fn latest(self: &Arc<Self>, deadline: Instant) -> Result<Snapshot, ApiError> {
         let mut state = self.lock();
+        if self.is_detached {
+            return Ok(state.snapshot.clone().unwrap_or_default());
+        }
         if state.wanted_until.is_none() {
             let (follower, thread) = (self.clone(), std::thread::Builder::new());
             let spawned = thread.name("registry-log".into()).spawn(move || follower.run_loop());

@@ -1,7 +1,7 @@
 //! The schema registry: Confluent's REST API over the topic `_schemas`.
 //!
 //! Lives on: its port's side thread and that thread's workers, never on a shard. `registry_log` has
-//! the state and its invariants, and `schemas` the schema languages. Nothing is read, created or
+//! the state and its invariants, and `schema_worker` parses schemas. Nothing is read, created or
 //! started before the first request.
 #![forbid(unsafe_code)]
 #![allow(
@@ -12,15 +12,17 @@
 
 mod call;
 mod candidate;
+mod capacity;
 mod error;
 mod follower;
+mod fuzzing;
 mod listener;
 mod media_type;
 mod names;
-mod parsed;
 mod query;
 mod registry;
 mod routes;
+mod sources;
 mod submission;
 mod topic;
 mod writer;

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use http_server::{Broker, Caller, Method, Request, Response, StatusCode};
+use http_server::{Broker, Caller, Method, Presence, Request, Response, StatusCode};
 use registry_log::{Framed, Guid, Store};
-use schemas::limits::ENCODE_STACK_BYTES;
+use schema_worker::{Session, Workers};
 
 use crate::call::Call;
+use crate::capacity::Capacity;
 use crate::error::ApiError;
 use crate::follower::Follower;
 use crate::media_type::{failure, negotiate, success};
 use crate::names::qualify_request;
-use crate::parsed::ParsedSchemas;
 use crate::query::{Query, segments};
 use crate::routes::route;
+use crate::sources::stored;
 use crate::writer::Writer;
 
 /// A handle to the node's schema registry. It works whether or not the registry's port is served.
@@ -31,14 +32,17 @@ pub(crate) struct Shared {
     pub broker: Broker,
     pub follower: Arc<Follower>,
     pub writer: Writer,
-    pub parsed: ParsedSchemas,
+    pub workers: Workers,
+    pub capacity: Capacity,
 }
 
 impl Registry {
     pub fn new(broker: &Broker) -> Registry {
         let follower = Follower::new(broker);
-        let (writer, parsed) = (Writer::new(broker, &follower), ParsedSchemas::default());
-        Registry(Arc::new(Shared { broker: broker.clone(), follower, writer, parsed }))
+        let capacity = Capacity::of(broker.node().memory.total_bytes());
+        let writer = Writer::new(broker, &follower, capacity.state_bytes);
+        let workers = Workers::new(capacity.worker_bytes);
+        Registry(Arc::new(Shared { broker: broker.clone(), follower, writer, workers, capacity }))
     }
 
     /// Serves a request of the REST API with the ACLs of `caller`. Blocks.
@@ -50,7 +54,8 @@ impl Registry {
     pub(crate) fn handle_cached(&self, caller: &Caller, request: &Request) -> Option<Response> {
         let uri = request.uri();
         let id = uri.path().strip_prefix("/schemas/ids/").and_then(|id| id.parse::<i32>().ok());
-        let has_format = uri.query().is_some_and(|query| query.contains("format"));
+        let has_format =
+            Query::parse(uri.query().unwrap_or_default()).ok()?.get("format").is_some();
         id.filter(|_| request.method() == Method::GET && !has_format)?;
         match self.serve_from(Some(self.0.follower.recent()?), caller, request) {
             Err(error) if error.status() == StatusCode::NOT_FOUND => None,
@@ -68,7 +73,8 @@ impl Registry {
         let mut query = Query::parse(request.uri().query().unwrap_or_default())?;
         let mut segments = segments(request.uri().path())?;
         qualify_request(&mut segments, &mut query)?;
-        let call = Call { query, body: request.body(), recent, ..self.call(caller) };
+        let call = self.call(caller, Presence::of(request));
+        let call = Call { query, body: request.body(), recent, ..call };
         let path: Vec<&str> = segments.iter().map(String::as_str).collect();
         Ok(success(media_type, route(&call, request.method(), &path)?))
     }
@@ -80,40 +86,43 @@ impl Registry {
     pub fn decode(
         &self,
         caller: &Caller,
+        presence: Presence,
         subject: &str,
         record: Framed<'_>,
     ) -> Result<Decoded, ApiError> {
-        let call = self.call(caller);
-        let find = |store: &Store| {
-            let version = call.by_id(store, record.id, subject)?;
-            Ok((version.id, version.guid(), self.0.parsed.get(store, version)?))
-        };
+        let call = self.call(caller, presence);
+        let find =
+            |store: &Store| Ok((call.by_id(store, record.id, subject)?.clone(), store.clone()));
         // A search decodes many records, so a recent state also decides that an id is unknown.
-        let (id, guid, schema) =
+        let (version, store) =
             self.0.follower.recent().map_or_else(|| call.find(find), |it| find(&it))?;
-        Ok(Decoded { id, guid, json: schema.decode_payload(record.header_rest, record.payload)? })
+        let schema = stored(&store, &version)?;
+        let json = call.worker.decode(&schema, record.header_rest, record.payload)?;
+        Ok(Decoded { id: version.id, guid: version.guid(), json })
     }
 
     /// Converts JSON to the wire format, with the latest version of a subject. Blocks.
     ///
     /// # Errors
     /// If `caller` cannot see such a subject, or the JSON does not match its schema.
-    pub fn encode(&self, caller: &Caller, subject: &str, json: &str) -> Result<Vec<u8>, ApiError> {
-        let call = self.call(caller);
+    pub fn encode(
+        &self,
+        caller: &Caller,
+        presence: Presence,
+        subject: &str,
+        json: &str,
+    ) -> Result<Vec<u8>, ApiError> {
+        let call = self.call(caller, presence);
         let store = call.latest()?;
         let latest =
             call.in_namesakes(&store, subject, |subject| Ok(store.version(subject, None, false)?))?;
-        let schema = self.0.parsed.get(&store, latest)?;
-        std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().stack_size(ENCODE_STACK_BYTES);
-            let thread = thread.spawn_scoped(scope, || schema.encode(latest.id, None, json));
-            let thread =
-                thread.map_err(|error| ApiError::http(StatusCode::SERVICE_UNAVAILABLE, error))?;
-            Ok(thread.join().expect("encoding does not panic")?)
-        })
+        let schema = stored(&store, latest)?;
+        Ok(call.worker.encode(&schema, latest.id, json)?)
     }
 
-    fn call<'a>(&'a self, caller: &'a Caller) -> Call<'a> {
-        Call { registry: &self.0, caller, query: Query::default(), body: &[], recent: None }
+    fn call<'a>(&'a self, caller: &'a Caller, presence: Presence) -> Call<'a> {
+        let user = caller.identity.principal.as_str();
+        let worker = Session::new(&self.0.workers, user, move || presence.has_client());
+        Call { registry: &self.0, caller, worker, query: Query::default(), body: &[], recent: None }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use client::ErrorCode;
 use http_server::Broker;
 use metadata::FormatVersion;
-use registry_log::{Change, Entry, Store};
+use registry_log::{Change, Entry, Store, check_capacity};
 
 use crate::error::ApiError;
 use crate::follower::{Follower, REQUEST_TIMEOUT, RETRY_BACKOFF};
@@ -21,12 +21,13 @@ pub(crate) struct Writer {
     broker: Broker,
     follower: Arc<Follower>,
     topic: Mutex<SchemasTopic>,
+    state_bytes_max: usize,
 }
 
 impl Writer {
-    pub(crate) fn new(broker: &Broker, follower: &Arc<Follower>) -> Writer {
+    pub(crate) fn new(broker: &Broker, follower: &Arc<Follower>, state_bytes_max: usize) -> Writer {
         let topic = Mutex::new(SchemasTopic::new(broker));
-        Writer { broker: broker.clone(), follower: follower.clone(), topic }
+        Writer { broker: broker.clone(), follower: follower.clone(), topic, state_bytes_max }
     }
 
     /// Carries out the change that `plan` derives from the latest state.
@@ -52,6 +53,11 @@ impl Writer {
                 }
                 planned => planned?,
             };
+            check_capacity(&store, &entries, self.state_bytes_max)?;
+            if self.follower.is_detached {
+                self.follower.apply(&entries);
+                return Ok(response);
+            }
             if entries.iter().any(Entry::uses_contexts)
                 && self.broker.image().is_none_or(|it| it.format_version() < FormatVersion::V7)
             {

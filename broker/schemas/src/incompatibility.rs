@@ -1,5 +1,7 @@
 //! The findings of a compatibility check, and the bound on its work.
 
+use serde::{Deserialize, Serialize};
+
 use crate::error::SchemaError;
 use crate::limits::COMPARISONS_MAX;
 
@@ -34,7 +36,7 @@ impl Incompatibility {
 }
 
 /// The comparisons that a check may still make.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Budget {
     left: usize,
 }

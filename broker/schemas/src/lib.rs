@@ -3,7 +3,7 @@
 //!
 //! No I/O: an import or `$ref` resolves only to the [`Dependency`] list that the caller passes, or
 //! to a built-in file. Sizes and depths are checked against [`limits`] before a library sees the
-//! input, because a stack overflow would end the broker.
+//! input. Such checks are never complete, so a node calls this crate only through `schema_worker`.
 #![forbid(unsafe_code)]
 
 mod avro;

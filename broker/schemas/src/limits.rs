@@ -18,6 +18,9 @@ pub const UNION_BRANCHES_MAX: usize = 1_000;
 pub const SUBSCHEMAS_MAX: usize = 10_000;
 /// The comparisons of one compatibility check, over all versions.
 pub const COMPARISONS_MAX: usize = 5_000_000;
+/// How often subschemas may apply to the values of one record: this, and more for each value.
+pub const VALIDATION_STEPS_MIN: usize = 500_000;
+pub const VALIDATION_STEPS_PER_VALUE: usize = 1_000;
 /// The JSON text of one decoded record, and the bytes of one encoded record.
 pub const RECORD_BYTES_MAX: usize = 16 << 20;
 /// The digits of an Avro decimal, and its scale. Conversion takes quadratic time.

@@ -1,5 +1,7 @@
 //! A parsed schema of any type.
 
+use serde::{Deserialize, Serialize};
+
 use crate::error::{RecordError, SchemaError};
 use crate::incompatibility::{Budget, FINDINGS_MAX, Incompatibility, Rule};
 use crate::json_reader::{Syntax, read_record, read_schema};
@@ -12,7 +14,7 @@ const SCHEMA_TYPE_CHANGED: Rule =
     ("SCHEMA_TYPE_CHANGED", "{reader} and {writer} are of different schema types");
 
 /// A schema language.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SchemaType {
     Avro,
     Protobuf,

@@ -84,3 +84,18 @@ fn corrupt_avro_records_are_errors() {
     let huge = decode(&empty_items, b"\xfe\xff\xff\xff\xff\x7f");
     assert!(matches!(huge, Err(RecordError::Limit { .. })));
 }
+
+#[test]
+fn a_record_whose_validation_doubles_with_each_level_is_rejected() {
+    let (items, member) = ("{'items':{'$ref':'#'}}", "{'properties':{'a':{'$ref':'#'}}}");
+    for keyword in ["anyOf", "allOf", "oneOf"] {
+        for (branch, open, close) in [(items, "[", "]"), (member, "{\"a\":", "}")] {
+            let schema = parse(Json, &format!("{{'{keyword}':[{branch},{branch}]}}"));
+            let record = open.repeat(40) + "0" + &close.repeat(40);
+            let error = schema.encode(1, None, &record).unwrap_err();
+            assert!(error.to_string().contains("validation steps"), "{keyword} {branch}: {error}");
+        }
+    }
+    let tree = parse(Json, "{'anyOf':[{'type':'integer'},{'type':'array','items':{'$ref':'#'}}]}");
+    assert!(tree.encode(1, None, &("[".repeat(10) + "0" + &"]".repeat(10))).is_ok());
+}

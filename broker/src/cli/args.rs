@@ -149,6 +149,11 @@ enum Output {
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
+    // Not a subcommand, so that neither completions nor man pages offer it.
+    let mut words = std::env::args_os().skip(1);
+    if words.next().is_some_and(|first| first == schema_worker::COMMAND) {
+        return schema_worker::run(words.next().and_then(|bytes| bytes.to_str()?.parse().ok()));
+    }
     let code = match Args::parse().command {
         Command::Dev(args) if args.nodes > 1 => run_cluster::dev(args),
         Command::Dev(args) => run_node::dev(args),

@@ -1,16 +1,18 @@
 //! The console's use of the schema registry, which works whether or not the registry has a port.
 //! The registry checks the user's ACLs.
 
-use http_server::Request;
 use http_server::header::{CONTENT_TYPE, HeaderValue};
+use http_server::{Presence, Request, StatusCode};
 use registry::Decoded;
-use registry_log::{Framed, SchemaId};
+use registry_log::{Framed, SchemaId, parsed_bytes};
 use serde_json::Value;
 
 use crate::call::Call;
 use crate::error::{ApiError, Result};
 
 const PREFIX: &str = "/api/registry";
+/// The arrays and objects of a forwarded response, once parsed, may take this part of the budget.
+const BUDGET_PER_PARSED_BYTE: usize = 32;
 
 /// Passes a request on to the registry's REST API.
 pub fn forward(call: &Call<'_>) -> Result<Value> {
@@ -20,7 +22,13 @@ pub fn forward(call: &Call<'_>) -> Result<Value> {
         target.strip_prefix(PREFIX).unwrap_or(target).parse().map_err(ApiError::invalid)?;
     *request.method_mut() = call.request.method().clone();
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    request.extensions_mut().insert(Presence::of(&call.request));
     let response = call.console.registry.handle(&call.caller, request);
+    let budget_bytes = call.console.broker.node().memory.total_bytes();
+    if parsed_bytes(response.body()) > budget_bytes / BUDGET_PER_PARSED_BYTE {
+        let message = "the response is too large for the console; use the registry's port".into();
+        return Err(ApiError::Registry { status: StatusCode::UNPROCESSABLE_ENTITY, message });
+    }
     // A few routes return the bare text of a schema.
     let as_text = |_| String::from_utf8_lossy(response.body()).into();
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_else(as_text);
@@ -42,12 +50,13 @@ pub fn decode(
     // Small integers start with five zeros.
     let record = Framed::parse(header, bytes).filter(|it| it.id != SchemaId::Number(0))?;
     let subject = format!("{}-{}", call.name(), if is_key { "key" } else { "value" });
-    Some(call.console.registry.decode(&call.caller, &subject, record))
+    Some(call.console.registry.decode(&call.caller, Presence::of(&call.request), &subject, record))
 }
 
 /// Encodes JSON with the latest schema of a subject.
 pub fn encode(call: &Call<'_>, subject: &str, json: &str) -> Result<Vec<u8>> {
-    let encoded = call.console.registry.encode(&call.caller, subject, json);
+    let encoded =
+        call.console.registry.encode(&call.caller, Presence::of(&call.request), subject, json);
     encoded
         .map_err(|error| ApiError::Registry { status: error.status(), message: error.to_string() })
 }

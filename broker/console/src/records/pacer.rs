@@ -9,7 +9,7 @@ use config::NodeConfig;
 use crate::error::{ApiError, Result};
 
 const NICENESS: i32 = 10;
-/// Decoding by schema recurses.
+/// Compiling a pattern recurses.
 const STACK_BYTES: usize = 8 << 20;
 
 pub struct Pacer {

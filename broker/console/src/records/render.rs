@@ -11,13 +11,17 @@ use crate::call::Call;
 
 /// A few bytes can decode to much JSON. Beyond this, the records of a page stay undecoded.
 const DECODED_BYTES_MAX: usize = 16 << 20;
+/// A small memory budget lowers that to this part of it.
+const BUDGET_PER_DECODED_BYTE: usize = 64;
 
 pub fn records(call: &Call<'_>, page: &Page) -> Value {
+    let budget_bytes = call.console.broker.node().memory.total_bytes();
+    let decoded_bytes_max = DECODED_BYTES_MAX.min(budget_bytes / BUDGET_PER_DECODED_BYTE);
     let mut decoded_bytes = 0;
     let mut with_schema = |field: &Field, is_key: bool, header: &Option<Field>| {
         let header = header.as_ref().map(|it| &it.bytes[..]);
         let mut rendered = plain(field);
-        let is_decodable = field.bytes.len() == field.size && decoded_bytes < DECODED_BYTES_MAX;
+        let is_decodable = field.bytes.len() == field.size && decoded_bytes < decoded_bytes_max;
         match is_decodable.then(|| schemas::decode(call, is_key, header, &field.bytes)).flatten() {
             Some(Ok(Decoded { id, guid, json })) => {
                 decoded_bytes += json.len();

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::entry::Definition;
+use crate::json_text::JsonText;
 
 pub(crate) const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 const METADATA_FIELDS: [&str; 3] = ["tags", "properties", "sensitive"];
@@ -17,27 +18,35 @@ const RULE_TEXTS: [&str; 6] = ["name", "doc", "type", "expr", "onSuccess", "onFa
 impl Definition {
     /// Whether `stored` has the metadata and the rules that this definition states.
     pub fn is_contract_of(&self, stored: &Definition) -> bool {
+        let is_stated = self.metadata.is_some() || self.rule_set.is_some();
+        if !is_stated || (&self.metadata, &self.rule_set) == (&stored.metadata, &stored.rule_set) {
+            return true;
+        }
+        let value = |text: &Option<JsonText>| text.as_ref().map(JsonText::value);
+        let (own_metadata, own_rules) = (value(&self.metadata), value(&self.rule_set));
         // A field that is unknown here may matter to the client that sends it.
-        let is_known = self.has_only_known_fields();
-        let agree = |own: &Option<Value>, stored: &Option<Value>, read: fn(&Value) -> Value| {
-            let stored = stored.as_ref().unwrap_or(&Value::Null);
-            own.as_ref().is_none_or(|own| own == stored || is_known && read(own) == read(stored))
+        let is_known = has_only_known_fields(own_metadata.as_ref(), own_rules.as_ref());
+        let agree = |own: Option<Value>, stored: &Option<JsonText>, read: fn(&Value) -> Value| {
+            own.is_none_or(|own| {
+                let stored = value(stored).unwrap_or_default();
+                own == stored || is_known && read(&own) == read(&stored)
+            })
         };
-        agree(&self.metadata, &stored.metadata, metadata)
-            && agree(&self.rule_set, &stored.rule_set, rule_set)
+        agree(own_metadata, &stored.metadata, metadata)
+            && agree(own_rules, &stored.rule_set, rule_set)
     }
+}
 
-    fn has_only_known_fields(&self) -> bool {
-        let has_only = |it: &Value, known: &[&[&str]]| {
-            let mut keys = it.as_object().into_iter().flat_map(Map::keys);
-            keys.all(|key| known.iter().any(|names| names.contains(&&**key)))
-        };
-        let rule_set = self.rule_set.as_ref().unwrap_or(&Value::Null);
-        let mut rules = RULE_LISTS.iter().flat_map(|name| list(&rule_set[name]));
-        self.metadata.iter().all(|it| has_only(it, &[&METADATA_FIELDS]))
-            && has_only(rule_set, &[&RULE_LISTS, &["enableAt"]])
-            && rules.all(|it| has_only(it, &[&RULE_FIELDS, &RULE_TEXTS]))
-    }
+fn has_only_known_fields(metadata: Option<&Value>, rule_set: Option<&Value>) -> bool {
+    let has_only = |it: &Value, known: &[&[&str]]| {
+        let mut keys = it.as_object().into_iter().flat_map(Map::keys);
+        keys.all(|key| known.iter().any(|names| names.contains(&&**key)))
+    };
+    let rule_set = rule_set.unwrap_or(&Value::Null);
+    let mut rules = RULE_LISTS.iter().flat_map(|name| list(&rule_set[name]));
+    metadata.is_none_or(|it| has_only(it, &[&METADATA_FIELDS]))
+        && has_only(rule_set, &[&RULE_LISTS, &["enableAt"]])
+        && rules.all(|it| has_only(it, &[&RULE_FIELDS, &RULE_TEXTS]))
 }
 
 fn metadata(it: &Value) -> Value {

@@ -3,6 +3,7 @@
 //! Compaction compares keys as bytes, so their fields keep Confluent's order.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::context::Context;
 use crate::guid::Guid;
+use crate::json_text::JsonText;
 
 /// Confluent's hosted service has others.
 const TENANT: &str = "default";
@@ -18,18 +20,15 @@ const TENANT: &str = "default";
 pub type Settings = Map<String, Value>;
 
 /// What a schema id stands for.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Definition {
     /// `None` is Avro.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_type: Option<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "or_default")]
     pub references: Vec<Reference>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata: Option<Value>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_set: Option<Value>,
+    pub metadata: Option<JsonText>,
+    pub rule_set: Option<JsonText>,
     pub schema: String,
 }
 
@@ -50,22 +49,17 @@ impl Reference {
 }
 
 /// One version of a subject.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Version {
     pub subject: String,
     pub version: i32,
     pub id: i32,
-    #[serde(flatten)]
     pub definition: Definition,
-    #[serde(default)]
     pub deleted: bool,
     /// Fields that only other registries use. They survive a soft deletion.
-    #[serde(flatten)]
-    pub other: Map<String, Value>,
+    pub other: BTreeMap<String, JsonText>,
     /// A cache for the layer that parses schemas: hashes of the plain and the normalized form.
-    #[serde(skip)]
     pub fingerprints: OnceLock<[u64; 2]>,
-    #[serde(skip)]
     pub(crate) guid: OnceLock<Guid>,
 }
 
@@ -161,7 +155,8 @@ impl Entry {
         let scope;
         let (keytype, subject, version, value) = match self {
             Entry::Schema { subject, version, value } => {
-                ("SCHEMA", Some(subject), Some(*version), value.as_deref().map(to_bytes))
+                let value = value.as_ref().map(|it| it.to_json().into_bytes());
+                ("SCHEMA", Some(subject), Some(*version), value)
             }
             Entry::Config { subject, value } => {
                 let value = value.clone().map(|settings| scoped(subject.as_ref(), settings));
@@ -202,7 +197,7 @@ impl Entry {
         let subject = subject.filter(|subject| !subject.is_empty());
         if keytype == "SCHEMA" {
             let (subject, version) = (subject?, version?);
-            let mut value: Option<Version> = value.map(serde_json::from_slice).transpose().ok()?;
+            let mut value = value.map(Version::from_json).transpose().ok()?;
             if let Some(value) = &mut value {
                 (value.subject, value.version) = (subject.clone(), version);
                 value.definition.schema_type.take_if(|name| name == "AVRO");

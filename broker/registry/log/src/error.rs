@@ -41,6 +41,18 @@ pub enum RegistryError {
     VersionTaken { version: i32 },
     #[error("The highest possible {what} is in use.")]
     Exhausted { what: &'static str },
+    #[error(
+        "The metadata and rules have {bytes} bytes; the limit is {max}. A version inherits those \
+         that it does not state."
+    )]
+    AnnotationsTooLarge { bytes: usize, max: usize },
+    #[error("The registry has reached its limit of {max} contexts. Delete unused ones.")]
+    TooManyContexts { max: usize },
+    #[error(
+        "The registry has reached its limit of {bytes_max} bytes. Delete versions permanently, or \
+         raise millrace.memory.bytes."
+    )]
+    Full { bytes_max: usize },
 }
 
 fn scope_name(subject: Option<&str>) -> String {

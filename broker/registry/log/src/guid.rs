@@ -5,16 +5,18 @@
 //! whose digest already names another schema therefore stores a different one, in the field `md5`,
 //! which both registries prefer.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use md5::{Digest, Md5};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::contract::{list, text};
 use crate::entry::{Definition, Version};
+use crate::json_text::JsonText;
 
 const DIGEST_FIELD: &str = "md5";
 /// The GUID that an import brought along.
@@ -36,11 +38,11 @@ impl Guid {
             digest.update(&reference.subject);
             digest.update(reference.version.to_be_bytes());
         }
-        if let Some(metadata) = &definition.metadata {
+        if let Some(metadata) = definition.metadata.as_ref().map(JsonText::value) {
             digest.update([1]);
             add(&mut digest, &[&metadata["tags"], &metadata["properties"], &metadata["sensitive"]]);
         }
-        if let Some(rule_set) = &definition.rule_set {
+        if let Some(rule_set) = definition.rule_set.as_ref().map(JsonText::value) {
             digest.update([1]);
             for name in crate::contract::RULE_LISTS {
                 list(&rule_set[name]).iter().for_each(|rule| add_rule(&mut digest, rule));
@@ -52,13 +54,13 @@ impl Guid {
 
     /// The GUID in the further fields of a request. In a stored version that field means nothing,
     /// because release 0.2 kept it unchecked.
-    pub(crate) fn requested(fields: &Map<String, Value>) -> Option<Guid> {
-        Guid::parse(fields.get(IMPORTED_FIELD)?.as_str()?)
+    pub(crate) fn requested(fields: &BTreeMap<String, JsonText>) -> Option<Guid> {
+        Guid::parse(fields.get(IMPORTED_FIELD)?.value().as_str()?)
     }
 
     /// The GUID in the further fields of a stored version.
-    fn stored(fields: &Map<String, Value>) -> Option<Guid> {
-        let bytes = BASE64_STANDARD.decode(fields.get(DIGEST_FIELD)?.as_str()?).ok()?;
+    fn stored(fields: &BTreeMap<String, JsonText>) -> Option<Guid> {
+        let bytes = BASE64_STANDARD.decode(fields.get(DIGEST_FIELD)?.value().as_str()?).ok()?;
         bytes.try_into().ok().map(Guid)
     }
 
@@ -66,7 +68,8 @@ impl Guid {
     pub(crate) fn assign(self, version: &mut Version) {
         version.other.remove(IMPORTED_FIELD);
         if self != Guid::of(&version.definition) {
-            version.other.insert(DIGEST_FIELD.to_owned(), BASE64_STANDARD.encode(self.0).into());
+            let digest = JsonText::of(&BASE64_STANDARD.encode(self.0).into());
+            version.other.insert(DIGEST_FIELD.to_owned(), digest);
         }
     }
 

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod batches;
+mod capacity;
 mod change;
 mod context;
 mod contract;
@@ -19,18 +20,22 @@ mod deletion;
 mod entry;
 mod error;
 mod guid;
+mod json_text;
 mod registration;
 mod schema_id;
 mod settings;
 mod store;
+mod version_json;
 
 pub use batches::{TOPIC, conditional_batch, read_batches};
+pub use capacity::{ANNOTATION_BYTES_MAX, CONTEXTS_MAX, check_capacity};
 pub use change::Change;
 pub use context::Context;
 pub use deletion::{delete_context, delete_subject, delete_version};
 pub use entry::{Definition, Entry, Reference, Settings, Version};
 pub use error::RegistryError;
 pub use guid::Guid;
+pub use json_text::{JsonText, ObjectWriter, parsed_bytes};
 pub use registration::{Registration, register};
 pub use schema_id::{Framed, SchemaId};
 pub use settings::{Level, Mode, check_writable, delete_config, set_config, set_mode};

@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::entry::{Definition, Entry, Version};
 use crate::error::RegistryError;
 use crate::guid::Guid;
+use crate::json_text::JsonText;
 use crate::schema_id::SchemaId;
 use crate::settings::{Mode, check_writable};
 use crate::store::Store;
@@ -100,7 +101,8 @@ pub fn register(
     if !store.has_context(context) {
         entries.insert(0, Entry::Context { name: context.0.to_owned(), exists: true });
     }
-    let (subject, definition, other) = (subject.clone(), definition.clone(), request.other.clone());
+    let (subject, definition) = (subject.clone(), definition.clone());
+    let other = request.other.iter().map(|(name, it)| (name.clone(), JsonText::of(it))).collect();
     let mut new = Version { subject, version, id, definition, other, ..Version::default() };
     choose_guid(store, &new, mode).assign(&mut new);
     let new = Arc::new(new);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use crate::capacity::{config_bytes, named_bytes, version_bytes};
 use crate::context::Context;
 use crate::entry::{Definition, Entry, Settings, Version};
 use crate::error::RegistryError;
@@ -33,6 +34,7 @@ pub struct Store {
     id_max: OrdMap<String, i32>,
     /// The contexts that have a record or a version.
     contexts: OrdSet<String>,
+    bytes: usize,
     pub(crate) next_offset: i64,
     /// Whether the store has ever reached the end of the log.
     pub(crate) is_loaded: bool,
@@ -47,6 +49,15 @@ impl Store {
     /// The offset of the first record that the store does not reflect.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
+    }
+
+    /// An estimate of the memory that the state takes. It is the same on every node.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn context_count(&self) -> usize {
+        self.contexts.len()
     }
 
     /// The highest id that was ever assigned in a context.
@@ -67,10 +78,16 @@ impl Store {
         match entry {
             Entry::Schema { subject, version, value } => self.put((subject, version), value),
             Entry::Config { subject, value } => {
-                set(&mut self.configs, subject.unwrap_or_default(), value)
+                let scope = subject.unwrap_or_default();
+                self.bytes += value.as_ref().map_or(0, |new| config_bytes(&scope, new));
+                self.bytes -= self.configs.get(&scope).map_or(0, |old| config_bytes(&scope, old));
+                set(&mut self.configs, scope, value);
             }
             Entry::Mode { subject, value } => {
-                set(&mut self.modes, subject.unwrap_or_default(), value)
+                let scope = subject.unwrap_or_default();
+                self.bytes += value.as_ref().map_or(0, |_| named_bytes(&scope));
+                self.bytes -= self.modes.get(&scope).map_or(0, |_| named_bytes(&scope));
+                set(&mut self.modes, scope, value);
             }
             Entry::DeleteSubject { subject, version: last } => {
                 let live = self.live_versions(&subject).filter(|it| Some(it.version) <= last);
@@ -88,33 +105,38 @@ impl Store {
             Entry::IdMax { context, id } => self.raise_id_max(Context(&context), id),
             Entry::Context { name, exists: true } => self.add_context(Context(&name)),
             Entry::Context { name, exists: false } => {
-                if self.in_context(Context(&name), "").next().is_none() {
-                    self.contexts.remove(&name);
+                if self.in_context(Context(&name), "").next().is_none()
+                    && self.contexts.remove(&name).is_some()
+                {
+                    self.bytes -= named_bytes(&name);
                 }
             }
         }
     }
 
     fn raise_id_max(&mut self, context: Context<'_>, id: i32) {
-        if id > self.id_max(context) {
-            self.id_max.insert(context.0.to_owned(), id);
+        if id > self.id_max(context) && self.id_max.insert(context.0.to_owned(), id).is_none() {
+            self.bytes += named_bytes(context.0);
         }
     }
 
     fn add_context(&mut self, context: Context<'_>) {
         if !self.has_context(context) {
             self.contexts.insert(context.0.to_owned());
+            self.bytes += named_bytes(context.0);
         }
     }
 
     fn put(&mut self, key: VersionKey, value: Option<Arc<Version>>) {
         if let Some(old) = self.versions.remove(&key) {
             self.index(&key, &old, None);
+            self.bytes -= version_bytes(&old);
         }
         if let Some(new) = value {
             self.raise_id_max(new.context(), new.id);
             self.add_context(new.context());
             self.index(&key, &new, Some(&new));
+            self.bytes += version_bytes(&new);
             self.versions.insert(key, new);
         }
     }

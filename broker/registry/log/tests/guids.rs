@@ -38,7 +38,7 @@ fn a_guid_is_the_one_that_confluents_registry_computes() {
     ];
     for (fields, expected) in cases {
         let text = format!("{{'subject':'s','version':1,'id':1,{fields}}}").replace('\'', "\"");
-        assert_eq!(serde_json::from_str::<Version>(&text).unwrap().guid().to_string(), expected);
+        assert_eq!(Version::from_json(text.as_bytes()).unwrap().guid().to_string(), expected);
     }
 }
 

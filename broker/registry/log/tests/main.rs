@@ -1,5 +1,6 @@
 //! Tests of the state machine, against a log in memory.
 
+mod capacity;
 mod contexts;
 mod guids;
 

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use registry_log::{Context, Guid, SchemaId, Store, Version};
+use http_server::StatusCode;
+use registry_log::{Context, Guid, JsonText, SchemaId, Store, Version};
 use security::Operation::Describe;
 use serde_json::{Value, json};
 
-use super::view::{self, version_number};
+use super::view::{self, View, version_number};
 use crate::call::{Age, Call};
 use crate::error::ApiError;
 use crate::names::ALL_CONTEXTS;
@@ -29,7 +30,7 @@ pub(super) fn contexts(call: &Call<'_>) -> Result<Value, ApiError> {
     Ok(call.query.page(names.filter(|name| name.starts_with(prefix)))?.collect())
 }
 
-pub(super) fn by_id(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
+pub(super) fn by_id(call: &Call<'_>, id: i32) -> Result<View, ApiError> {
     let subject = call.query.get("subject").unwrap_or_default();
     let (_, name) = Context::split(subject);
     call.find_by_age(|store, age| {
@@ -49,7 +50,8 @@ pub(super) fn by_id(call: &Call<'_>, id: i32) -> Result<Value, ApiError> {
         let mut view = view::definition(call, store, found)?;
         // Clients resolve the references in this subject's context.
         if !found.context().is_default() {
-            (view["subject"], view["version"]) = (json!(found.subject), json!(found.version));
+            view["subject"] = json!(found.subject);
+            view["version"] = json!(found.version);
         }
         if call.query.flag("fetchMaxId") {
             view["maxId"] = store.id_max(found.context()).into();
@@ -62,7 +64,7 @@ fn find_id<'s>(call: &Call<'_>, store: &'s Store, id: i32) -> Result<&'s Arc<Ver
     call.by_id(store, SchemaId::Number(id), call.query.get("subject").unwrap_or_default())
 }
 
-pub(super) fn by_guid(call: &Call<'_>, guid: &str) -> Result<Value, ApiError> {
+pub(super) fn by_guid(call: &Call<'_>, guid: &str) -> Result<View, ApiError> {
     let id = guid_of(guid)?;
     call.find(|store| {
         let found = call.by_id(store, id, "")?;
@@ -113,13 +115,24 @@ pub(super) fn subjects(call: &Call<'_>) -> Result<Value, ApiError> {
     Ok(call.query.page(listed)?.map(|(subject, _)| subject).collect())
 }
 
-pub(super) fn schemas(call: &Call<'_>) -> Result<Value, ApiError> {
+pub(super) fn schemas(call: &Call<'_>) -> Result<String, ApiError> {
     let store = call.latest()?;
     let listed: Vec<_> = with_prefix(call, &store, "").filter(|it| is_listed(call, it)).collect();
     let is_latest_only = call.query.flag("latestOnly");
     let subjects = listed.chunk_by(|a, b| is_latest_only && a.subject == b.subject);
-    let versions = call.query.page(subjects.filter_map(<[_]>::last))?;
-    versions.map(|it| view::version(call, &store, it)).collect()
+    let (mut body, bytes_max) = (String::from("["), call.registry.capacity.listing_bytes);
+    for (index, version) in call.query.page(subjects.filter_map(<[_]>::last))?.enumerate() {
+        if body.len() > bytes_max {
+            let message = format!(
+                "The list exceeds the limit of {bytes_max} bytes. Request it in parts, with offset \
+                 and limit."
+            );
+            return Err(ApiError::http(StatusCode::UNPROCESSABLE_ENTITY, message));
+        }
+        body += if index > 0 { "," } else { "" };
+        body += &view::version(call, &store, version)?.into_json();
+    }
+    Ok(body + "]")
 }
 
 pub(super) fn versions(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
@@ -132,7 +145,7 @@ pub(super) fn versions(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     Ok(call.query.page(listed)?.map(number).collect())
 }
 
-pub(super) fn version(call: &Call<'_>, name: &str, version: &str) -> Result<Value, ApiError> {
+pub(super) fn version(call: &Call<'_>, name: &str, version: &str) -> Result<View, ApiError> {
     let number = version_number(version)?;
     let find = |store: &Store| {
         let with_deleted = call.query.flag("deleted");
@@ -151,11 +164,12 @@ pub(super) fn referrers(call: &Call<'_>, name: &str, version: &str) -> Result<Va
 }
 
 /// The latest version whose metadata has each `key` with its `value`.
-pub(super) fn by_metadata(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
+pub(super) fn by_metadata(call: &Call<'_>, name: &str) -> Result<View, ApiError> {
     let store = call.latest()?;
     let subject = &call.subject(&store, name, Describe)?;
     store.last_number(subject, is_selected(call, true))?;
-    let has_all = |metadata: &Value| {
+    let has_all = |metadata: &JsonText| {
+        let metadata = metadata.value();
         let mut wanted = call.query.all("key").zip(call.query.all("value"));
         wanted.all(|(key, value)| metadata["properties"][key] == value)
     };

@@ -1,5 +1,6 @@
 //! The config and the mode of a subject or a context. `None` is the default context.
 
+use http_server::StatusCode;
 use registry_log::{Change, Context, Level, Mode, Settings, Store, set_config, set_mode};
 use security::Operation::{AlterConfigs, Describe};
 use serde_json::{Value, json};
@@ -8,6 +9,8 @@ use crate::call::{Call, reject_unsupported};
 use crate::error::ApiError;
 use crate::names::subject_name;
 
+/// The name of a metadata property.
+const GROUP_BYTES_MAX: usize = 1_000;
 /// The config fields of Confluent's registry. Like that, this one ignores all others.
 const CONFIG_FIELDS: [&str; 14] = [
     "alias",
@@ -66,6 +69,11 @@ pub(super) fn put_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value
                 // This rejects an alias that leads back to the default context.
                 subject_name(&Context::of(subject.unwrap_or_default()).resolve(alias))?;
                 (name, subject_name(alias)?.into())
+            }
+            ("compatibilityGroup", Value::String(group)) if group.len() > GROUP_BYTES_MAX => {
+                let message =
+                    format!("compatibilityGroup exceeds the limit of {GROUP_BYTES_MAX} bytes");
+                return Err(ApiError::http(StatusCode::UNPROCESSABLE_ENTITY, message));
             }
             (name @ "compatibilityGroup", Value::String(_))
             | (name @ "normalize", Value::Bool(_)) => (name, value.clone()),

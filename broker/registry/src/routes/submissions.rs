@@ -6,14 +6,14 @@ use registry_log::{Change, Mode, RegistryError, Store, Version};
 use security::Operation::{Describe, Write};
 use serde_json::{Value, json};
 
-use super::view::{self, version_number};
+use super::view::{self, View, version_number};
 use crate::call::Call;
 use crate::candidate::Candidate;
 use crate::error::ApiError;
 use crate::names::follow_alias;
 use crate::submission::Submission;
 
-pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
+pub(super) fn register(call: &Call<'_>, name: &str) -> Result<View, ApiError> {
     let body: Submission = call.json_body()?;
     // Serializers register their schema at every start, so that must not wait for other writes.
     let known = call.find(|store| find_or_validate(call, store, name, &body))?;
@@ -32,7 +32,7 @@ pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
     match definition.metadata.is_some() || definition.rule_set.is_some() {
         // The client needs the rules, which it may not have sent.
         true => view::version(call, &call.latest()?, &version),
-        false => Ok(json!({"id": version.id, "guid": version.guid().to_string()})),
+        false => Ok(json!({"id": version.id, "guid": version.guid().to_string()}).into()),
     }
 }
 
@@ -46,24 +46,27 @@ fn find_or_validate(
     let subject = &follow_alias(store, name)?;
     let candidate = || Candidate::new(call, store, subject, &body.or_latest_schema(store, subject));
     let look_up = |candidate: &Candidate<'_>| {
-        candidate.find_closest(|it| candidate.registration.is_satisfied_by(it)).cloned()
+        let found = candidate.find_closest(|it| candidate.registration.is_satisfied_by(it));
+        found.map(|it| it.cloned())
     };
     // ksqlDB registers a key's schema in order to look the key up. A lookup would reveal as much.
-    if !call.may(subject, Write)
-        && call.may(subject, Describe)
-        && let Some(known) = candidate().ok().as_ref().and_then(look_up)
-    {
-        return Ok(Some(known));
+    if !call.may(subject, Write) && call.may(subject, Describe) {
+        match candidate().and_then(|candidate| look_up(&candidate)) {
+            Ok(Some(known)) => return Ok(Some(known)),
+            // A client does not retry after a denial.
+            Err(error) if error.status().is_server_error() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
     }
     call.authorize(Some(subject), Write)?;
     let candidate = candidate()?;
-    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
+    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it))? {
         return Ok(Some(known.clone()));
     }
     match candidate.registration.check_mode(store) {
         Ok(Mode::Import) => Ok(None),
-        Ok(_) => Ok(candidate.schema.validate().map(|()| None)?),
-        Err(wrong_mode) => Ok(Some(look_up(&candidate).ok_or(wrong_mode)?)),
+        Ok(_) => candidate.validate().map(|()| None),
+        Err(wrong_mode) => Ok(Some(look_up(&candidate)?.ok_or(wrong_mode)?)),
     }
 }
 
@@ -76,11 +79,11 @@ fn plan(
     let subject = &call.subject(store, name, Write)?;
     let mut candidate =
         Candidate::new(call, store, subject, &body.or_latest_schema(store, subject))?;
-    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
+    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it))? {
         return Ok(Change { entries: Vec::new(), response: known.clone() });
     }
     let mode = candidate.registration.check_mode(store)?;
-    candidate.complete(mode);
+    candidate.complete(mode)?;
     if mode != Mode::Import {
         let reasons = candidate.incompatibilities(store.live_versions(subject).rev())?;
         if !reasons.is_empty() {
@@ -90,13 +93,13 @@ fn plan(
     Ok(registry_log::register(store, &candidate.registration)?)
 }
 
-pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
+pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<View, ApiError> {
     let (body, with_deleted): (Submission, _) = (call.json_body()?, call.query.flag("deleted"));
     call.find(|store| {
         call.in_namesakes(store, name, |subject| {
             store.last_number(subject, with_deleted)?;
             let candidate = Candidate::new(call, store, subject, &body)?;
-            let found = candidate.find_closest(|it| with_deleted || !it.deleted);
+            let found = candidate.find_closest(|it| with_deleted || !it.deleted)?;
             view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
         })
     })
@@ -118,8 +121,8 @@ pub(super) fn check(call: &Call<'_>, name: &str, version: Option<&str>) -> Resul
         }
     };
     let checked = Candidate::new(call, &store, subject, &body).and_then(|mut candidate| {
-        candidate.schema.validate()?;
-        candidate.complete(Mode::ReadWrite);
+        candidate.validate()?;
+        candidate.complete(Mode::ReadWrite)?;
         candidate.incompatibilities(earlier.into_iter())
     });
     let messages = match checked {

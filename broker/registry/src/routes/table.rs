@@ -3,6 +3,7 @@
 use http_server::{Method, StatusCode};
 use serde_json::json;
 
+use super::view::View;
 use super::{deletions, lookups, settings, submissions};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -46,24 +47,30 @@ fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<Strin
         }
         ("GET", ["v1", "metadata", "id"]) => Ok(lookups::cluster_id(call)),
         ("GET", ["v1", "metadata", "version"]) => Ok(json!({"version": env!("CARGO_PKG_VERSION")})),
-        ("GET", ["schemas"]) => lookups::schemas(call),
+        ("GET", ["schemas"]) => return Some(lookups::schemas(call)),
         ("GET", ["schemas", "types"]) => Ok(json!(["JSON", "PROTOBUF", "AVRO"])),
-        ("GET", ["schemas", "ids", id]) => lookups::by_id(call, id.parse().ok()?),
+        ("GET", ["schemas", "ids", id]) => {
+            return Some(whole(lookups::by_id(call, id.parse().ok()?)));
+        }
         ("GET", ["schemas", "ids", id, "schema"]) => {
             return Some(text(lookups::by_id(call, id.parse().ok()?)));
         }
         ("GET", ["schemas", "ids", id, "subjects"]) => lookups::subjects_of(call, id.parse().ok()?),
         ("GET", ["schemas", "ids", id, "versions"]) => lookups::versions_of(call, id.parse().ok()?),
-        ("GET", ["schemas", "guids", guid]) => lookups::by_guid(call, guid),
+        ("GET", ["schemas", "guids", guid]) => return Some(whole(lookups::by_guid(call, guid))),
         ("GET", ["schemas", "guids", guid, "ids"]) => lookups::ids_of(call, guid),
         ("GET", ["subjects"]) => lookups::subjects(call),
-        ("POST", ["subjects", subject]) => submissions::look_up(call, subject),
+        ("POST", ["subjects", subject]) => return Some(whole(submissions::look_up(call, subject))),
         ("DELETE", ["subjects", subject]) => deletions::subject(call, subject),
-        ("GET", ["subjects", subject, "metadata"]) => lookups::by_metadata(call, subject),
+        ("GET", ["subjects", subject, "metadata"]) => {
+            return Some(whole(lookups::by_metadata(call, subject)));
+        }
         ("GET", ["subjects", subject, "versions"]) => lookups::versions(call, subject),
-        ("POST", ["subjects", subject, "versions"]) => submissions::register(call, subject),
+        ("POST", ["subjects", subject, "versions"]) => {
+            return Some(whole(submissions::register(call, subject)));
+        }
         ("GET", ["subjects", subject, "versions", version]) => {
-            lookups::version(call, subject, version)
+            return Some(whole(lookups::version(call, subject, version)));
         }
         ("DELETE", ["subjects", subject, "versions", version]) => {
             deletions::version(call, subject, version)
@@ -97,7 +104,11 @@ fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<Strin
     Some(value.map(|value| value.to_string()))
 }
 
+fn whole(response: Result<View, ApiError>) -> Result<String, ApiError> {
+    response.map(View::into_json)
+}
+
 /// Only the schema of a response, not quoted.
-fn text(response: Result<serde_json::Value, ApiError>) -> Result<String, ApiError> {
+fn text(response: Result<View, ApiError>) -> Result<String, ApiError> {
     Ok(response?["schema"].as_str().unwrap_or_default().to_owned())
 }

@@ -1,14 +1,54 @@
 //! Versions in requests and responses.
 
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
-use registry_log::{Store, Version};
+use registry_log::{Definition, JsonText, ObjectWriter, Store, Version};
 use security::Operation::Describe;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::parsed::referenced_subjects;
+use crate::sources::{referenced_subjects, stored};
+
+/// The JSON object of a schema in a response. Its metadata and rules are never parsed.
+pub(super) struct View {
+    fields: Value,
+    metadata: Option<JsonText>,
+    rule_set: Option<JsonText>,
+}
+
+impl View {
+    pub(super) fn into_json(self) -> String {
+        let mut object = ObjectWriter::default();
+        for (name, value) in self.fields.as_object().into_iter().flatten() {
+            object.field(name, value);
+        }
+        object.text("metadata", self.metadata.as_ref());
+        object.text("ruleSet", self.rule_set.as_ref());
+        object.finish()
+    }
+}
+
+impl From<Value> for View {
+    fn from(fields: Value) -> View {
+        View { fields, metadata: None, rule_set: None }
+    }
+}
+
+impl Index<&str> for View {
+    type Output = Value;
+
+    fn index(&self, name: &str) -> &Value {
+        &self.fields[name]
+    }
+}
+
+impl IndexMut<&str> for View {
+    fn index_mut(&mut self, name: &str) -> &mut Value {
+        &mut self.fields[name]
+    }
+}
 
 /// The version number in a path; `None` is the latest.
 pub(super) fn version_number(text: &str) -> Result<Option<i32>, ApiError> {
@@ -25,12 +65,19 @@ pub(super) fn definition(
     call: &Call<'_>,
     store: &Store,
     of: &Arc<Version>,
-) -> Result<Value, ApiError> {
-    let mut view = json!(of.definition);
+) -> Result<View, ApiError> {
+    let Definition { schema_type, references, metadata, rule_set, schema } = of.definition.clone();
+    let mut view = View { fields: json!({}), metadata, rule_set };
+    view["schema"] = schema.into();
+    if let Some(name) = schema_type {
+        view["schemaType"] = name.into();
+    }
+    if !references.is_empty() {
+        view["references"] = json!(references);
+    }
     view["guid"] = of.guid().to_string().into();
-    let parsed = || call.registry.parsed.get(store, of);
     let formatted = match call.query.get("format") {
-        Some("serialized") => parsed()?.serialized(),
+        Some("serialized") => call.worker.serialized(&stored(store, of)?)?,
         // Only Avro has this format. It shows the text of other subjects.
         Some("resolved") if of.definition.schema_type.is_none() => {
             for subject in referenced_subjects(store, of)? {
@@ -38,7 +85,7 @@ pub(super) fn definition(
                 call.authorize(Some(&subject), Describe)
                     .map_err(|_| ApiError::ReferenceDenied { id: of.id })?;
             }
-            parsed()?.resolved()?
+            call.worker.resolved(&stored(store, of)?)?
         }
         _ => None,
     };
@@ -48,11 +95,7 @@ pub(super) fn definition(
     Ok(view)
 }
 
-pub(super) fn version(
-    call: &Call<'_>,
-    store: &Store,
-    of: &Arc<Version>,
-) -> Result<Value, ApiError> {
+pub(super) fn version(call: &Call<'_>, store: &Store, of: &Arc<Version>) -> Result<View, ApiError> {
     let mut view = definition(call, store, of)?;
     view["subject"] = json!(of.subject);
     view["version"] = json!(of.version);

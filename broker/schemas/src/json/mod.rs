@@ -7,6 +7,7 @@ mod graph;
 mod keywords;
 mod lenient;
 mod rules;
+mod steps;
 mod validate;
 
 pub(crate) use compatibility::check;

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::document::{JsonSchema, best_match, id_of};
 use super::graph::{Graph, Node, NodeId};
 use super::lenient::{self, DRAFT_7, Resource};
+use super::steps::check_steps;
 use crate::error::{RecordError, SchemaError};
 use crate::number::Exact;
 
@@ -30,6 +31,7 @@ pub(crate) fn validate_record(schema: &JsonSchema, value: &Value) -> Result<(), 
         compile(schema, true).or_else(|_| compile(schema, false))
     });
     let Validator(schemas, root) = compiled.as_ref().map_err(RecordError::mismatch)?;
+    check_steps(&schema.graph, value)?;
     match schemas.validate(value, *root) {
         Err(error) if !is_rounding(&error) => {
             Err(RecordError::mismatch(format!("at #{}", last_cause(&error))))

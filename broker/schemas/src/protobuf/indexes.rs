@@ -4,6 +4,8 @@
 //! maps, and so does `protoc`; Java counts only the `message` blocks of the text. A text in which
 //! a `map<K, V>` or a group precedes a block is therefore *ambiguous*.
 
+use serde::{Deserialize, Serialize};
+
 use super::ast::{Form, Message};
 use super::compile::{Origin, Protobuf, compile_text};
 use super::text::{Style, print};
@@ -11,7 +13,7 @@ use crate::error::SchemaError;
 use crate::schema::Dependency;
 
 /// How well the message indexes of a stored schema fit a submitted one with the same identity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexMatch {
     /// Records would be read as another type.
     Different,

@@ -1,0 +1,146 @@
+//! Schemas and records that exhaust the worker process, and workers that die.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::path::Path;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use super::rest::{Rest, avro};
+use crate::node::console::Console;
+use crate::node::records::create;
+use crate::node::{Node, eventually, memory_peak_kib};
+
+pub const BUDGET: &str = "millrace.memory.bytes=268435456";
+pub const RESIDENT_KIB_MAX: u64 = 320 << 10;
+const PRODUCE: &str = "POST /api/topics/t/records";
+
+/// The fields of `/proc/PID/stat`, from the state on.
+fn stat(pid: i32) -> Option<Vec<String>> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    Some(text.rsplit_once(") ")?.1.split(' ').map(Into::into).collect())
+}
+
+fn worker(node: &Node) -> Option<i32> {
+    let entries = std::fs::read_dir("/proc").unwrap();
+    let mut pids = entries.filter_map(|it| it.ok()?.file_name().to_str()?.parse::<i32>().ok());
+    pids.find(|pid| stat(*pid).is_some_and(|fields| fields[1] == node.id().to_string()))
+}
+
+fn cpu_ticks(pid: i32) -> u64 {
+    stat(pid).map_or(0, |fields| fields[11].parse().unwrap())
+}
+
+/// Waits for a worker other than `except` that has used clearly more than `ticks` of CPU time.
+fn busy_worker(node: &Node, except: Option<i32>, ticks: u64) -> i32 {
+    let is_busy = |pid: &i32| Some(*pid) != except && cpu_ticks(*pid) > ticks + 30;
+    eventually("a worker is busy", || worker(node).filter(is_busy))
+}
+
+fn signal(pid: i32, signal: Signal) {
+    kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap();
+}
+
+/// A node whose subject `slow` takes time exponential in the depth of a record. The count of steps
+/// does not look into `then`.
+fn start_with_slow_schema(data: &Path) -> (Node, Console) {
+    let node = Node::start(data, 1, &[BUDGET]);
+    create(&node, "t", 1, &[]);
+    let branch = json!({"items": {"$ref": "#"}});
+    let schema = json!({"if": {"type": "array"}, "then": {"allOf": [branch, branch]}});
+    let body = json!({"schemaType": "JSON", "schema": schema.to_string()});
+    Rest::of(&node).register("slow", &body).unwrap();
+    let console = Console::at(&node.http_url("console"));
+    (node, console)
+}
+
+/// A larger record gets more CPU time.
+fn nested(depth: usize, padding: usize) -> Value {
+    let json = "[".repeat(depth) + &"]".repeat(depth) + &" ".repeat(padding);
+    json!({"value": {"schema": {"subject": "slow", "json": json}}})
+}
+
+#[test]
+fn the_worker_starts_on_first_use_is_replaced_and_ends_with_its_node() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let rest = Rest::of(&node);
+    assert_eq!((rest.get("/subjects"), worker(&node)), (Ok(json!([])), None));
+    assert_eq!(rest.register("s", &avro(&["a"])), Ok(1));
+    let first = worker(&node).unwrap();
+    signal(first, Signal::KILL);
+    assert_eq!(rest.register("s", &avro(&["a", "b"])), Err(409));
+    let second = worker(&node).unwrap();
+    assert_ne!(first, second);
+    node.kill();
+    eventually("the worker ends", || stat(second).is_none_or(|it| it[0] == "Z").then_some(()));
+}
+
+#[test]
+fn a_schema_that_exhausts_the_workers_memory_fails_only_its_request() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[BUDGET]);
+    let rest = Rest::of(&node);
+    let numbers = format!(r#"{{"default":[{}0]}}"#, "0,".repeat(490_000));
+    let conditions = r#"{"if":"#.repeat(95) + &numbers + &"}".repeat(95);
+    let (namespace, aliases) = ("n".repeat(1_990), vec!["a"; 245_000]);
+    let aliased = json!({"type": "fixed", "size": 1, "name": "a", "namespace": namespace, "aliases": aliases});
+    let messages: Vec<String> = (0..55_000).map(|n| format!("message m{n}{{}}")).collect();
+    let package = format!("syntax='proto3';package {};{}", "p".repeat(1_980), messages.concat());
+    let schemas = [("JSON", conditions), ("AVRO", aliased.to_string()), ("PROTOBUF", package)];
+    for (schema_type, schema) in schemas {
+        let body = json!({"schemaType": schema_type, "schema": schema});
+        let checked = rest.call("POST /compatibility/subjects/s/versions", &body);
+        assert_eq!(checked, Err(42201), "{schema_type}");
+        assert_eq!(rest.register("s", &avro(&["a"])), Ok(1));
+    }
+    assert!(memory_peak_kib(&node) + (48 << 10) < RESIDENT_KIB_MAX);
+}
+
+#[test]
+fn a_record_that_exhausts_the_workers_cpu_time_fails_only_its_request() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, console) = start_with_slow_schema(data.path());
+    let reply = console.send(PRODUCE, nested(60, 0));
+    assert_eq!(reply.status, 422);
+    assert!(reply.json["error"].as_str().unwrap().contains("CPU time"), "{}", reply.json);
+    console.call(PRODUCE, nested(3, 0));
+}
+
+#[test]
+fn a_job_whose_worker_is_killed_is_retried_once() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, console) = start_with_slow_schema(data.path());
+    let ticks = cpu_ticks(worker(&node).unwrap());
+    std::thread::scope(|scope| {
+        let request = scope.spawn(|| console.send(PRODUCE, nested(60, 900_000)));
+        let first = busy_worker(&node, None, ticks);
+        signal(first, Signal::KILL);
+        signal(busy_worker(&node, Some(first), 0), Signal::KILL);
+        assert_eq!(request.join().unwrap().status, 503);
+    });
+    console.call(PRODUCE, nested(3, 0));
+}
+
+#[test]
+fn a_job_stops_when_its_client_goes() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, console) = start_with_slow_schema(data.path());
+    let ticks = cpu_ticks(worker(&node).unwrap());
+    let body = nested(60, 900_000).to_string();
+    let head = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length:";
+    let request = format!("{PRODUCE} HTTP/1.1\r\n{head} {}\r\n\r\n{body}", body.len());
+    let mut socket =
+        TcpStream::connect(node.http_url("console").trim_start_matches("http://")).unwrap();
+    socket.write_all(request.as_bytes()).unwrap();
+    let busy = busy_worker(&node, None, ticks);
+    // A stopped worker never reaches its CPU limit, and the client can still read after this.
+    signal(busy, Signal::STOP);
+    socket.shutdown(Shutdown::Write).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    assert!(response.contains("its client has gone"), "{response}");
+    assert_eq!(stat(busy), None);
+    console.call(PRODUCE, nested(3, 0));
+}
