@@ -3,6 +3,8 @@
 //! `cargo xtask fuzz` runs them under libFuzzer (`libfuzzer/`). This crate's test runs seeded
 //! mutations of the same seeds in every gate.
 
+mod languages;
+mod routes;
 mod security;
 mod targets;
 mod wire;

@@ -1,6 +1,8 @@
 //! The list of targets.
 
-use crate::{security, wire};
+use schemas::SchemaType::{Avro, Json, Protobuf};
+
+use crate::{languages, routes, security, wire};
 
 /// A parser under test.
 pub struct Target {
@@ -11,7 +13,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 8] = [
+pub const TARGETS: [Target; 13] = [
     Target { name: "guard", run: wire::guard, seeds: || wire::requests(None) },
     Target { name: "produce", run: wire::produce, seeds: || wire::requests(Some(0)) },
     Target { name: "fetch", run: wire::fetch, seeds: || wire::requests(Some(1)) },
@@ -24,6 +26,19 @@ pub const TARGETS: [Target; 8] = [
     Target { name: "sasl", run: security::sasl, seeds: security::sasl_messages },
     Target { name: "jaas", run: security::jaas, seeds: security::jaas_texts },
     Target { name: "keystore", run: security::key_store, seeds: security::key_stores },
+    Target { name: "avro", run: |input| languages::run(Avro, input), seeds: languages::avro_seeds },
+    Target {
+        name: "protobuf",
+        run: |input| languages::run(Protobuf, input),
+        seeds: languages::protobuf_seeds,
+    },
+    Target {
+        name: "jsonschema",
+        run: |input| languages::run(Json, input),
+        seeds: languages::json_seeds,
+    },
+    Target { name: "registry", run: routes::registry, seeds: routes::registry_seeds },
+    Target { name: "console", run: routes::console, seeds: routes::console_seeds },
 ];
 
 #[cfg(test)]
