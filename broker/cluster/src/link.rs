@@ -305,6 +305,7 @@ impl<'a> PeerLink<'a> {
             for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
                 *bytes = node.memory.peer_queue_bytes_max(*bytes);
             }
+            options.handshakes_max = node.memory.peer_handshakes_max(options.handshakes_max);
             let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
             let peers = Rc::new(Peers::new(options, receiver));
             if let Some(security) = self.shard.peer_security.get() {

@@ -25,6 +25,7 @@ const LIMITS: Limits = Limits {
     connections_max: 128,
     head_bytes_max: 16 << 10,
     body_bytes_max: 4 << 20,
+    bodies_bytes_max: 64 << 20,
     connection_timeout: Duration::from_secs(60),
     workers_max: 16,
 };

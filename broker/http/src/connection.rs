@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -22,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Limits;
+use crate::bodies::{Bodies, BodyError, ConnectionTask};
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
 /// they have sent everything, and would otherwise see a reset connection instead of the error.
@@ -63,10 +64,17 @@ pub trait Handler: Send + 'static {
 /// When a connection was accepted or its last request head arrived.
 pub(crate) type LastActive = Rc<Cell<Instant>>;
 
+/// What serves the requests of one connection.
+pub(crate) struct Responder<H> {
+    pub(crate) handler: Rc<H>,
+    pub(crate) bodies: Rc<Bodies>,
+    pub(crate) task: ConnectionTask,
+}
+
 /// Serves requests until the client leaves, the connection fails or its deadline passes.
 pub(crate) async fn run(
     stream: TcpStream,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
     last_active: LastActive,
 ) {
@@ -74,15 +82,15 @@ pub(crate) async fn run(
     address.set_ip(address.ip().to_canonical());
     let _ = stream.set_nodelay(true);
     let mut peer = Peer { address, certificate: None };
-    let Some(config) = handler.tls() else {
-        return serve_requests(stream, peer, handler, limits, last_active).await;
+    let Some(config) = responder.handler.tls() else {
+        return serve_requests(stream, peer, responder, limits, last_active).await;
     };
     let deadline = last_active.get() + limits.connection_timeout;
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             peer.certificate = chain.first().map(|certificate| Arc::from(&certificate[..]));
-            serve_requests(stream, peer, handler, limits, last_active).await;
+            serve_requests(stream, peer, responder, limits, last_active).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
         Err(_) => {}
@@ -92,14 +100,14 @@ pub(crate) async fn run(
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: Peer,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
     last_active: LastActive,
 ) {
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         last_active.set(Instant::now());
-        async move { Ok::<_, Infallible>(respond(request, handler, limits).await.map(Full::new)) }
+        async move { Ok::<_, Infallible>(respond(request, responder, limits).await.map(Full::new)) }
     });
     let mut builder = http1::Builder::new();
     // Some probes shut down their sending side as soon as the request is out.
@@ -118,22 +126,34 @@ async fn serve_requests(
 
 async fn respond(
     request: hyper::Request<Incoming>,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
 ) -> Response {
+    let Responder { handler, bodies, task } = responder;
     let (head, mut body) = request.into_parts();
-    let bytes_max = limits.body_bytes_max;
-    if body.size_hint().lower() <= bytes_max as u64 {
-        match Limited::new(&mut body, bytes_max).collect().await {
-            Ok(body) => return handler.respond(Request::from_parts(head, body.to_bytes())).await,
-            Err(error) if error.is::<LengthLimitError>() => {}
-            Err(_) => return handler.reject(StatusCode::BAD_REQUEST, "the body is incomplete"),
+    match bodies.read(&mut body).await {
+        Ok((body, _permit)) => {
+            let (head, body) = handler.respond(Request::from_parts(head, body)).await.into_parts();
+            let busy = "too many large responses are unsent; try again";
+            match bodies.track(body, task) {
+                Some(body) => Response::from_parts(head, body),
+                None => handler.reject(StatusCode::SERVICE_UNAVAILABLE, busy),
+            }
+        }
+        Err(BodyError::Incomplete) => {
+            handler.reject(StatusCode::BAD_REQUEST, "the body is incomplete")
+        }
+        Err(BodyError::TooSlow) => {
+            let message = "the body arrived too slowly while other requests waited for memory";
+            handler.reject(StatusCode::REQUEST_TIMEOUT, message)
+        }
+        Err(BodyError::TooLarge) => {
+            if !head.headers.contains_key(EXPECT) {
+                let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+                let _ = timeout(DISCARD_TIME_MAX, discard).await;
+            }
+            let message = format!("the body exceeds the limit of {} bytes", limits.body_bytes_max);
+            handler.reject(StatusCode::PAYLOAD_TOO_LARGE, &message)
         }
     }
-    if !head.headers.contains_key(EXPECT) {
-        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-        let _ = timeout(DISCARD_TIME_MAX, discard).await;
-    }
-    let message = format!("the body exceeds the limit of {bytes_max} bytes");
-    handler.reject(StatusCode::PAYLOAD_TOO_LARGE, &message)
 }

@@ -13,6 +13,7 @@
     reason = "a side thread may use the operating system directly; it does not run in the simulator"
 )]
 
+mod bodies;
 mod broker;
 mod connection;
 mod in_process;

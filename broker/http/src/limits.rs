@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use context::MemoryBudget;
+
 /// Bounds of one HTTP listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -12,11 +14,25 @@ pub struct Limits {
     pub head_bytes_max: usize,
     /// A larger body gets status 413.
     pub body_bytes_max: usize,
+    /// The large request bodies of all connections, though always one of `body_bytes_max`. Unsent
+    /// responses may take twice as much.
+    pub bodies_bytes_max: usize,
     /// A connection is closed this long after it was accepted or its last request head arrived.
     /// That bounds slow requests, unread responses and idle connections alike.
     pub connection_timeout: Duration,
     /// Threads that run [`blocking`](crate::blocking) work at once. They start on demand.
     pub workers_max: usize,
+}
+
+impl Limits {
+    /// These limits, lowered to a node's memory budget.
+    pub(crate) fn within(self, memory: &MemoryBudget) -> Limits {
+        Limits {
+            connections_max: memory.http_connections_max(self.connections_max),
+            bodies_bytes_max: memory.http_bodies_bytes_max(self.bodies_bytes_max),
+            ..self
+        }
+    }
 }
 
 impl Default for Limits {
@@ -25,6 +41,7 @@ impl Default for Limits {
             connections_max: 32,
             head_bytes_max: 16 << 10,
             body_bytes_max: 64 << 10,
+            bodies_bytes_max: 64 << 20,
             connection_timeout: Duration::from_secs(30),
             workers_max: 16,
         }

@@ -72,6 +72,7 @@ impl Port {
     /// # Errors
     /// If the operating system refuses the thread.
     pub fn serve(self, limits: Limits, handler: impl Handler) -> Result<(), String> {
+        let limits = limits.within(&self.broker.node().memory);
         crate::serve(self.listener, limits, Secured { handler, broker: self.broker })
             .map_err(|e| format!("cannot start an HTTP thread: {e}"))
     }

@@ -30,7 +30,7 @@ pub fn serve_node(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), Str
     })?;
     crate::serve(
         listener,
-        Limits::default(),
+        Limits::default().within(&node.memory),
         Routes { metrics: MetricsPages::new(node.clone()), node },
     )
     .map_err(|e| format!("cannot start the HTTP thread: {e}"))

@@ -9,7 +9,8 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{self, LastActive};
+use crate::bodies::{Bodies, ConnectionTask};
+use crate::connection::{self, LastActive, Responder};
 use crate::{Handler, Limits, workers};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
@@ -39,7 +40,7 @@ pub fn serve(
 
 async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Handler) {
     workers::set_limit(limits.workers_max);
-    let handler = Rc::new(handler);
+    let (handler, bodies) = (Rc::new(handler), Rc::new(Bodies::new(&limits)));
     let mut open: Vec<(LastActive, JoinHandle<()>)> = Vec::new();
     loop {
         let stream = match listener.accept().await {
@@ -58,8 +59,11 @@ async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Ha
         }
         let last_active = Rc::new(Cell::new(Instant::now()));
         let (handler, active) = (handler.clone(), last_active.clone());
+        let own_task = ConnectionTask::default();
+        let responder = Responder { handler, bodies: bodies.clone(), task: own_task.clone() };
         let task =
-            spawn_local(async move { connection::run(stream, &*handler, limits, active).await });
+            spawn_local(async move { connection::run(stream, &responder, limits, active).await });
+        own_task.get_or_init(|| task.abort_handle());
         open.push((last_active, task));
         // Requests that queued up while the process was paused are served before further accepts
         // can evict their connections.

@@ -104,3 +104,23 @@ fn a_client_that_sends_all_of_an_oversized_body_can_read_the_limit() {
     let request = format!("POST / HTTP/1.0\r\nContent-Length: 99999\r\n\r\n{}", "x".repeat(99_999));
     assert!(until_closed(send(address, &request)).ends_with("exceeds the limit of 4 bytes\n"));
 }
+
+#[test]
+fn large_bodies_share_a_limit_and_one_that_stalls_gives_way() {
+    let limits = Limits { body_bytes_max: 50_000, bodies_bytes_max: 50_000, ..Limits::default() };
+    let address = start(limits);
+    let post = |sent: usize| {
+        let head = "POST / HTTP/1.0\r\nContent-Length: 50000\r\n\r\n";
+        send(address, &format!("{head}{}", "x".repeat(sent)))
+    };
+    let (ended, responses) = std::sync::mpsc::channel();
+    for stalled in [post(30_000), post(30_000)] {
+        let ended = ended.clone();
+        std::thread::spawn(move || drop(ended.send(until_closed(stalled))));
+    }
+    // One of the two has the memory, and loses it to the other.
+    assert!(responses.recv().unwrap().contains(" 408 "));
+    assert_serves(address);
+    assert!(until_closed(post(50_000)).ends_with("/ 50000"));
+    assert!(responses.recv().unwrap().contains(" 408 "));
+}

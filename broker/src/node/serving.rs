@@ -43,6 +43,7 @@ fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
         frame_bytes_max: limits.frame_bytes_max,
         request_bytes_max: limits.request_memory_bytes,
         request_overhead_bytes: REQUEST_OVERHEAD_BYTES,
+        login_bytes_max: memory.login_bytes_max(),
         in_flight_max: limits.connection_requests_max,
         unsent_bytes_max: limits.connection_unsent_bytes_max,
         // The other half is for the minimal responses that fetches get above this limit.

@@ -7,6 +7,11 @@ use crate::oauth::TokenError;
 pub trait Exchange: Send {
     /// Evaluates the client's next message. `now_ms` is the wall clock.
     fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Failure>;
+
+    /// The bytes of unverified client input that are kept until the next step.
+    fn held_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// The server's response to a valid message.
@@ -58,6 +63,8 @@ pub enum Reason {
     WrongPassword,
     #[error("the authorization id differs from the user name")]
     AuthorizationId,
+    #[error("the first SCRAM message exceeds 4,096 bytes, or its nonce 512")]
+    TooLong,
     #[error("wrong SCRAM nonce")]
     Nonce,
     #[error("SCRAM channel binding is not supported")]

@@ -132,3 +132,18 @@ fn the_constant_time_comparison_rejects_a_difference_at_any_position_or_in_lengt
         assert_eq!(failure(password), failure("unrelated"), "{password:?}");
     }
 }
+
+#[test]
+fn scram_keeps_only_a_short_first_message() {
+    let first = |user: &str, nonce_bytes: usize, extension_bytes: usize| {
+        let (nonce, extension) = ("r".repeat(nonce_bytes), "x".repeat(extension_bytes));
+        let (mut server, message) =
+            (scram_server(), format!("n,,n={user},r={nonce},x={extension}"));
+        step(&mut server, message.as_bytes()).map(|_| server.held_bytes())
+    };
+    let held = first(&"=2C".repeat(1024), 512, 1).unwrap();
+    assert!((4096..16 << 10).contains(&held), "{held}");
+    assert_eq!(first("ada", 513, 1), Err(Reason::TooLong));
+    assert_eq!(first("ada", 20, 4096), Err(Reason::TooLong));
+    assert_eq!(first(&"a".repeat(4096), 20, 1), Err(Reason::TooLong));
+}

@@ -187,7 +187,6 @@ impl Account {
     }
 
     /// Bytes charged and not released.
-    #[cfg(test)]
     pub fn held(&self) -> usize {
         self.held.get()
     }

@@ -35,6 +35,8 @@ pub enum CloseReason {
     LoginTimeout,
     #[error("the SASL session expired, and the client did not re-authenticate")]
     SessionExpired,
+    #[error("the client had not logged in, and other logins needed its memory")]
+    LoginMemory,
 }
 
 impl CloseReason {
@@ -53,6 +55,7 @@ impl CloseReason {
             | CloseReason::Idle { .. }
             | CloseReason::SlowReader { .. }
             | CloseReason::LoginTimeout
+            | CloseReason::LoginMemory
             | CloseReason::Abandoned => false,
         }
     }
@@ -61,9 +64,10 @@ impl CloseReason {
     pub(crate) fn is_client_mistake(&self) -> bool {
         use CloseReason::{Authentication, Frame, Header, LoginTimeout, SessionExpired};
         matches!(self, Frame(_) | Header(_) | Authentication { .. } | LoginTimeout | SessionExpired)
+            || matches!(self, CloseReason::LoginMemory)
     }
 
-    pub(crate) const KINDS: usize = 13;
+    pub(crate) const KINDS: usize = 14;
     /// The names and help texts of the counters, in the order of [`CloseReason::kind`].
     pub(crate) const METRICS: [(&'static str, &'static str); Self::KINDS] = [
         ("closed_by_client", "Connections that the client closed"),
@@ -94,6 +98,10 @@ impl CloseReason {
             "closed_for_expired_session",
             "Connections closed for a request after their SASL session expired",
         ),
+        (
+            "closed_for_login_memory",
+            "Connections closed before their login because other logins needed the memory",
+        ),
     ];
 
     pub(crate) fn kind(&self) -> usize {
@@ -111,6 +119,7 @@ impl CloseReason {
             CloseReason::Authentication { .. } => 10,
             CloseReason::LoginTimeout => 11,
             CloseReason::SessionExpired => 12,
+            CloseReason::LoginMemory => 13,
         }
     }
 }

@@ -143,6 +143,7 @@ where
                     reading_done = reading.as_mut().poll(cx).is_ready();
                 }
                 self.queue_responses();
+                self.connection.gate.charge(|| self.held_bytes());
                 if let Poll::Ready(reason) = writing.as_mut().poll(cx) {
                     return Poll::Ready(End::Close(reason));
                 }
@@ -157,6 +158,12 @@ where
             Poll::Pending
         })
         .await
+    }
+
+    /// The memory that the client has caused this connection to hold.
+    fn held_bytes(&self) -> usize {
+        let Connection { deadlines, transport, .. } = &self.connection;
+        self.account.held() + deadlines.unsent.get() + transport.tls_bytes()
     }
 
     /// The shard to move to, once the connection is idle. Gives up a move that is not possible then.

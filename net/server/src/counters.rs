@@ -50,6 +50,8 @@ pub struct Counters {
     pub calls_in_flight: Count,
     /// Gauge: requests in memory, bounded by `request_bytes_max`; see `byte_budget`.
     pub request_bytes: Count,
+    /// Gauge: the memory of connections that have not logged in, bounded by `login_bytes_max`.
+    pub login_bytes: Count,
     /// Gauge: bytes of responses not yet written to a socket, bounded by `unsent_bytes_shard_max`
     /// plus one response per connection.
     pub unsent_bytes: Count,
@@ -121,6 +123,11 @@ impl Counters {
                 "request_bytes",
                 "Request bytes in memory, limited per shard by millrace.request.memory.bytes",
                 self.request_bytes.get(),
+            ),
+            (
+                "login_bytes",
+                "Memory of connections that have not logged in",
+                self.login_bytes.get(),
             ),
             ("unsent_bytes", "Response bytes not yet written to a socket", self.unsent_bytes.get()),
         ]

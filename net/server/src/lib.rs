@@ -27,6 +27,7 @@ mod linger;
 mod login_gate;
 mod moving_connection;
 mod options;
+mod pending_logins;
 mod read_buffer;
 mod request_queue;
 mod request_reader;

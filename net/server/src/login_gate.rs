@@ -1,8 +1,9 @@
 //! The login gate of one connection: the TLS handshake, then SASL, then the session's expiry.
 //!
 //! Invariants: until the client has logged in, the service sees only ApiVersions, frames have the
-//! login's size limits, and the login deadline runs. The gate handles a frame only when no request
-//! is running, and no later frame is split before it is done.
+//! login's size limits, the login deadline runs, and the connection's memory is charged to
+//! `pending_logins`. The gate handles a frame only when no request is running, and no later frame
+//! is split before it is done.
 
 use std::{
     cell::{Cell, RefCell},
@@ -28,6 +29,7 @@ use crate::{
     deadlines::ConnectionDeadlines,
     frame::FrameSplitter,
     identity::Identity,
+    pending_logins::PendingLogin,
     sasl_session::{self, AUTHENTICATE, Action, Attempt, HANDSHAKE},
     shard_state::ShardState,
 };
@@ -59,6 +61,8 @@ pub struct LoginGate {
     phase: Cell<Phase>,
     splitter: Cell<FrameSplitter>,
     attempt: RefCell<Option<Attempt>>,
+    /// Set from the start of the first login until it succeeds.
+    pending: RefCell<Option<PendingLogin>>,
 }
 
 impl LoginGate {
@@ -76,6 +80,7 @@ impl LoginGate {
             authenticator,
             splitter: Cell::new(shard.splitter),
             attempt: RefCell::default(),
+            pending: RefCell::default(),
         }
     }
 
@@ -102,6 +107,15 @@ impl LoginGate {
         self.splitter.get()
     }
 
+    /// Until the first login, charges the bytes that the connection `holds` outside the gate, and
+    /// the state of its SASL exchange.
+    pub fn charge(&self, holds: impl FnOnce() -> usize) {
+        if let Some(pending) = &*self.pending.borrow() {
+            let exchange = self.attempt.borrow().as_ref().map_or(0, |it| it.exchange.held_bytes());
+            pending.charge(holds() + exchange, &self.deadlines);
+        }
+    }
+
     /// Runs before the first read: starts the login deadline and completes the TLS handshake.
     pub async fn begin(&self, stream: &Stream) -> Result<(), CloseReason> {
         match &self.authenticator {
@@ -119,6 +133,7 @@ impl LoginGate {
     ) -> Result<(), CloseReason> {
         let limits = authenticator.limits();
         self.deadlines.login.set(Some(self.info.accepted + limits.timeout));
+        self.pending.replace(Some(PendingLogin::new(&self.shard.pending_logins, self.info.id)));
         let mut handshake = pin!(stream.handshake());
         let handshake = poll_fn(|cx| match self.shard.is_stopping() {
             true => Poll::Ready(Err(CloseReason::Stopped)),
@@ -148,6 +163,7 @@ impl LoginGate {
         match certificate.map(|certificate| authenticator.certificate_name(&certificate)) {
             None => {
                 self.deadlines.login.set(None);
+                self.pending.take();
                 self.phase.set(Phase::Open);
             }
             Some(Ok(name)) => {
@@ -229,6 +245,7 @@ impl LoginGate {
         self.shard.counters.authentications.add(1);
         self.info.set_identity(identity);
         self.deadlines.login.set(None);
+        self.pending.take();
         self.splitter.set(self.shard.splitter);
         let until =
             |lifetime: Duration| Phase::OpenUntil(Instant::now() + lifetime.min(SESSION_MAX));

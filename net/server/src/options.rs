@@ -11,6 +11,8 @@ pub struct Options {
     pub request_bytes_max: usize,
     /// The memory that a running request is charged beyond its bytes.
     pub request_overhead_bytes: usize,
+    /// Bytes that this shard's connections hold before their login; see `pending_logins`.
+    pub login_bytes_max: usize,
     /// Maximum concurrent requests per connection, among those that may overlap.
     pub in_flight_max: usize,
     /// A connection starts no further request while it has this many bytes of unsent responses.
@@ -45,6 +47,7 @@ impl Default for Options {
             frame_bytes_max: 100 << 20,
             request_bytes_max: 256 << 20,
             request_overhead_bytes: 0,
+            login_bytes_max: 64 << 20,
             in_flight_max: 64,
             unsent_bytes_max: 16 << 20,
             unsent_bytes_shard_max: 256 << 20,

@@ -18,6 +18,7 @@ use crate::{
     deadlines::{ConnectionDeadlines, Pressure, Timeouts},
     frame::FrameSplitter,
     options::Options,
+    pending_logins::PendingLogins,
     read_buffer::ReadPool,
     response_room::{ReadPace, ResponseRoom},
 };
@@ -31,6 +32,7 @@ pub struct ShardState {
     pub splitter: FrameSplitter,
     pub timeouts: Timeouts,
     pub budget: Rc<ByteBudget>,
+    pub pending_logins: Rc<PendingLogins>,
     pub pool: ReadPool,
     pub response_room: Rc<ResponseRoom>,
     pub counters: Arc<Counters>,
@@ -51,6 +53,7 @@ impl ShardState {
             splitter: FrameSplitter::new(options.frame_bytes_max),
             timeouts: Timeouts::new(&options),
             budget: Rc::new(ByteBudget::new(options.request_bytes_max, counters.clone())),
+            pending_logins: Rc::new(PendingLogins::new(options.login_bytes_max, counters.clone())),
             pool: ReadPool::within(options.request_bytes_max / 2),
             response_room: Rc::default(),
             counters,

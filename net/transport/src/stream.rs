@@ -56,6 +56,11 @@ impl Stream {
         }
     }
 
+    /// An upper estimate of the memory of the TLS session, while it is being established.
+    pub fn tls_bytes(&self) -> usize {
+        self.tls.as_ref().map_or(0, |tls| tls.held_bytes())
+    }
+
     /// Reads into the spare capacity of `buffer`; 0 is the end of the stream. No buffer is held
     /// while this is pending, because the wait is registered on the socket.
     pub fn poll_read(

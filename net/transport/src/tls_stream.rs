@@ -19,6 +19,10 @@ const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
 /// Plaintext that is encrypted for one write.
 const WRITE_BYTES_MAX: usize = 128 << 10;
+/// The memory of a session that has received nothing: its state and its first buffers.
+const SESSION_BYTES: usize = 12 << 10;
+/// rustls keeps at most a hello and a certificate message, each of up to 64 KiB.
+const KEPT_INPUT_BYTES_MAX: usize = 128 << 10;
 /// The content types that can start a handshake.
 const ALERT: u8 = 0x15;
 const HANDSHAKE: u8 = 0x16;
@@ -47,13 +51,25 @@ pub(crate) struct TlsSession {
     received: RefCell<Bytes>,
     /// Ciphertext that the socket has not taken yet.
     unsent: Cell<Vec<Bytes>>,
+    /// The ciphertext read so far, up to `KEPT_INPUT_BYTES_MAX`.
+    input_bytes: Cell<usize>,
 }
 
 impl TlsSession {
     pub fn new(mut connection: Connection, received: Bytes) -> Box<TlsSession> {
         connection.set_buffer_limit(None);
+        let input_bytes = Cell::new(received.len());
         let (connection, received) = (RefCell::new(Some(connection)), RefCell::new(received));
-        Box::new(TlsSession { connection, received, unsent: Cell::default() })
+        Box::new(TlsSession { connection, received, unsent: Cell::default(), input_bytes })
+    }
+
+    /// rustls does not report its memory. It may keep its input twice, as received and as parsed.
+    pub fn held_bytes(&self) -> usize {
+        SESSION_BYTES + 2 * self.input_bytes.get()
+    }
+
+    fn count_input(&self, bytes: usize) {
+        self.input_bytes.set((self.input_bytes.get() + bytes).min(KEPT_INPUT_BYTES_MAX));
     }
 
     pub async fn handshake(&self, socket: &TcpStream) -> Result<Option<Vec<u8>>, HandshakeError> {
@@ -70,6 +86,7 @@ impl TlsSession {
                 if socket.read(&mut buffer).await? == 0 {
                     return Err(HandshakeError::Closed);
                 }
+                self.count_input(buffer.len());
                 received = buffer.freeze();
             }
             if std::mem::take(&mut is_first) && ![ALERT, HANDSHAKE].contains(&received[0]) {
@@ -123,6 +140,7 @@ impl TlsSession {
                 if ready!(pin!(socket.read_into(&mut limited)).poll(cx))? == 0 {
                     return Poll::Ready(Ok(0));
                 }
+                self.count_input(ciphertext.len());
                 let mut input = &ciphertext[..];
                 if let Some(count) = decrypt(connection, &mut input, buffer)? {
                     *received = Bytes::copy_from_slice(input);

@@ -80,6 +80,7 @@ impl MemoryBudget {
             (MemoryShare::TailCache, _) => shard.tail_cache_bytes.get(),
             (MemoryShare::Requests, Some(network)) => network.request_bytes.get(),
             (MemoryShare::Responses, Some(network)) => network.unsent_bytes.get(),
+            (MemoryShare::Connections, Some(network)) => network.login_bytes.get(),
             _ => 0,
         });
         counted.sum::<u64>() as usize + self.reserved_bytes(share)

@@ -24,6 +24,10 @@ pub const PARTITION_BYTES: usize = 4 * KIB;
 pub const PRODUCER_STATE_BYTES: usize = 256;
 /// The memory of an idle connection.
 pub const CONNECTION_BYTES: usize = 2 * KIB;
+/// The same with a TLS session that holds most of a record.
+const TLS_CONNECTION_BYTES: usize = 24 * KIB;
+/// The most memory of a peer's or an HTTP client's connection before its login.
+const HANDSHAKE_BYTES: usize = 256 * KIB;
 
 impl MemoryBudget {
     /// Whether the node should give up speed to keep resident memory close to the bytes in use.
@@ -38,15 +42,20 @@ impl MemoryBudget {
 
     /// Lowers the defaults of `config` to this budget.
     pub fn fit_config(&self, config: &mut NodeConfig) {
-        config.lower_defaults(&self.key_limits());
+        let limits = self.key_limits(config);
+        config.lower_defaults(&limits);
     }
 
-    fn key_limits(&self) -> [(&'static str, usize); 9] {
+    fn key_limits(&self, config: &NodeConfig) -> [(&'static str, usize); 9] {
         let share = |share| self.shard_bytes(share);
         let producers = share(MemoryShare::ClientState) / PRODUCER_STATE_BYTES;
         let named_partitions =
             (self.per_shard_bytes() / PARTITION_BYTES).max(self.partitions_max());
-        let connections = self.bytes(MemoryShare::Connections) / CONNECTION_BYTES;
+        let mut protocols =
+            config.listeners.iter().filter_map(|it| config.values.security_protocol(&it.name));
+        let has_tls = protocols.any(|protocol| protocol.tls);
+        let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
+        let connections = self.bytes(MemoryShare::Connections) / connection_bytes;
         [
             // Unflushed batches take up to this much, and flushed ones half as much again.
             ("millrace.tail.cache.bytes", (share(MemoryShare::TailCache) / 2).max(MIB)),
@@ -67,7 +76,7 @@ impl MemoryBudget {
     pub fn warnings(&self, config: &NodeConfig) -> Vec<String> {
         let budget_mib = self.total_bytes() / MIB;
         let mut warnings = Vec::new();
-        for (name, fitting) in self.key_limits() {
+        for (name, fitting) in self.key_limits(config) {
             let configured = config.values.set_value(name).and_then(|it| it.trim().parse().ok());
             if let Some(configured) = configured.filter(|it: &usize| *it > fitting) {
                 warnings.push(format!(
@@ -102,6 +111,36 @@ impl MemoryBudget {
     /// The largest request that is decoded into structures, which take up to eight times its size.
     pub fn decoded_request_bytes_max(&self) -> usize {
         (self.per_shard_bytes() / 32).max(2 * MIB)
+    }
+
+    /// The most array elements in a decoded request. Each may cost a result in the response.
+    pub fn request_elements_max(&self) -> usize {
+        (self.per_shard_bytes() / (2 * KIB)).max(self.partitions_max()).max(20_000)
+    }
+
+    /// The size at which a response that repeats stored state, as DescribeConfigs does, is cut off.
+    pub fn listing_bytes_max(&self) -> usize {
+        (self.per_shard_bytes() / 8).clamp(8 * MIB, 256 * MIB)
+    }
+
+    /// The bytes that a shard's client connections may hold before their login.
+    pub fn login_bytes_max(&self) -> usize {
+        (self.shard_bytes(MemoryShare::Connections) / 2).max(2 * MIB)
+    }
+
+    /// How many peers may be in their handshake on a shard, at most `default`.
+    pub fn peer_handshakes_max(&self, default: usize) -> usize {
+        default.min((self.shard_bytes(MemoryShare::Peers) / HANDSHAKE_BYTES).max(16))
+    }
+
+    /// How many connections an HTTP port may have, at most `default`.
+    pub fn http_connections_max(&self, default: usize) -> usize {
+        default.min((self.bytes(MemoryShare::Connections) / HANDSHAKE_BYTES).max(32))
+    }
+
+    /// The bytes of request bodies that an HTTP port may hold, at most `default`.
+    pub fn http_bodies_bytes_max(&self, default: usize) -> usize {
+        default.min(self.bytes(MemoryShare::Requests) / 4)
     }
 
     /// The bytes of flushed Raft entries that a shard keeps for replicas outside the ISR.
@@ -154,6 +193,15 @@ mod tests {
             assert_eq!(config.limits.request_memory_bytes / MIB, 5);
             assert_eq!(config.node_partitions_max, Some(10_485));
         }
+    }
+
+    #[test]
+    fn a_small_budget_has_room_for_fewer_connections_with_tls() {
+        let connections_max = |protocol: &str| {
+            let text = format!("millrace.memory.bytes=268435456\nlisteners={protocol}://:9092");
+            fitted(&text, 1).1.limits.connections_max
+        };
+        assert_eq!([connections_max("PLAINTEXT"), connections_max("SSL")], [5_242, 1_000]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub enum MemoryShare {
     Requests,
     /// Fetch responses under construction, and all unsent responses.
     Responses,
-    /// Responses under construction whose size follows the cluster's, such as Metadata.
+    /// Other responses under construction, and the cache of Metadata responses.
     Listings,
     /// Messages queued for other nodes.
     Peers,

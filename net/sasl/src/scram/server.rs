@@ -13,6 +13,12 @@ use super::keys::{Credential, Hash, ITERATIONS_MIN, xor};
 use crate::random::{random_bytes, random_text};
 use crate::{Exchange, Failure, Login, Reason, Step};
 
+/// The first message is kept until the proof. This fits the longest user name with every
+/// character escaped.
+const FIRST_MESSAGE_BYTES_MAX: usize = 4096;
+/// The nonce is kept four times. Clients send a few dozen characters.
+const NONCE_BYTES_MAX: usize = 512;
+
 static DECOY_KEY: LazyLock<[u8; 32]> = LazyLock::new(random_bytes);
 
 /// A user or delegation token that can log in.
@@ -52,6 +58,9 @@ impl Server {
     }
 
     fn challenge(&mut self, message: &str, lookup: Lookup) -> Result<Step, Failure> {
+        if message.len() > FIRST_MESSAGE_BYTES_MAX {
+            return Err(Reason::TooLong.into());
+        }
         let [binding, authorization, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
             return Err(Reason::Malformed.into());
         };
@@ -63,6 +72,9 @@ impl Server {
         let mut attributes = bare.split(',');
         let user = unescape(attribute(attributes.next(), "n=")?)?;
         let client_nonce = attribute(attributes.next(), "r=")?;
+        if client_nonce.len() > NONCE_BYTES_MAX {
+            return Err(Reason::TooLong.of_user(&user));
+        }
         let is_token = attributes.any(|extension| extension.eq_ignore_ascii_case("tokenauth=true"));
         if !authorization.is_empty() && unescape(attribute(Some(authorization), "a=")?)? != user {
             return Err(Reason::AuthorizationId.of_user(&user));
@@ -128,6 +140,12 @@ impl Exchange for Server {
             }
             State::Finished => Err(Reason::Finished.into()),
         }
+    }
+
+    fn held_bytes(&self) -> usize {
+        let State::Final(state) = &self.state else { return 0 };
+        let Challenged { user, gs2_header, client_nonce, nonce, transcript, .. } = &**state;
+        [user, gs2_header, client_nonce, nonce, transcript].map(String::capacity).iter().sum()
     }
 }
 

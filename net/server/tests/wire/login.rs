@@ -343,3 +343,38 @@ fn a_session_expires_after_a_move_too() {
         assert_eq!(to.counters.closed(&CloseReason::SessionExpired), 1);
     });
 }
+
+#[test]
+fn stalled_logins_share_a_limit_and_make_room_for_one_that_completes() {
+    const LIMIT: usize = 256 << 10;
+    const STALLED: u64 = 20;
+    // 40,000 bytes of a frame, and two full records of a TLS ClientHello of 60,000 bytes.
+    let partial_frame = [&60_000u32.to_be_bytes()[..], &[0, 18], &[0; 40_000]].concat();
+    let record = [0x16, 3, 1, 0x40, 0];
+    let partial_hello =
+        [&record[..], &[1, 0, 0xea, 0x60], &[0; 16_380], &record, &[0; 16_384]].concat();
+    block_on(async {
+        for (tls, stall) in [(None, partial_frame), (Some(stores()), partial_hello)] {
+            let (fixture, users) = open(|users, options| {
+                (users.tls, users.limits.frame_bytes_max) = (tls, 64 << 10);
+                options.login_bytes_max = LIMIT;
+            });
+            let mut stalled = Vec::new();
+            for _ in 0..STALLED {
+                let client = fixture.client().await;
+                client.send_raw(&stall).await;
+                stalled.push(client);
+            }
+            let closed = || fixture.counters.closed(&CloseReason::LoginMemory);
+            until("most are closed", || closed() >= STALLED - 6).await;
+            assert!(fixture.counters.login_bytes.get() <= LIMIT as u64);
+            let mut client = fixture.client().await;
+            if let Some(tls) = &users.tls {
+                client.start_tls(tls.client().unwrap()).await;
+            }
+            assert_eq!(log_in(&mut client, "\0ada\0right").await, ErrorCode::None);
+            drop(stalled);
+            until("nothing is charged", || fixture.counters.login_bytes.get() == 0).await;
+        }
+    });
+}
