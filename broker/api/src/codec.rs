@@ -41,6 +41,25 @@ where
     })
 }
 
+/// Like [`serve`], for a response whose size follows stored state.
+pub fn serve_listing<R, Fut>(
+    ctx: RequestContext,
+    body: Bytes,
+    permit: MemoryPermit,
+    handle: impl FnOnce(RequestContext, R) -> Fut,
+    throttle: ThrottleField<R::Response>,
+) -> impl Future<Output = Reply>
+where
+    R: Rejectable<Response: Send + 'static> + Send + 'static,
+    Fut: Future<Output = R::Response>,
+{
+    let handle = move |ctx: RequestContext, request: R| async move {
+        ctx.reserve_listing().await;
+        handle(ctx, request).await
+    };
+    serve::<R, _>(ctx, body, permit, handle, throttle)
+}
+
 /// Like [`serve`], for requests that may wait as long as a rebalance. The handler also gets the
 /// request's memory permit, and releases it once it has dropped the request.
 pub fn serve_deferred<R, Fut>(
@@ -69,8 +88,8 @@ pub fn subject_of(request: &impl Rejectable) -> String {
     excerpt(request.subject()).to_owned()
 }
 
-/// Request bytes that the decoder ignores are freed immediately instead of being held until the
-/// response.
+/// Decodes a request, and waits for the memory of its results, which `ctx` then holds. Request bytes
+/// that the decoder ignores are freed immediately instead of being held until the response.
 pub async fn decode<R: ApiRequest + Send + 'static>(
     ctx: &mut RequestContext,
     body: Bytes,
@@ -79,23 +98,27 @@ pub async fn decode<R: ApiRequest + Send + 'static>(
     let (received, version) = (body.len(), ctx.version());
     let mut bytes_max = usize::MAX;
     if received > INLINE_BYTES_MAX {
-        bytes_max = ctx.node().memory.decoded_request_bytes_max();
+        bytes_max = ctx.memory().decoded_request_bytes_max();
         permit.grow(received.min(bytes_max) * (DECODED_RATIO_MAX - 1));
     }
-    let decode = move || -> Result<(usize, R), String> {
-        let body = guard::check(R::API as i16, version, body).map_err(|e| e.to_string())?;
+    let elements_max = ctx.memory().request_elements_max();
+    let decode = move || -> Result<(usize, usize, R), String> {
+        let checked = guard::check_within(R::API as i16, version, body, elements_max);
+        let guard::Checked { body, elements } = checked.map_err(|e| e.to_string())?;
         if body.len() > bytes_max {
             let bytes = body.len();
             return Err(format!("it has {bytes} bytes; millrace.memory.bytes allows {bytes_max}"));
         }
-        Ok((body.len(), R::decode_body(body, version).map_err(|e| e.to_string())?))
+        Ok((body.len(), elements, R::decode_body(body, version).map_err(|e| e.to_string())?))
     };
     let decoded = if received > INLINE_BYTES_MAX { compute(decode).await } else { decode() };
-    let (kept, request) = decoded.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
+    let (kept, elements, request) =
+        decoded.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
     if kept < received {
         ctx.header.detach();
         permit.shrink(if kept > INLINE_BYTES_MAX { kept * DECODED_RATIO_MAX } else { kept });
     }
+    ctx.reserve_results(elements, kept, permit).await;
     Ok(request)
 }
 

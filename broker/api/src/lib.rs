@@ -13,6 +13,7 @@ pub mod node_stats;
 mod quota_state;
 mod rejections;
 mod request_context;
+mod response_memory;
 mod service;
 mod shard;
 mod stale_clients;

@@ -13,7 +13,7 @@ use server::{
     ConnectionInfo, MovingConnection, Pipelining, Reply, Request, RunningServer, Server, Service,
 };
 
-use crate::fetch::response_budget::listing_delay;
+use crate::fetch::response_budget::unsent_delay;
 use crate::request_context::RequestContext;
 use crate::shard::ApiShard;
 use crate::{connection_moves, rejections, table, unsupported};
@@ -105,7 +105,10 @@ impl Service for KafkaService {
             peer = %ctx.connection.peer,
             "received a request"
         );
-        if let Some(delay) = listing_delay(&self.shard, ctx.header.api_key) {
+        // A small request for these may get a large response without taking a listing's slot.
+        if matches!(table::APIS[row].key, ApiKey::Metadata | ApiKey::DescribeConfigs)
+            && let Some(delay) = unsent_delay(&self.shard)
+        {
             delay.await;
         }
         let api = table::APIS[row].name;

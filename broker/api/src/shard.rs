@@ -11,7 +11,6 @@ use coordinator_runtime::GroupShard;
 use metadata::{Image, ImageDelta};
 use replica::{ImageSubscriber, ReplicaShard};
 use runtime::shards::ShardId;
-use runtime::sync::Semaphore;
 use server::RunningServer;
 use share::ShareShard;
 
@@ -22,12 +21,10 @@ use crate::handlers::AutoCreations;
 use crate::metadata_cache::MetadataCache;
 use crate::quota_state::QuotaState;
 use crate::rejections::RejectionLimiter;
+use crate::response_memory::ResponseMemory;
 use crate::table::APIS;
 use crate::topic_rights::TopicRights;
 use crate::unsupported::UnsupportedLog;
-
-/// The listings of ACLs, quotas and the like that a shard builds at a time.
-const LISTINGS_MAX: usize = 2;
 
 /// The state that the handlers of a shard share between requests.
 pub struct ApiShard {
@@ -61,7 +58,7 @@ pub struct ApiShard {
     pub(crate) response_bytes_reserved: Cell<usize>,
     pub(crate) topic_rights: TopicRights,
     pub(crate) metadata_cache: MetadataCache,
-    pub(crate) listings: Semaphore,
+    pub(crate) response_memory: ResponseMemory,
     pub(crate) auto_creations: AutoCreations,
     pub(crate) quotas: QuotaState,
     pub(crate) move_policy: MovePolicy,
@@ -94,7 +91,7 @@ impl ApiShard {
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             metadata_cache: MetadataCache::default(),
-            listings: Semaphore::new(LISTINGS_MAX),
+            response_memory: ResponseMemory::new(&replicas.node.memory, APIS.len()),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),
             move_policy: MovePolicy::default(),

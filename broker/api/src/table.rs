@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `decoded` | `(ctx, request) -> response` |
 //! | `deferred` | `(ctx, request, permit) -> response`; drops the permit before a long wait |
-//! | `listing` | like `decoded`, for a response that grows with the metadata; few are built at once |
+//! | `listing` | like `decoded`, for a response that grows with stored state; few are built at once |
 //! | `unthrottled` | like `decoded`, for a response without `throttle_time_ms` |
 //! | `raw`, `raw_boxed` | `(ctx, bytes[, permit]) -> Reply`; `raw` does not allocate its future |
 
@@ -18,9 +18,9 @@ use bytes::Bytes;
 use protocol::ApiKey;
 use server::{MemoryPermit, Reply};
 
-use crate::codec::{serve, serve_deferred};
+use crate::codec::{serve, serve_deferred, serve_listing};
 use crate::handlers::*;
-use crate::request_context::{RequestContext, listing_permit};
+use crate::request_context::RequestContext;
 
 /// One row of the table.
 pub struct Api {
@@ -41,10 +41,7 @@ macro_rules! call {
         serve($ctx, $body, $permit, $handler, |response| Some(&mut response.throttle_time_ms))
     };
     (listing, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
-        Box::pin(async move {
-            let _building = listing_permit(&$ctx).await;
-            call!(decoded, $handler, $ctx, $body, $permit).await
-        })
+        serve_listing($ctx, $body, $permit, $handler, |it| Some(&mut it.throttle_time_ms))
     };
     (deferred, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
         serve_deferred($ctx, $body, $permit, $handler, |it| Some(&mut it.throttle_time_ms))
@@ -86,8 +83,8 @@ api_table! {
     Heartbeat => decoded(groups::heartbeat::handle),
     LeaveGroup => decoded(groups::leave_group::handle),
     SyncGroup => deferred(groups::sync_group::handle),
-    DescribeGroups => decoded(groups::describe_groups::handle),
-    ListGroups => decoded(groups::list_groups::handle),
+    DescribeGroups => listing(groups::describe_groups::handle),
+    ListGroups => listing(groups::list_groups::handle),
     ApiVersions => decoded(api_versions::handle),
     CreateTopics => decoded(topics::create_topics::handle),
     DeleteTopics => decoded(topics::delete_topics::handle),
@@ -102,17 +99,17 @@ api_table! {
     DescribeAcls => listing(access::acls::describe),
     CreateAcls => decoded(access::acls::create),
     DeleteAcls => decoded(access::acls::delete),
-    DescribeConfigs => decoded(configs::describe_configs::handle),
+    DescribeConfigs => raw_boxed(configs::describe_configs::handle),
     AlterConfigs => decoded(configs::alter_configs::replace),
     AlterReplicaLogDirs => decoded(alter_replica_log_dirs::handle),
-    DescribeLogDirs => decoded(describe_log_dirs::handle),
+    DescribeLogDirs => listing(describe_log_dirs::handle),
     CreatePartitions => decoded(topics::create_partitions::handle),
     CreateDelegationToken => decoded(access::tokens::create),
     RenewDelegationToken => decoded(access::tokens::renew),
     ExpireDelegationToken => decoded(access::tokens::expire),
     DescribeDelegationToken => listing(access::tokens::describe),
     DeleteGroups => decoded(groups::delete_groups::handle),
-    ElectLeaders => decoded(elect_leaders::handle),
+    ElectLeaders => listing(elect_leaders::handle),
     IncrementalAlterConfigs => decoded(configs::alter_configs::change),
     AlterPartitionReassignments => decoded(topics::alter_reassignments::handle),
     ListPartitionReassignments => listing(topics::list_reassignments::handle),
@@ -124,25 +121,25 @@ api_table! {
     DescribeQuorum => unthrottled(describe_quorum::handle),
     UpdateFeatures => decoded(update_features::handle),
     DescribeCluster => decoded(describe_cluster::handle),
-    DescribeProducers => decoded(describe_producers::handle),
+    DescribeProducers => listing(describe_producers::handle),
     UnregisterBroker => decoded(unregister_broker::handle),
-    DescribeTransactions => decoded(transactions::describe_transactions::handle),
-    ListTransactions => decoded(transactions::list_transactions::handle),
+    DescribeTransactions => listing(transactions::describe_transactions::handle),
+    ListTransactions => listing(transactions::list_transactions::handle),
     ConsumerGroupHeartbeat => decoded(groups::modern::consumer::heartbeat),
-    ConsumerGroupDescribe => decoded(groups::modern::consumer::describe),
+    ConsumerGroupDescribe => listing(groups::modern::consumer::describe),
     GetTelemetrySubscriptions => decoded(self::telemetry::subscriptions),
     PushTelemetry => decoded(self::telemetry::push),
     ListConfigResources => listing(configs::list_config_resources::handle),
-    DescribeTopicPartitions => decoded(describe_topic_partitions::handle),
+    DescribeTopicPartitions => listing(describe_topic_partitions::handle),
     ShareGroupHeartbeat => decoded(groups::modern::share::heartbeat),
-    ShareGroupDescribe => decoded(groups::modern::share::describe),
+    ShareGroupDescribe => listing(groups::modern::share::describe),
     ShareFetch => raw_boxed(self::share::fetch::handle),
     ShareAcknowledge => decoded(self::share::acknowledge::handle),
     AddRaftVoter => decoded(raft_voters::add),
     RemoveRaftVoter => decoded(raft_voters::remove),
     StreamsGroupHeartbeat => decoded(groups::modern::streams_heartbeat::handle),
-    StreamsGroupDescribe => decoded(groups::modern::streams_describe::handle),
-    DescribeShareGroupOffsets => decoded(self::share::describe_offsets::handle),
+    StreamsGroupDescribe => listing(groups::modern::streams_describe::handle),
+    DescribeShareGroupOffsets => listing(self::share::describe_offsets::handle),
     AlterShareGroupOffsets => decoded(self::share::alter_offsets::handle),
     DeleteShareGroupOffsets => decoded(self::share::delete_offsets::handle),
 }

@@ -14,6 +14,7 @@ pub mod api_versions;
 pub mod balancing;
 pub mod codec;
 pub mod copy;
+pub mod describe_configs_response;
 pub mod fetch;
 pub mod guard;
 pub mod health;

@@ -15,7 +15,6 @@ use std::rc::Rc;
 
 use context::MemoryShare;
 use futures_util::future::{Either, select};
-use protocol::ApiKey;
 use server::{ReadPace, ResponseRoom, RunningServer};
 
 use crate::shard::ApiShard;
@@ -29,19 +28,6 @@ const MINIMAL_RESPONSES_MIN: usize = 128;
 
 /// The shards that read for one response may together reserve the free budget divided by this.
 const MULTI_SHARD_DIVISOR: usize = 4;
-
-/// The requests, besides fetches, whose responses grow with the cluster and not with the request.
-const LISTINGS: [ApiKey; 9] = [
-    ApiKey::Metadata,
-    ApiKey::DescribeTopicPartitions,
-    ApiKey::DescribeConfigs,
-    ApiKey::DescribeLogDirs,
-    ApiKey::DescribeGroups,
-    ApiKey::ConsumerGroupDescribe,
-    ApiKey::DescribeAcls,
-    ApiKey::ListGroups,
-    ApiKey::ListTransactions,
-];
 
 /// The budget reserved for one response while it is read and built. Released on drop, just before
 /// the response starts to count as unsent.
@@ -128,12 +114,9 @@ pub async fn wait_for_room(
 
 /// The wait of a request whose response may be large, if it must wait. The threshold is above that
 /// of fetches, so slow consumers do not keep other clients from getting metadata.
-pub fn listing_delay(
-    shard: &Rc<ApiShard>,
-    api_key: i16,
-) -> Option<impl Future<Output = ()> + use<>> {
+pub fn unsent_delay(shard: &Rc<ApiShard>) -> Option<impl Future<Output = ()> + use<>> {
     let has_room = |shard: &ApiShard| unsent_bytes(shard) <= share_bytes(shard) / 2 * 3;
-    if has_room(shard) || !LISTINGS.iter().any(|api| *api as i16 == api_key) {
+    if has_room(shard) {
         return None;
     }
     shard.metrics.response_memory_waits.add(1);

@@ -16,6 +16,7 @@ mod monitoring;
 mod partitions;
 mod quotas;
 mod request;
+mod response_memory;
 mod routing;
 mod share_group;
 mod telemetry;
@@ -37,7 +38,7 @@ pub use security::{Operation, Resource};
 pub use share_group::ShareGroup;
 pub use tokens::TokenStore;
 pub use topic::{AuthorizedTopic, PartitionState};
+pub use topic_list::TopicList;
 #[cfg(test)]
 pub(crate) use topic_list::decoded_topics;
-pub use topic_list::{TopicList, listing_permit};
 pub use transaction::Transaction;

@@ -14,6 +14,7 @@ use server::ConnectionInfo;
 
 use super::{Authorized, Denied};
 use crate::handlers::AutoCreations;
+use crate::response_memory::ResponsePermits;
 use crate::shard::ApiShard;
 use crate::table::APIS;
 use crate::topic_rights::Key;
@@ -33,6 +34,8 @@ pub struct RequestContext {
     pub header: RequestHeader,
     /// When the request's last byte was read.
     pub received: Instant,
+    /// The memory of the response; set once the request is decoded.
+    pub(super) response_permits: Option<Rc<ResponsePermits>>,
 }
 
 impl RequestContext {
@@ -45,7 +48,15 @@ impl RequestContext {
         header: RequestHeader,
         received: Instant,
     ) -> RequestContext {
-        RequestContext { shard, row, connection, identity, header, received }
+        RequestContext {
+            shard,
+            row,
+            connection,
+            identity,
+            header,
+            received,
+            response_permits: None,
+        }
     }
 
     /// Version of the request.

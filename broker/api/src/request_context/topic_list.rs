@@ -11,7 +11,6 @@ use bytes::Bytes;
 use metadata::{ClientListener, Image, NodeId, Topic};
 use protocol::metadata_response::{OPERATIONS_OMITTED, PartitionEntry, TopicHead, TopicWriter};
 use protocol::{ErrorCode, Uuid};
-use runtime::sync::Permit;
 use runtime::task::yield_if_slice_used;
 use security::{Operation, OperationSet, Resource, ResourceType};
 
@@ -26,11 +25,6 @@ const LISTENER_NOT_FOUND_FROM: i16 = 6;
 const CACHED_PARTITIONS_MIN: usize = 32;
 /// Fewer cached bytes are copied, which is cheaper than another segment to write.
 const ATTACHED_BYTES_MIN: usize = 768;
-
-/// Waits until the shard may build another response whose size follows the metadata.
-pub async fn listing_permit(ctx: &RequestContext) -> Permit {
-    ctx.shard.listings.acquire(1).await
-}
 
 /// A list under construction.
 pub struct TopicList<'a> {

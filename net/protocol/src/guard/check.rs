@@ -41,17 +41,37 @@ pub enum GuardError {
 /// Cost: one pass. The body is copied only if it is not canonical or has many trailing bytes:
 /// decoded values share the body's memory and would keep all of it alive.
 pub fn check(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, GuardError> {
+    check_within(api_key, version, body, ELEMENTS_MAX).map(|checked| checked.body)
+}
+
+/// A body that is safe to decode.
+#[derive(Debug)]
+pub struct Checked {
+    pub body: Bytes,
+    /// The total number of its array elements.
+    pub elements: usize,
+}
+
+/// Like [`check`], with a limit on array elements that may be lower than the guard's own.
+pub fn check_within(
+    api_key: i16,
+    version: i16,
+    body: Bytes,
+    elements_max: usize,
+) -> Result<Checked, GuardError> {
     let unknown = GuardError::UnknownSchema { api_key, version };
     let schema = Schema::of_request(api_key, version).ok_or(unknown)?;
-    let elements_max = match ApiKey::try_from(api_key) {
+    let elements_max = elements_max.min(match ApiKey::try_from(api_key) {
         Ok(ApiKey::DescribeGroups | ApiKey::DeleteGroups) => GROUPS_MAX,
         _ => ELEMENTS_MAX,
-    };
+    });
     let outcome = Walker::new(&body, elements_max).walk(schema)?;
-    if outcome.canonical {
-        let has_large_tail = body.len() - outcome.bytes > IGNORED_BYTES_KEPT;
-        let body = body.slice(..outcome.bytes);
-        return Ok(if has_large_tail { Bytes::copy_from_slice(&body) } else { body });
-    }
-    Ok(Walker::rewriting(&body, elements_max).walk(schema)?.rewritten.into())
+    let body = if !outcome.canonical {
+        Walker::rewriting(&body, elements_max).walk(schema)?.rewritten.into()
+    } else if body.len() - outcome.bytes > IGNORED_BYTES_KEPT {
+        Bytes::copy_from_slice(&body[..outcome.bytes])
+    } else {
+        body.slice(..outcome.bytes)
+    };
+    Ok(Checked { body, elements: outcome.elements })
 }

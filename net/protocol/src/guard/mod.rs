@@ -20,6 +20,7 @@ mod schema;
 mod walker;
 
 pub use check::{
-    ELEMENTS_MAX, GROUPS_MAX, GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX, check,
+    Checked, ELEMENTS_MAX, GROUPS_MAX, GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX, check,
+    check_within,
 };
 pub use responses::{check_response, response_versions};

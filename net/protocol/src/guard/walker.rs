@@ -26,6 +26,8 @@ pub(super) struct Outcome {
     pub canonical: bool,
     /// The length that the schema covers; later bytes are ignored.
     pub bytes: usize,
+    /// Total elements of all arrays.
+    pub elements: usize,
     /// The canonical form; empty unless requested.
     pub rewritten: Vec<u8>,
 }
@@ -54,8 +56,8 @@ impl<'a> Walker<'a> {
             // The canonical form is a second copy of the body.
             self.reserve(self.body.len() + REWRITE_BYTES_MORE)?;
         }
-        let bytes = self.reader.position();
-        Ok(Outcome { canonical: self.canonical, bytes, rewritten: self.out.unwrap_or_default() })
+        let (canonical, bytes, elements) = (self.canonical, self.reader.position(), self.elements);
+        Ok(Outcome { canonical, bytes, elements, rewritten: self.out.unwrap_or_default() })
     }
 
     fn fields(&mut self, mut schema: Schema) -> Result<(), GuardError> {

@@ -3,54 +3,87 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use config::{ConfigEntry, ConfigSource, GroupOverrides};
-use context::LogLevels;
+use context::{LogLevels, MemoryShare};
 use metadata::{ConfigResource, Image};
+use protocol::describe_configs_response::ResultsWriter;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use protocol::{ErrorCode, StrBytes};
+use protocol::{EncodeError, ErrorCode, StrBytes};
+use runtime::task::yield_if_slice_used;
 use security::Roles;
+use server::{MemoryPermit, Reply};
 
 use super::api_error::ApiError;
 use super::{client_metrics, loggers, resource};
+use crate::codec::{decode, encoding_failed, respond};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
+use crate::rejections::{Rejectable, Rejections};
 use crate::request_context::{Monitoring, Operation, RequestContext};
 
-/// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
-/// for dozens of them. A long value counts as several.
+/// Maximum values that one request looks up. Ten request bytes can ask for dozens of them.
 const VALUES_MAX: usize = 1_000_000;
-const VALUE_BYTES: usize = 256;
 
 /// Handles a DescribeConfigs request.
-pub async fn handle(
-    ctx: RequestContext,
+pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    let request: DescribeConfigsRequest = match decode(&mut ctx, body, &mut permit).await {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
+    if !matches!(&request.resources[..], [only] if resource::is_known(only.resource_type)) {
+        ctx.reserve_listing().await;
+    }
+    if let Some(response) = describe_extension(&ctx, &request).await {
+        return respond::<DescribeConfigsRequest>(&ctx, "", response, |it| {
+            Some(&mut it.throttle_time_ms)
+        })
+        .await;
+    }
+    match write_results(&ctx, request).await {
+        Ok(results) => {
+            let throttle_time_ms = ctx.throttle_time_ms();
+            let frame = results.finish(ctx.header.correlation_id, throttle_time_ms);
+            ctx.throttled(Reply::segments(frame), throttle_time_ms)
+        }
+        Err(error) => encoding_failed(&error),
+    }
+}
+
+/// The response, if the request is for one of Millrace's own resource types.
+async fn describe_extension(
+    ctx: &RequestContext,
+    request: &DescribeConfigsRequest,
+) -> Option<DescribeConfigsResponse> {
+    let is_copy = |it: &DescribeConfigsResource| it.resource_type == protocol::copy::RESOURCE_TYPE;
+    match &request.resources[..] {
+        [link] if link.resource_type == protocol::link::RESOURCE_TYPE => {
+            Some(crate::handlers::links::describe(ctx, link).await)
+        }
+        [store] if store.resource_type == protocol::store::RESOURCE_TYPE => {
+            Some(crate::handlers::store::describe(ctx).await)
+        }
+        [role] if role.resource_type == Roles::RESOURCE_TYPE => Some(roles::describe(ctx, role)),
+        all if !all.is_empty() && all.iter().all(is_copy) => {
+            Some(crate::handlers::topic_copy::state::describe(ctx, request))
+        }
+        _ => None,
+    }
+}
+
+/// Encodes each result as soon as it exists, the denied ones last. Yields between resources, because
+/// tools request all topics at once.
+async fn write_results(
+    ctx: &RequestContext,
     mut request: DescribeConfigsRequest,
-) -> DescribeConfigsResponse {
-    if let [link] = &request.resources[..]
-        && link.resource_type == protocol::link::RESOURCE_TYPE
-    {
-        return crate::handlers::links::describe(&ctx, link).await;
-    }
-    if matches!(&request.resources[..], [it] if it.resource_type == protocol::store::RESOURCE_TYPE)
-    {
-        return crate::handlers::store::describe(&ctx).await;
-    }
-    if let [role] = &request.resources[..]
-        && role.resource_type == Roles::RESOURCE_TYPE
-    {
-        return roles::describe(&ctx, role);
-    }
-    let mut types = request.resources.iter().map(|it| it.resource_type).peekable();
-    if types.peek().is_some() && types.all(|it| it == protocol::copy::RESOURCE_TYPE) {
-        return crate::handlers::topic_copy::state::describe(&ctx, &request);
-    }
+) -> Result<ResultsWriter, EncodeError> {
     let (mut checked, mut denied) = (None, Vec::new());
     for requested in std::mem::take(&mut request.resources) {
-        runtime::task::yield_if_slice_used().await;
+        yield_if_slice_used().await;
         let guard = resource::guard(requested.resource_type, &requested.resource_name);
         match ctx.authorize(Operation::DescribeConfigs, guard, ()) {
             Ok(authorized) => {
@@ -66,62 +99,86 @@ pub async fn handle(
             ),
         }
     }
-    let mut response = match checked {
-        Some(checked) => {
-            let (view, levels) = (ctx.metadata(), Monitoring::of(&ctx).log_levels(&checked));
-            describe(view.image_for(&checked), levels, &request, VALUES_MAX).await
-        }
-        None => DescribeConfigsResponse::default(),
+    let (mut writer, mut rejections) = (ResultsWriter::new(ctx.version()), Rejections::of(ctx));
+    let mut counted = ctx.memory().reserve(MemoryShare::Listings, 0);
+    let mut write = |result: DescribeConfigsResult| -> Result<usize, EncodeError> {
+        writer.push(&result)?;
+        counted.resize(writer.bytes());
+        let single = DescribeConfigsResponse::default().with_results(vec![result]);
+        DescribeConfigsRequest::report(&single, "", &mut rejections);
+        Ok(writer.bytes())
     };
-    show_registry_address(&ctx, &mut response);
-    response.results.extend(denied);
-    response
+    if let Some(checked) = checked {
+        let (view, levels) = (ctx.metadata(), Monitoring::of(ctx).log_levels(&checked));
+        let mut describer = Describer::new(&request, VALUES_MAX);
+        for requested in &request.resources {
+            yield_if_slice_used().await;
+            let mut result = describer.describe(view.image_for(&checked), levels, requested);
+            show_registry_address(ctx, &mut result);
+            let (bytes, bytes_max) = (write(result)?, ctx.memory().listing_bytes_max());
+            if bytes > bytes_max {
+                describer.stop_at(bytes_max, "bytes");
+            }
+        }
+    }
+    for result in denied {
+        yield_if_slice_used().await;
+        write(result)?;
+    }
+    Ok(writer)
 }
 
 /// Reports the address that the schema registry has bound, by which the command line finds it. The
 /// configured port may be 0, or in use by another node.
-fn show_registry_address(ctx: &RequestContext, response: &mut DescribeConfigsResponse) {
+fn show_registry_address(ctx: &RequestContext, result: &mut DescribeConfigsResult) {
+    if result.resource_type != resource::BROKER {
+        return;
+    }
     let Some(bound) = ctx.node().registry_address.get().copied() else { return };
-    let brokers = response.results.iter_mut().filter(|it| it.resource_type == resource::BROKER);
-    let configs = brokers.flat_map(|result| &mut result.configs);
+    let configs = result.configs.iter_mut();
     for config in configs.filter(|config| *config.name == *"millrace.registry.listen") {
         let host = config.value.as_ref().and_then(|value| value.rsplit_once(':'));
         config.value = host.map(|(host, _)| format!("{host}:{}", bound.port()).into());
     }
 }
 
-/// Describes the requested resources in order, until `values_max` values have been looked up.
-/// Yields between resources, because tools request all topics at once.
-pub(super) async fn describe(
-    image: &Image,
-    levels: Option<&LogLevels>,
-    request: &DescribeConfigsRequest,
+/// Describes the resources of one request, until `values_max` values have been looked up.
+pub(super) struct Describer {
+    show: Show,
+    /// An error here is the result of all further resources.
+    state: Result<(), ApiError>,
+    values: usize,
     values_max: usize,
-) -> DescribeConfigsResponse {
-    let show =
-        Show { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    let types = check_types(request);
-    let (mut values, mut results) = (0, Vec::with_capacity(request.resources.len()));
-    for requested in &request.resources {
-        let entries = types.clone().and_then(|()| match values < values_max {
-            true => entries(image, levels, requested),
-            false => Err(ApiError::invalid_request(format!(
-                "A response is limited to about {values_max} values; request fewer resources."
-            ))),
-        });
-        values += entries.as_ref().map_or(0, Vec::len);
-        let result = show.resource(image, requested, entries);
-        values += result.configs.iter().map(weight).sum::<usize>();
-        results.push(result);
-        runtime::task::yield_if_slice_used().await;
-    }
-    DescribeConfigsResponse::default().with_results(results)
 }
 
-/// How many additional values a long value counts as.
-fn weight(config: &DescribeConfigsResourceResult) -> usize {
-    let bytes = config.value.as_ref().map_or(0, |value| value.len());
-    bytes * (1 + config.synonyms.len()) / VALUE_BYTES
+impl Describer {
+    pub(super) fn new(request: &DescribeConfigsRequest, values_max: usize) -> Describer {
+        let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
+        let show = Show { synonyms, documentation };
+        Describer { show, state: check_types(request), values: 0, values_max }
+    }
+
+    pub(super) fn describe(
+        &mut self,
+        image: &Image,
+        levels: Option<&LogLevels>,
+        requested: &DescribeConfigsResource,
+    ) -> DescribeConfigsResult {
+        let entries = self.state.clone().and_then(|()| entries(image, levels, requested));
+        self.values += entries.as_ref().map_or(0, Vec::len);
+        if self.values >= self.values_max {
+            self.stop_at(self.values_max, "values");
+        }
+        self.show.resource(image, requested, entries)
+    }
+
+    fn stop_at(&mut self, limit: usize, unit: &str) {
+        if self.state.is_ok() {
+            self.state = Err(ApiError::invalid_request(format!(
+                "A response is limited to about {limit} {unit}; request fewer resources."
+            )));
+        }
+    }
 }
 
 /// An unknown resource type fails the whole request.

@@ -15,7 +15,7 @@ use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest}
 use protocol::{ErrorCode, StrBytes};
 
 use super::alter_configs::{AlterResult, decide, incremental};
-use super::describe_configs::describe;
+use super::describe_configs::Describer;
 use super::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 
 const SET: i8 = 0;
@@ -287,10 +287,9 @@ fn described(
             .with_configuration_keys(keys.map(|keys| keys.iter().copied().map(text).collect()))
     });
     let request = DescribeConfigsRequest::default().with_resources(requested.collect());
-    let image = image.clone();
-    let response = async move { describe(&image, None, &request, values_max).await };
-    let results = runtime::block_on(response).results;
-    results.iter().map(|result| (result.error_code, result.configs.len())).collect()
+    let mut describer = Describer::new(&request, values_max);
+    let results = request.resources.iter().map(|it| describer.describe(image, None, it));
+    results.map(|result| (result.error_code, result.configs.len())).collect()
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! own shard. A duplicate group gets one result; otherwise a small request could cause an
 //! arbitrarily large response.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,13 +28,22 @@ const TOPIC_IDS_FROM: i16 = 10;
 /// First version with an error code for the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 
+/// With more bytes of metadata, a response for named partitions counts as a listing.
+const UNLISTED_METADATA_BYTES_MAX: usize = 32 << 10;
+
 /// Handles an OffsetFetch request.
 pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let metadata_bytes = Cell::new(0);
     if ctx.version() >= BATCHED_FROM {
+        if request.groups.len() > 1 {
+            ctx.reserve_listing().await;
+        }
         let mut seen = BTreeSet::new();
         let groups = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
-        let groups =
-            query_each(groups, |group| fetch_group(&ctx, group, request.require_stable)).await;
+        let groups = query_each(groups, |group| {
+            fetch_group(&ctx, group, request.require_stable, &metadata_bytes)
+        })
+        .await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
     let topics = request.topics.map(|topics| {
@@ -47,7 +57,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetF
     let requested = topics.clone();
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics);
-    let fetched = fetch_group(&ctx, group, request.require_stable).await;
+    let fetched = fetch_group(&ctx, group, request.require_stable, &metadata_bytes).await;
     as_single(ctx.version(), fetched, requested).await
 }
 
@@ -91,16 +101,21 @@ async fn as_single(
         .with_topics(collect_sliced(fetched.topics.into_iter().map(topic)).await)
 }
 
+/// `metadata_bytes` adds up the metadata of the partitions that the whole request names.
 async fn fetch_group(
     ctx: &RequestContext,
     request: OffsetFetchRequestGroup,
     require_stable: bool,
+    metadata_bytes: &Cell<usize>,
 ) -> OffsetFetchResponseGroup {
     let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
     let group = match ctx.group(Operation::Describe, &request.group_id) {
         Ok(group) => group,
         Err(denied) => return response.with_error_code(denied.code().code()),
     };
+    if request.topics.is_none() {
+        ctx.reserve_listing().await;
+    }
     let (by_id, view) = (ctx.version() >= TOPIC_IDS_FROM, ctx.metadata());
     let requested: Option<Vec<_>> = match request.topics {
         Some(topics) => {
@@ -124,6 +139,19 @@ async fn fetch_group(
     };
     if let Some(error) = fetched.error {
         return response.with_error_code(client_error(error).code().code());
+    }
+    if requested.is_some() {
+        // The coordinator's results share their metadata; the response has a copy for each repeat
+        // of a partition.
+        let offsets = fetched.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.1);
+        let bytes: usize = offsets.filter_map(|it| it.metadata.as_deref()).map(str::len).sum();
+        if metadata_bytes.get() + bytes > ctx.memory().listing_bytes_max() {
+            return response.with_error_code(ErrorCode::InvalidRequest.code());
+        }
+        metadata_bytes.set(metadata_bytes.get() + bytes);
+        if bytes > UNLISTED_METADATA_BYTES_MAX {
+            ctx.reserve_listing().await;
+        }
     }
     let mut fetched = fetched.topics.into_iter();
     let mut topics = Vec::new();
