@@ -7,12 +7,13 @@ use protocol::messages::alter_share_group_offsets_request::{
 };
 use protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use protocol::messages::*;
+use security::QuotaEntity;
 use tempfile::TempDir;
 
 use super::consumer::*;
 use crate::node::address::own_host;
 use crate::node::records::{create, write};
-use crate::node::requests::{alter_broker, delete_records, known, name, text};
+use crate::node::requests::{alter_broker, batch, delete_records, known, name, produce, text};
 use crate::node::segments::metric;
 use crate::node::{Node, eventually};
 
@@ -211,4 +212,30 @@ fn a_dead_letter_that_the_topic_rejects_is_dropped_without_its_neighbours() {
     let keys: Vec<_> = keys.map(|key| String::from_utf8_lossy(&key).into_owned()).collect();
     assert_eq!(keys.join(" "), "15 16 17 18 19 21 22 23 24");
     assert_eq!(metric(&http, "share_dead_letters_dropped_total"), 1.0);
+}
+
+#[test]
+fn a_quota_caps_a_share_fetch_and_leaves_nothing_for_new_connections() {
+    let (_data, node) = start();
+    let mut first = Consumer::new(node.connect(), "a");
+    assert_eq!(first.acquire(), [(0, 9, 1)]);
+    assert_eq!(first.acquire(), [(10, 19, 1)]);
+    let records = batch(3_700, None);
+    for _ in 0..5 {
+        assert_eq!(produce(&mut node.connect(), "t", 0..1, &records), [0]);
+    }
+    let mut second = Consumer::new(node.connect(), "b");
+    let entity = QuotaEntity::from_components([("user", Some("ANONYMOUS"))]).unwrap();
+    let quota = [("consumer_byte_rate", Some(1.0))];
+    node.client().access().alter_quotas(&entity, &quota).unwrap();
+    let bytes_and_throttle = |response: ShareFetchResponse| {
+        assert_eq!(known(response.error_code), ErrorCode::None);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let batches = partitions.flat_map(|partition| &partition.records.0);
+        (batches.map(|batch| batch.len()).sum::<usize>(), response.throttle_time_ms > 0)
+    };
+    assert_eq!(bytes_and_throttle(second.call()), (records.len(), true));
+    let mut third = Consumer::new(node.connect(), "c");
+    assert_eq!(bytes_and_throttle(third.call()), (0, true));
+    assert_eq!(first.acknowledge(&[(0, 19, ACCEPT)]), ErrorCode::None);
 }

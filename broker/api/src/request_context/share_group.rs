@@ -7,7 +7,7 @@ use config::ShareGroupConfig;
 use coordinator::{GroupError, Request, Response};
 use metadata::{FormatVersion, PartitionId, TopicId};
 use runtime::time::Instant;
-use security::{Operation, Resource};
+use security::{Operation, QuotaKind, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
@@ -89,8 +89,8 @@ impl ShareGroup<'_> {
         self.ctx.shard.share.acknowledge(member, parts).await
     }
 
-    /// Acquires records within `limits` and the shard's response budget. Waits until `deadline`, or
-    /// until the client disconnects.
+    /// Acquires records within `limits`, the client's quota and the shard's response budget. Waits
+    /// until `deadline`, or until the client disconnects. A client over its quota gets nothing.
     pub async fn fetch(
         &self,
         member: &Member,
@@ -99,9 +99,14 @@ impl ShareGroup<'_> {
         deadline: Instant,
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
         let (shard, connection) = (&self.ctx.shard, &self.ctx.connection);
+        // At least one byte, which gets the first batch.
+        let burst = self.ctx.burst(QuotaKind::ConsumerByteRate).map_or(usize::MAX, |it| it.max(1));
+        let bytes_max = limits.bytes_max.min(burst);
         let budgeted = async || {
-            wait_for_room(shard, connection.read_pace(), connection.gone()).await.then(|| {
-                let budget = response_budget(shard, limits.bytes_max, limits.bytes_max, 1);
+            let has_room = wait_for_room(shard, connection.read_pace(), connection.gone()).await;
+            // Checked after every wait, in which the client's other connections may use the quota.
+            (has_room && !self.ctx.is_over_quota(QuotaKind::ConsumerByteRate)).then(|| {
+                let budget = response_budget(shard, bytes_max, bytes_max, 1);
                 (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
             })
         };
