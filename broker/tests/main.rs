@@ -35,6 +35,7 @@ mod import;
 mod installation;
 mod isolation;
 mod large_requests;
+mod largest_requests;
 mod last_copies;
 mod limits;
 mod listeners;

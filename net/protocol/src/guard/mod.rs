@@ -24,3 +24,4 @@ pub use check::{
     check_within,
 };
 pub use responses::{check_response, response_versions};
+pub use schema::request_schema;

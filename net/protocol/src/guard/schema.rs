@@ -19,6 +19,11 @@ const EXTENDED: &[(i16, i16, i16, &str)] = &[
     (60, 2, 2, "b1b{10000:1}"),
 ];
 
+/// The fields of a request in the guard's notation, for tests that build bodies of every API.
+pub fn request_schema(api_key: i16, version: i16) -> Option<&'static [u8]> {
+    Schema::of_request(api_key, version).map(|schema| schema.0)
+}
+
 /// Fields in the notation above: a whole request, an element, or the rest of either.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schema(pub &'static [u8]);
