@@ -11,6 +11,7 @@ use server::{MemoryPermit, Reply};
 
 use crate::rejections::{Rejectable, Rejections, close};
 use crate::request_context::RequestContext;
+use crate::response_memory::CHARGED_BYTES_MIN;
 
 /// The largest body that a shard decodes or encodes itself, in about a millisecond.
 const INLINE_BYTES_MAX: usize = 128 << 10;
@@ -131,12 +132,17 @@ pub async fn respond<R: Rejectable<Response: Send + 'static>>(
 ) -> Reply {
     R::report(&response, subject, &mut Rejections::of(ctx));
     yield_if_slice_used().await;
+    let bytes = response.encoded_len(ctx.version()).unwrap_or(0);
+    if bytes > CHARGED_BYTES_MIN {
+        // The struct may share stored bytes, such as an assignment, that each frame copies.
+        ctx.reserve_listing().await;
+    }
     let mut throttle_time_ms = ctx.throttle_time_ms();
     if let Some(field) = throttle(&mut response) {
         throttle_time_ms = throttle_time_ms.max(*field);
         *field = throttle_time_ms;
     }
-    let frame = if response.encoded_len(ctx.version()).is_ok_and(|len| len > INLINE_BYTES_MAX) {
+    let frame = if bytes > INLINE_BYTES_MAX {
         let header = ctx.header.clone();
         compute(move || encode_response(&header, &response)).await
     } else {

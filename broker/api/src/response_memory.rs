@@ -6,7 +6,7 @@
 //!   requests take that from a pool. There is one pool per [`Class`], so that a slow administrative
 //!   request cannot delay a commit.
 //! - With stored state, whose size is known only afterwards. Such a listing takes one of the few
-//!   slots of its API.
+//!   slots of its API. So does any other large response, just before it is encoded.
 //!
 //! Invariants: a pool has given out at most its size, or serves one request. A request takes from
 //! its pool before it takes a slot, and holds both until its response counts as unsent. No holder
@@ -35,7 +35,7 @@ const LISTINGS_MAX: usize = 2;
 pub enum Class {
     /// Waits for other clients, so it must hold no pool. Its handler releases the permit first.
     LongPoll,
-    /// Keeps a member in its group or its progress stored. Never waits for slow readers.
+    /// Keeps a member in its group or its progress stored. Starts despite slow readers.
     Urgent,
     /// Needed to produce or consume.
     Client,

@@ -197,11 +197,12 @@ mod tests {
 
     #[test]
     fn a_small_budget_has_room_for_fewer_connections_with_tls() {
-        let connections_max = |protocol: &str| {
-            let text = format!("millrace.memory.bytes=268435456\nlisteners={protocol}://:9092");
+        let connections_max = |listeners: &str| {
+            let text = format!("millrace.memory.bytes=268435456\nlisteners={listeners}");
             fitted(&text, 1).1.limits.connections_max
         };
-        assert_eq!([connections_max("PLAINTEXT"), connections_max("SSL")], [5_242, 1_000]);
+        assert_eq!(connections_max("PLAINTEXT://:9092"), 5_242);
+        assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 1_000);
     }
 
     #[test]
