@@ -112,3 +112,12 @@ fn one_element_more_than_the_budget_allows_closes_the_connection() {
         .map(|count| is_served(&node, api, version, &layout.body(1, count, Names::Distinct)));
     assert_eq!(served, [true, false]);
 }
+
+#[test]
+fn the_manual_states_the_bounds_of_every_api() {
+    let page = include_str!("../../../docs/reference/request-costs.md");
+    let names: Vec<&str> = page.split([' ', ',']).collect();
+    for range in SUPPORTED {
+        assert!(names.contains(&format!("{:?}", range.api).as_str()), "{:?}", range.api);
+    }
+}
