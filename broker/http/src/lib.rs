@@ -14,6 +14,7 @@
 )]
 
 mod admission;
+mod bodies;
 mod broker;
 mod connection;
 mod in_process;
