@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +24,7 @@ use tokio_rustls::rustls::ServerConfig;
 use crate::Limits;
 use crate::bodies::{Bodies, BodyError, ConnectionTask};
 use crate::presence::watching;
+use crate::socket::Socket;
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
 /// they have sent everything, and would otherwise see a reset connection instead of the error.
@@ -83,7 +83,8 @@ pub(crate) async fn run(
     let Ok(mut address) = stream.peer_addr() else { return };
     address.set_ip(address.ip().to_canonical());
     let _ = stream.set_nodelay(true);
-    let Ok(socket) = stream.as_fd().try_clone_to_owned() else { return };
+    let socket = Socket::new(stream);
+    let stream = socket.clone();
     let mut peer = Peer { address, certificate: None };
     let Some(config) = responder.handler.tls() else {
         return serve_requests(stream, &socket, peer, responder, limits, last_active).await;
@@ -102,7 +103,7 @@ pub(crate) async fn run(
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    socket: &OwnedFd,
+    socket: &Socket,
     peer: Peer,
     responder: &Responder<impl Handler>,
     limits: Limits,

@@ -27,6 +27,7 @@ mod readiness;
 mod replica_health;
 mod routes;
 mod server;
+mod socket;
 mod workers;
 
 pub use admission::Admission;

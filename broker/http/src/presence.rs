@@ -1,14 +1,13 @@
 //! Lets blocking work find out that nobody waits for its result any more.
 
-use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::time::timeout;
 
 use crate::Request;
+use crate::socket::Socket;
 
 /// A client that only shuts down its sending side looks like one that has gone, so it is served if
 /// that takes less than this.
@@ -33,7 +32,7 @@ impl Presence {
 /// Awaits the response that `respond` makes, and meanwhile watches the socket. hyper does not read
 /// from a connection with a pending response if half-closed ones are allowed.
 pub(crate) async fn watching<F: Future>(
-    socket: &OwnedFd,
+    socket: &Socket,
     respond: impl FnOnce(Presence) -> F,
 ) -> F::Output {
     let alive = Arc::new(());
@@ -41,15 +40,10 @@ pub(crate) async fn watching<F: Future>(
     loop {
         match timeout(CHECK_INTERVAL, response.as_mut()).await {
             Ok(response) => return response,
-            Err(_) if is_closed(socket) => break,
+            Err(_) if socket.is_closed() => break,
             Err(_) => {}
         }
     }
     drop(alive);
     response.await
-}
-
-fn is_closed(socket: &OwnedFd) -> bool {
-    let now = Timespec { tv_sec: 0, tv_nsec: 0 };
-    poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&now)).is_ok_and(|ready| ready > 0)
 }
