@@ -85,7 +85,9 @@ fn a_schema_that_exhausts_the_workers_memory_fails_only_its_request() {
     let numbers = format!(r#"{{"default":[{}0]}}"#, "0,".repeat(490_000));
     let conditions = r#"{"if":"#.repeat(95) + &numbers + &"}".repeat(95);
     let (namespace, aliases) = ("n".repeat(1_990), vec!["a"; 245_000]);
-    let aliased = json!({"type": "fixed", "size": 1, "name": "a", "namespace": namespace, "aliases": aliases});
+    let aliased = json!({
+        "type": "fixed", "size": 1, "name": "a", "namespace": namespace, "aliases": aliases
+    });
     let messages: Vec<String> = (0..55_000).map(|n| format!("message m{n}{{}}")).collect();
     let package = format!("syntax='proto3';package {};{}", "p".repeat(1_980), messages.concat());
     let schemas = [("JSON", conditions), ("AVRO", aliased.to_string()), ("PROTOBUF", package)];
