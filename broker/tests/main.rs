@@ -36,6 +36,7 @@ mod installation;
 mod isolation;
 mod kept_strays;
 mod large_requests;
+mod largest_requests;
 mod last_copies;
 mod limits;
 mod listeners;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -22,6 +22,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Limits;
+use crate::bodies::{Bodies, BodyError, ConnectionTask};
+use crate::presence::watching;
+use crate::socket::Socket;
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
 /// they have sent everything, and would otherwise see a reset connection instead of the error.
@@ -36,7 +39,7 @@ pub struct Peer {
     pub certificate: Option<Arc<[u8]>>,
 }
 
-/// A request with its whole body, and its [`Peer`] among the extensions.
+/// A request with its whole body. Its extensions are its [`Peer`] and its `Presence`.
 pub type Request = hyper::Request<Bytes>;
 /// A response with its whole body.
 pub type Response = hyper::Response<Bytes>;
@@ -63,26 +66,35 @@ pub trait Handler: Send + 'static {
 /// When a connection was accepted or its last request head arrived.
 pub(crate) type LastActive = Rc<Cell<Instant>>;
 
+/// What serves the requests of one connection.
+pub(crate) struct Responder<H> {
+    pub(crate) handler: Rc<H>,
+    pub(crate) bodies: Rc<Bodies>,
+    pub(crate) task: ConnectionTask,
+}
+
 /// Serves requests until the client leaves, the connection fails or its deadline passes.
 pub(crate) async fn run(
     stream: TcpStream,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
     last_active: LastActive,
 ) {
     let Ok(mut address) = stream.peer_addr() else { return };
     address.set_ip(address.ip().to_canonical());
     let _ = stream.set_nodelay(true);
+    let socket = Socket::new(stream);
+    let stream = socket.clone();
     let mut peer = Peer { address, certificate: None };
-    let Some(config) = handler.tls() else {
-        return serve_requests(stream, peer, handler, limits, last_active).await;
+    let Some(config) = responder.handler.tls() else {
+        return serve_requests(stream, &socket, peer, responder, limits, last_active).await;
     };
     let deadline = last_active.get() + limits.connection_timeout;
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             peer.certificate = chain.first().map(|certificate| Arc::from(&certificate[..]));
-            serve_requests(stream, peer, handler, limits, last_active).await;
+            serve_requests(stream, &socket, peer, responder, limits, last_active).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
         Err(_) => {}
@@ -91,15 +103,20 @@ pub(crate) async fn run(
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    socket: &Socket,
     peer: Peer,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
     last_active: LastActive,
 ) {
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         last_active.set(Instant::now());
-        async move { Ok::<_, Infallible>(respond(request, handler, limits).await.map(Full::new)) }
+        let response = watching(socket, move |presence| {
+            request.extensions_mut().insert(presence);
+            respond(request, responder, limits)
+        });
+        async move { Ok::<_, Infallible>(response.await.map(Full::new)) }
     });
     let mut builder = http1::Builder::new();
     // Some probes shut down their sending side as soon as the request is out.
@@ -118,22 +135,34 @@ async fn serve_requests(
 
 async fn respond(
     request: hyper::Request<Incoming>,
-    handler: &impl Handler,
+    responder: &Responder<impl Handler>,
     limits: Limits,
 ) -> Response {
+    let Responder { handler, bodies, task } = responder;
     let (head, mut body) = request.into_parts();
-    let bytes_max = limits.body_bytes_max;
-    if body.size_hint().lower() <= bytes_max as u64 {
-        match Limited::new(&mut body, bytes_max).collect().await {
-            Ok(body) => return handler.respond(Request::from_parts(head, body.to_bytes())).await,
-            Err(error) if error.is::<LengthLimitError>() => {}
-            Err(_) => return handler.reject(StatusCode::BAD_REQUEST, "the body is incomplete"),
+    match bodies.read(&mut body).await {
+        Ok((body, _permit)) => {
+            let (head, body) = handler.respond(Request::from_parts(head, body)).await.into_parts();
+            let busy = "too many large responses are unsent; try again";
+            match bodies.track(body, task) {
+                Some(body) => Response::from_parts(head, body),
+                None => handler.reject(StatusCode::SERVICE_UNAVAILABLE, busy),
+            }
+        }
+        Err(BodyError::Incomplete) => {
+            handler.reject(StatusCode::BAD_REQUEST, "the body is incomplete")
+        }
+        Err(BodyError::TooSlow) => {
+            let message = "the body arrived too slowly while other requests waited for memory";
+            handler.reject(StatusCode::REQUEST_TIMEOUT, message)
+        }
+        Err(BodyError::TooLarge) => {
+            if !head.headers.contains_key(EXPECT) {
+                let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+                let _ = timeout(DISCARD_TIME_MAX, discard).await;
+            }
+            let message = format!("the body exceeds the limit of {} bytes", limits.body_bytes_max);
+            handler.reject(StatusCode::PAYLOAD_TOO_LARGE, &message)
         }
     }
-    if !head.headers.contains_key(EXPECT) {
-        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-        let _ = timeout(DISCARD_TIME_MAX, discard).await;
-    }
-    let message = format!("the body exceeds the limit of {bytes_max} bytes");
-    handler.reject(StatusCode::PAYLOAD_TOO_LARGE, &message)
 }

@@ -7,12 +7,13 @@ use protocol::messages::alter_share_group_offsets_request::{
 };
 use protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use protocol::messages::*;
+use security::QuotaEntity;
 use tempfile::TempDir;
 
 use super::consumer::*;
 use crate::node::address::own_host;
 use crate::node::records::{create, write};
-use crate::node::requests::{alter_broker, delete_records, known, name, text};
+use crate::node::requests::{alter_broker, batch, delete_records, known, name, produce, text};
 use crate::node::segments::metric;
 use crate::node::{Node, eventually};
 
@@ -236,4 +237,30 @@ fn an_oversized_dead_letter_keeps_its_key_and_is_no_tombstone() {
     let letters = dead_letters(&mut node.client(), 2).into_iter();
     let letters: Vec<_> = letters.map(|it| (it.key.unwrap(), it.value.unwrap().len())).collect();
     assert_eq!(letters, [(b"20".to_vec(), 0), (b"21".to_vec(), 0)]);
+}
+
+#[test]
+fn a_quota_caps_a_share_fetch_and_leaves_nothing_for_new_connections() {
+    let (_data, node) = start();
+    let mut first = Consumer::new(node.connect(), "a");
+    assert_eq!(first.acquire(), [(0, 9, 1)]);
+    assert_eq!(first.acquire(), [(10, 19, 1)]);
+    let records = batch(3_700, None);
+    for _ in 0..5 {
+        assert_eq!(produce(&mut node.connect(), "t", 0..1, &records), [0]);
+    }
+    let mut second = Consumer::new(node.connect(), "b");
+    let entity = QuotaEntity::from_components([("user", Some("ANONYMOUS"))]).unwrap();
+    let quota = [("consumer_byte_rate", Some(1.0))];
+    node.client().access().alter_quotas(&entity, &quota).unwrap();
+    let bytes_and_throttle = |response: ShareFetchResponse| {
+        assert_eq!(known(response.error_code), ErrorCode::None);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let batches = partitions.flat_map(|partition| &partition.records.0);
+        (batches.map(|batch| batch.len()).sum::<usize>(), response.throttle_time_ms > 0)
+    };
+    assert_eq!(bytes_and_throttle(second.call()), (records.len(), true));
+    let mut third = Consumer::new(node.connect(), "c");
+    assert_eq!(bytes_and_throttle(third.call()), (0, true));
+    assert_eq!(first.acknowledge(&[(0, 19, ACCEPT)]), ErrorCode::None);
 }
