@@ -1,19 +1,26 @@
 //! The node's receiver of client telemetry, on shard 0. Requests are rare enough for one shard.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use config::TelemetryConfig;
 use context::NodeContext;
 use metadata::{ConfigResource, Image};
-use telemetry::{Limits, Receiver, Subscriptions};
+use runtime::sync::Semaphore;
+use runtime::task::{compute, yield_if_slice_used};
+use telemetry::{Limits, Receiver, Rule, Subscriptions};
+
+type Configs = BTreeMap<String, String>;
 
 /// A receiver that follows the subscriptions in the metadata.
 pub struct ClientTelemetry {
-    receiver: Receiver,
-    /// The configs that the receiver's subscriptions were compiled from.
-    configs: Vec<BTreeMap<String, String>>,
-    /// The version of the last image that `configs` were compared with.
-    image_version: Option<u64>,
+    pub receiver: RefCell<Receiver>,
+    /// The result for the configs of each subscription; `None` if they exceed a limit.
+    rules: RefCell<BTreeMap<Configs, Option<Arc<Rule>>>>,
+    /// The version of the image whose subscriptions the receiver has.
+    image_version: Cell<Option<u64>>,
+    updating: Semaphore,
 }
 
 impl ClientTelemetry {
@@ -23,18 +30,43 @@ impl ClientTelemetry {
             TelemetryConfig::of(&node.config.values);
         let limits = Limits { payload_bytes_max, series_max };
         let receiver = Receiver::new(limits, node.metrics.client_series.clone());
-        ClientTelemetry { receiver, configs: Vec::new(), image_version: None }
+        ClientTelemetry {
+            receiver: RefCell::new(receiver),
+            rules: RefCell::default(),
+            image_version: Cell::new(None),
+            updating: Semaphore::new(1),
+        }
     }
 
-    /// The receiver, with the subscriptions of `image`.
-    pub fn receiver(&mut self, image: &Image) -> &mut Receiver {
-        if self.image_version.replace(image.version) != Some(image.version)
-            && !subscription_configs(image).eq(&self.configs)
-        {
-            self.configs = subscription_configs(image).cloned().collect();
-            self.receiver.subscriptions = Subscriptions::compile(self.configs.iter());
+    /// Gives the receiver the subscriptions of the current image. Each new one is compiled in its own
+    /// job on the compute thread.
+    pub async fn update(&self, current_image: impl FnOnce() -> Arc<Image>) {
+        let _permit = self.updating.acquire(1).await;
+        let image = current_image();
+        if self.image_version.get() == Some(image.version) {
+            return;
         }
-        &mut self.receiver
+        let (mut subscriptions, mut rules) = (Subscriptions::default(), BTreeMap::new());
+        for configs in subscription_configs(&image) {
+            let known = self.rules.borrow().get(configs).cloned();
+            let (is_new, owned) = (known.is_none(), configs.clone());
+            let rule = match known {
+                Some(rule) => rule,
+                None => compute(move || Rule::compile(&owned).map(Arc::new)).await,
+            };
+            let rule = rule.filter(|rule| subscriptions.add(rule));
+            if is_new && rule.is_none() {
+                tracing::warn!(
+                    "ignoring a subscription to client metrics whose patterns are too complex; \
+                     simplify its match config"
+                );
+            }
+            rules.insert(configs.clone(), rule);
+            yield_if_slice_used().await;
+        }
+        self.receiver.borrow_mut().subscriptions = subscriptions;
+        self.rules.replace(rules);
+        self.image_version.set(Some(image.version));
     }
 }
 

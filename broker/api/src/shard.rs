@@ -52,7 +52,7 @@ pub struct ApiShard {
     /// The links to other clusters.
     pub links: Rc<LinkShard>,
     /// Used on shard 0 only.
-    pub(crate) telemetry: RefCell<ClientTelemetry>,
+    pub(crate) telemetry: ClientTelemetry,
     /// The listeners, while they accept connections.
     pub server: RefCell<Option<RunningServer>>,
     /// Fetch sessions of this shard's connections.
@@ -88,7 +88,7 @@ impl ApiShard {
             groups: groups.clone(),
             share: ShareShard::new(groups),
             links: LinkShard::new(groups, crate::handlers::topics::create_topics::decide),
-            telemetry: RefCell::new(ClientTelemetry::new(&replicas.node)),
+            telemetry: ClientTelemetry::new(&replicas.node),
             server: RefCell::new(None),
             sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),
             topic_rights: TopicRights::default(),

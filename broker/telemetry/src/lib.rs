@@ -14,4 +14,4 @@ mod subscriptions;
 
 pub use export::ExportedSeries;
 pub use receiver::{Limits, Push, Receiver, TelemetryError};
-pub use subscriptions::{Client, Subscription, Subscriptions, selector_pattern};
+pub use subscriptions::{Client, Rule, Subscription, Subscriptions, selector_pattern};

@@ -3,8 +3,9 @@
 //! Source: Kafka's `ClientMetricsConfigs` and `ClientMetricsManager`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bounded_regex::{Dfa, syntax};
+use bounded_regex::{Dfa, Flags};
 
 /// The client attributes that the config `match` can select on.
 const SELECTORS: [&str; 6] = [
@@ -20,6 +21,8 @@ const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL_METRICS: &str = "*";
 /// A pattern that compiles to more than this matches no client.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
+/// The compiled patterns of all subscriptions.
+const PATTERNS_BYTES_MAX: usize = 8 << 20;
 
 /// The pattern of a new `match` entry; `None` unless the entry is a selector, `=`, and a pattern
 /// that is not empty and has no `=`.
@@ -71,8 +74,9 @@ impl Subscription {
     }
 }
 
+/// One compiled subscription.
 #[derive(Debug)]
-struct Rule {
+pub struct Rule {
     /// Patterns by index in [`SELECTORS`]; all must match.
     patterns: Vec<(usize, Dfa)>,
     metrics: Vec<String>,
@@ -81,17 +85,26 @@ struct Rule {
 
 /// The compiled subscriptions of the cluster.
 #[derive(Debug, Default)]
-pub struct Subscriptions(Vec<Rule>);
+pub struct Subscriptions {
+    rules: Vec<Arc<Rule>>,
+    pattern_bytes: usize,
+}
 
 impl Subscriptions {
-    /// Compiles the validated configs of each subscription.
-    pub fn compile<'a>(configs: impl Iterator<Item = &'a BTreeMap<String, String>>) -> Self {
-        Subscriptions(configs.filter_map(Rule::compile).collect())
+    /// Adds a subscription. Returns false if its patterns do not fit.
+    pub fn add(&mut self, rule: &Arc<Rule>) -> bool {
+        let bytes: usize = rule.patterns.iter().map(|(_, pattern)| pattern.bytes()).sum();
+        let fits = self.pattern_bytes + bytes <= PATTERNS_BYTES_MAX;
+        if fits {
+            self.pattern_bytes += bytes;
+            self.rules.push(rule.clone());
+        }
+        fits
     }
 
     pub(crate) fn of(&self, client: &Client) -> Subscription {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
-        for rule in self.0.iter().filter(|rule| rule.matches(client)) {
+        for rule in self.rules.iter().filter(|rule| rule.matches(client)) {
             metrics.extend(rule.metrics.iter().cloned());
             interval_ms = interval_ms.min(rule.interval_ms);
         }
@@ -104,7 +117,8 @@ impl Subscriptions {
 }
 
 impl Rule {
-    fn compile(configs: &BTreeMap<String, String>) -> Option<Rule> {
+    /// Compiles the validated configs of a subscription; `None` if a pattern is too complex.
+    pub fn compile(configs: &BTreeMap<String, String>) -> Option<Rule> {
         let list = |key: &str| {
             let items = configs.get(key).into_iter().flat_map(|text| text.split(','));
             items.map(str::trim).filter(|item| !item.is_empty())
@@ -130,13 +144,25 @@ impl Rule {
 
 /// As in Java, classes such as `\w` are ASCII, and the pattern must match the whole attribute.
 fn compile_pattern(pattern: &str) -> Option<Dfa> {
-    let mut parser = syntax::ParserBuilder::new().unicode(false).utf8(false).build();
-    Dfa::whole(parser.parse(pattern).ok()?, PATTERN_BYTES_MAX).ok()
+    Dfa::whole(bounded_regex::parse(pattern, Flags::default()).ok()?, PATTERN_BYTES_MAX).ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::selector_pattern;
+    use super::*;
+
+    fn rule(pattern: &str) -> Option<Arc<Rule>> {
+        let configs = BTreeMap::from([("match".to_owned(), format!("client_id={pattern}"))]);
+        Rule::compile(&configs).map(Arc::new)
+    }
+
+    #[test]
+    fn each_pattern_and_all_patterns_together_are_bounded() {
+        assert!(rule(&format!("(?iu){}", r"[\S\s]".repeat(170))).is_none());
+        let (rule, mut all) = (rule("[ab]*a[ab]{8}").unwrap(), Subscriptions::default());
+        let added = (0..10_000).take_while(|_| all.add(&rule)).count();
+        assert!((100..10_000).contains(&added), "{added}");
+    }
 
     #[test]
     fn a_match_entry_is_one_selector_and_one_pattern() {

@@ -27,7 +27,10 @@ impl Node {
             pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
         let configs: Vec<BTreeMap<String, String>> = subscriptions.iter().map(parse).collect();
-        self.receiver.subscriptions = Subscriptions::compile(configs.iter());
+        self.receiver.subscriptions = Subscriptions::default();
+        for rule in configs.iter().filter_map(telemetry::Rule::compile) {
+            assert!(self.receiver.subscriptions.add(&rule.into()));
+        }
     }
 
     fn push(&mut self, id: &str, payload: &[u8], now_ms: i64) -> Result<u64, TelemetryError> {

@@ -1,7 +1,5 @@
 //! Access to the receiver of client telemetry. As in Kafka, every client may use it.
 
-use std::future::ready;
-
 use context::Sharded;
 use metadata::TopicId;
 use runtime::shards::ShardId;
@@ -33,9 +31,10 @@ impl RequestContext {
             source_address: self.connection.peer.ip().to_canonical().to_string(),
             source_port: self.connection.peer.port().to_string(),
         };
-        let served = self.shard.on(ShardId(0), move |there| {
-            let mut telemetry = there.telemetry.borrow_mut();
-            ready(serve(telemetry.receiver(&there.image()), &client, there.replicas.clock_ms()))
+        let served = self.shard.on(ShardId(0), move |there| async move {
+            there.telemetry.update(|| there.image()).await;
+            let mut receiver = there.telemetry.receiver.borrow_mut();
+            serve(&mut receiver, &client, there.replicas.clock_ms())
         });
         served.await
     }

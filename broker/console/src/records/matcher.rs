@@ -3,7 +3,7 @@
 //! Literal text and regular expressions both compile to a DFA over bytes, because records need not
 //! be UTF-8.
 
-use bounded_regex::{Dfa, syntax};
+use bounded_regex::{Dfa, Flags, syntax};
 use client::ScannedRecord;
 use serde::Deserialize;
 
@@ -51,9 +51,8 @@ impl Matcher {
         let pattern = if filter.regex { filter.text } else { syntax::escape(&filter.text) };
         // Unicode classes are large, and a DFA cannot check a Unicode word boundary.
         let is_unicode = !pattern.is_ascii() || pattern.to_lowercase().contains("\\p");
-        let mut parser = syntax::ParserBuilder::new();
-        parser.unicode(is_unicode).utf8(false).case_insensitive(!filter.case_sensitive);
-        let hir = parser.build().parse(&pattern).map_err(ApiError::invalid)?;
+        let flags = Flags { unicode: is_unicode, case_insensitive: !filter.case_sensitive };
+        let hir = bounded_regex::parse(&pattern, flags).map_err(ApiError::invalid)?;
         let dfa = Dfa::anywhere(&hir, COMPILED_BYTES_MAX).map_err(ApiError::invalid)?;
         Ok(Matcher { dfa, parts: filter.parts })
     }
@@ -107,7 +106,10 @@ mod tests {
 
     #[test]
     fn invalid_long_and_explosive_patterns_are_rejected() {
-        for text in ["(", &"a".repeat(PATTERN_BYTES_MAX + 1), "(a{999}){999}", "a[ab]{40}c"] {
+        let folded = format!("(?i){}", r"\p{Any}".repeat(100));
+        for text in
+            ["(", &"a".repeat(PATTERN_BYTES_MAX + 1), &folded, "(a{999}){999}", "a[ab]{40}c"]
+        {
             assert!(matches!(matcher(text, true, true), Err(ApiError::Invalid(_))), "{text}");
         }
     }

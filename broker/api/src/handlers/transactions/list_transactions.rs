@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use bounded_regex::{Dfa, syntax};
+use bounded_regex::{Dfa, Flags, parse_re2};
 use coordinator_transaction::{ListFilter, TransactionState as State};
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
@@ -65,10 +65,11 @@ pub async fn handle(
     response.with_unknown_state_filters(names.into_iter().collect()).with_transaction_states(states)
 }
 
-/// Compiles a pattern that must match a whole id; `None` if it is invalid or too large.
+/// Compiles an RE2 pattern that must match a whole id; `None` if it is invalid or too complex.
 fn compile(pattern: &str) -> Option<Dfa> {
     let pattern = Some(pattern).filter(|it| it.len() <= PATTERN_BYTES_MAX)?;
-    Dfa::whole(syntax::parse(pattern).ok()?, AUTOMATON_BYTES_MAX).ok()
+    let flags = Flags { unicode: true, case_insensitive: false };
+    Dfa::whole(parse_re2(pattern, flags).ok()?, AUTOMATON_BYTES_MAX).ok()
 }
 
 #[cfg(test)]
@@ -80,7 +81,9 @@ mod tests {
         let dfa = compile("a|ab|app-.").expect("a valid pattern");
         let matched = ["a", "ab", "app-é", "abc", "xa", "app-12"].map(|id| dfa.is_match(id));
         assert_eq!(matched, [true, true, true, false, false, false]);
-        for pattern in ["[", "a)(b", "(a{1000}){1000}", &"a".repeat(2_000)] {
+        assert!(compile(r"(?i)\bJOB-\w{36}").expect("valid").is_match(format!("job-{:036}", 7)));
+        let folded = format!("(?i){}", r"[\S\s]".repeat(170));
+        for pattern in ["[", "a)(b", "(a{1000}){1000}", &"a".repeat(2_000), &folded] {
             assert!(compile(pattern).is_none(), "{pattern}");
         }
     }

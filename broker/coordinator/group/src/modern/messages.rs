@@ -93,7 +93,7 @@ pub struct StreamsHeartbeat {
 /// Topics for a regular expression: all of them in [`crate::Response::ResolveRegex`], and those
 /// that match and that the member may describe in the repeated heartbeat.
 ///
-/// The caller does the matching because it knows the member's principal, and can yield.
+/// The caller does the matching because it knows the member's principal, and can leave the shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegexTopics {
     pub regex: Arc<str>,

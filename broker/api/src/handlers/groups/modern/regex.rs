@@ -1,6 +1,9 @@
 //! Matches the regular expression of a subscription against topic names.
 
-use coordinator::{RegexTopics, TopicRegex};
+use std::sync::Arc;
+
+use bounded_regex::{PatternError, TopicRegex};
+use coordinator::RegexTopics;
 use protocol::ErrorCode;
 use runtime::task;
 
@@ -12,18 +15,29 @@ pub(super) async fn resolve(
     ctx: &RequestContext,
     query: RegexTopics,
 ) -> Result<RegexTopics, Failure> {
-    let pattern = query.regex.clone();
-    let mut regex =
-        task::compute(move || TopicRegex::compile(&pattern)).await.map_err(|reason| {
-            let message = format!("SubscribedTopicRegex `{}` is invalid: {reason}.", query.regex);
-            Failure::new(ErrorCode::InvalidRegularExpression, message)
-        })?;
+    let RegexTopics { regex, version, topics: names } = query;
+    let pattern = regex.clone();
+    // One job, so that a shard holds one automaton at a time.
+    let matching = task::compute(move || matching(&pattern, names)).await.map_err(|reason| {
+        let message = format!("SubscribedTopicRegex `{regex}` is invalid: {reason}.");
+        Failure::new(ErrorCode::InvalidRegularExpression, message)
+    })?;
     let mut topics = Vec::new();
-    for name in query.topics {
-        if regex.is_match(&name) && ctx.allows(Operation::Describe, Resource::topic(&name)) {
+    for name in matching {
+        if ctx.allows(Operation::Describe, Resource::topic(&name)) {
             topics.push(name);
         }
         task::yield_if_needed().await;
     }
-    Ok(RegexTopics { topics, ..query })
+    Ok(RegexTopics { regex, version, topics })
+}
+
+fn matching(pattern: &str, names: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, PatternError> {
+    let (mut regex, mut matching) = (TopicRegex::compile(pattern)?, Vec::new());
+    for name in names {
+        if regex.is_match(&name)? {
+            matching.push(name);
+        }
+    }
+    Ok(matching)
 }

@@ -1,51 +1,36 @@
 //! The compiled regular expression of a subscription.
 //!
-//! Kafka uses RE2/J, and matches whole names. The engine here also runs in time linear in the
-//! pattern and the name.
+//! Kafka uses RE2/J, and matches whole names. The automaton is built only as far as the names need
+//! it, so a long list of alternatives is cheap although its complete DFA is large.
 
-use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
-use regex_automata::nfa::thompson::{self, WhichCaptures};
-use regex_automata::{Anchored, Input};
-use regex_syntax::ast;
-use regex_syntax::hir::translate::TranslatorBuilder;
 use regex_syntax::hir::{Hir, Look};
 
-use crate::re2;
+use crate::error::PatternError;
+use crate::lazy_dfa::{LazyDfa, compile_nfa};
+use crate::parse::{Flags, parse_re2};
 
-/// Maximum size of a compiled expression, which bounds the time to compile it and to match a name.
-const COMPILED_BYTES_MAX: usize = 1 << 20;
+const NFA_BYTES_MAX: usize = 1 << 20;
+/// The memory and the work for all names together.
+const DFA_BYTES_MAX: usize = 8 << 20;
+const STEPS_MAX: usize = 8_000_000;
 
 /// Matches whole topic names.
 #[derive(Debug)]
-pub struct TopicRegex {
-    engine: PikeVM,
-    cache: Cache,
-}
+pub struct TopicRegex(LazyDfa);
 
 impl TopicRegex {
-    /// Compiles a pattern in RE2 syntax. The error is the reason why it is invalid.
-    pub fn compile(pattern: &str) -> Result<TopicRegex, String> {
-        let pattern = re2::translate(pattern)?;
-        let ast =
-            ast::parse::Parser::new().parse(&pattern).map_err(|error| error.kind().to_string())?;
-        // Topic names are ASCII, and so are RE2's `\d` and `\w`. Only `\p` needs the Unicode tables.
-        let translate = |unicode| {
-            TranslatorBuilder::new().unicode(unicode).utf8(false).build().translate(&pattern, &ast)
-        };
-        let hir =
-            translate(false).or_else(|_| translate(true)).map_err(|it| it.kind().to_string())?;
-        let config = thompson::Config::new()
-            .utf8(false)
-            .which_captures(WhichCaptures::Implicit)
-            .nfa_size_limit(Some(COMPILED_BYTES_MAX));
-        let whole_name = Hir::concat(vec![hir, Hir::look(Look::End)]);
-        let nfa = thompson::Compiler::new().configure(config).build_from_hir(&whole_name);
-        let engine = nfa.and_then(PikeVM::new_from_nfa).map_err(|error| error.to_string())?;
-        Ok(TopicRegex { cache: engine.create_cache(), engine })
+    /// Compiles a pattern in RE2 syntax.
+    pub fn compile(pattern: &str) -> Result<TopicRegex, PatternError> {
+        // Topic names are ASCII. Only `\p` and other characters in a class need the Unicode tables.
+        let parse = |unicode| parse_re2(pattern, Flags { unicode, case_insensitive: false });
+        let hir = parse(false).or_else(|_| parse(true))?;
+        let nfa = compile_nfa(&Hir::concat(vec![hir, Hir::look(Look::End)]), NFA_BYTES_MAX)?;
+        LazyDfa::new(nfa, DFA_BYTES_MAX, STEPS_MAX).map(TopicRegex)
     }
 
-    pub fn is_match(&mut self, name: &str) -> bool {
-        self.engine.is_match(&mut self.cache, Input::new(name).anchored(Anchored::Yes))
+    /// Whether `name` matches. Fails once the names so far have needed too large an automaton.
+    pub fn is_match(&mut self, name: &str) -> Result<bool, PatternError> {
+        self.0.is_whole_match(name.as_bytes())
     }
 }
 
@@ -54,7 +39,7 @@ mod tests {
     use super::*;
 
     fn is_match(pattern: &str, name: &str) -> bool {
-        TopicRegex::compile(pattern).expect(pattern).is_match(name)
+        TopicRegex::compile(pattern).expect(pattern).is_match(name).expect(pattern)
     }
 
     #[test]
@@ -75,6 +60,23 @@ mod tests {
         let name = "a".repeat(249);
         assert!(!is_match("(a+)+b", &name));
         assert!(is_match("(a|b)*a(a|b){100}", &name));
+    }
+
+    #[test]
+    fn the_work_for_all_names_together_is_bounded() {
+        let mut regex = TopicRegex::compile("(?:.*a.{200}){20}").unwrap();
+        let name = |seed: u128| format!("{:b}", seed.wrapping_mul(u128::MAX / 1_000_003));
+        let mut names = (1..2_000).map(|seed| name(seed).replace('1', "a"));
+        assert!(names.any(|name| regex.is_match(&name).is_err()));
+    }
+
+    #[test]
+    fn a_long_list_of_names_is_matched_against_many_topics() {
+        let name = |number: usize| format!("team-{number}.orders");
+        let listed: Vec<String> = (0..1_000).map(|number| name(number * 7)).collect();
+        let mut regex = TopicRegex::compile(&listed.join("|")).unwrap();
+        let matching = (0..50_000).filter(|number| regex.is_match(&name(*number)).unwrap());
+        assert_eq!(matching.count(), 1_000);
     }
 
     #[test]

@@ -9,6 +9,16 @@ use std::collections::BTreeSet;
 use regex_syntax::ast::ClassAsciiKind;
 
 const REPEAT_COUNT_MAX: u32 = 1000;
+/// RE2 defines these escapes for ASCII only, also in a pattern that matches code points.
+const ASCII_CLASSES: [(&str, &str); 6] = [
+    (r"\d", "[0-9]"),
+    (r"\D", "[^0-9]"),
+    (r"\s", r"[\t\n\f\r ]"),
+    (r"\S", r"[^\t\n\f\r ]"),
+    (r"\w", "[0-9A-Za-z_]"),
+    (r"\W", "[^0-9A-Za-z_]"),
+];
+const ASCII_BOUNDARIES: [(&str, &str); 2] = [(r"\b", r"(?-u:\b)"), (r"\B", r"(?-u:\B)")];
 const INVALID_ESCAPE: &str = "invalid escape sequence";
 
 /// The error is the reason why RE2 rejects the pattern.
@@ -56,6 +66,13 @@ impl<'a> Translator<'a> {
         is_found
     }
 
+    /// Translates the first of these tokens that is next.
+    fn replace(&mut self, replacements: &[(&str, &str)]) -> bool {
+        let found = replacements.iter().find(|(token, _)| self.skip(token));
+        self.output.extend(found.map(|(_, replacement)| *replacement));
+        found.is_some()
+    }
+
     fn take(&mut self, bytes: usize) -> Option<&'a str> {
         let (taken, rest) = self.rest.split_at_checked(bytes)?;
         self.rest = rest;
@@ -90,7 +107,7 @@ impl<'a> Translator<'a> {
     }
 
     fn item(&mut self) -> Parsed<()> {
-        const UNCHANGED: [&str; 10] = ["(", ")", "|", "^", "$", ".", r"\A", r"\z", r"\b", r"\B"];
+        const UNCHANGED: [&str; 8] = ["(", ")", "|", "^", "$", ".", r"\A", r"\z"];
         if self.skip("(?P<") || self.skip("(?<") {
             self.named_group()
         } else if self.skip("(?") {
@@ -101,7 +118,10 @@ impl<'a> Translator<'a> {
             let quoted = self.take_until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.rest));
             regex_syntax::escape_into(quoted, &mut self.output);
             Ok(())
-        } else if UNCHANGED.iter().any(|token| self.copy(token)) || self.class_escape()? {
+        } else if UNCHANGED.iter().any(|token| self.copy(token))
+            || self.replace(&ASCII_BOUNDARIES)
+            || self.class_escape()?
+        {
             Ok(())
         } else {
             self.literal()
@@ -173,7 +193,7 @@ impl<'a> Translator<'a> {
     fn class_escape(&mut self) -> Parsed<bool> {
         let is_negated = self.skip(r"\P");
         if !is_negated && !self.skip(r"\p") {
-            return Ok([r"\d", r"\D", r"\s", r"\S", r"\w", r"\W"].iter().any(|it| self.copy(it)));
+            return Ok(self.replace(&ASCII_CLASSES));
         }
         let name = if self.skip("{") { self.take_until("}") } else { self.take(1) };
         let name = name.ok_or(INVALID_ESCAPE)?;
