@@ -14,9 +14,11 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use runtime::collections::HashMap;
+use runtime::helper_time;
 use runtime::load;
 use runtime::shards::{Mailbox, ShardId};
 use runtime::sync::{Notify, oneshot};
@@ -179,7 +181,7 @@ pub trait Sharded: Sized + 'static {
     ///
     /// The synchronous part of `f` completes before a later [`Sharded::send_to`] runs on that
     /// shard. The future may be dropped: the remote part still runs to completion, and its result
-    /// is discarded.
+    /// is discarded. Its time on helper threads counts for the caller.
     async fn on<T, F, Fut>(self: &Rc<Self>, to: ShardId, f: F) -> T
     where
         T: Send + 'static,
@@ -199,14 +201,19 @@ pub trait Sharded: Sized + 'static {
             load::set_activity(activity);
             let (there, work) = (there.clone(), f(there.service()));
             let response = async move {
-                let value = Box::new(load::named(activity, pin!(work)).await);
+                let work = pin!(work);
+                let work = pin!(helper_time::measure(work));
+                let value = Box::new(load::named(activity, work).await);
                 there.mailbox.send(from, Message::Reply { call, value });
             };
             task::spawn(Class::Latency, response).detach();
         };
         router.mailbox.send(to, Message::Call(Box::new(run)));
         let value = rx.await.expect("a shard ends only with the process");
-        *value.downcast::<T>().expect("a reply has the type of its call")
+        let (value, time) =
+            *value.downcast::<(T, Duration)>().expect("a reply has the type of its call");
+        helper_time::add(time);
+        value
     }
 
     /// Runs the synchronous `f` on shard `to` without waiting; at once if that is this shard.

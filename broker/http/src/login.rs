@@ -20,7 +20,8 @@ use security::{Identity, Principal, ScramMechanism, audit};
 
 use crate::broker::AUDITED_LISTENER;
 use crate::header::AUTHORIZATION;
-use crate::{Broker, Caller, Request, blocking};
+use crate::workers::blocking_login;
+use crate::{Broker, Caller, Request};
 
 /// Bounds how long a user that was removed from a JAAS file can still log in.
 const CACHE_MS_MAX: i64 = 60_000;
@@ -138,7 +139,7 @@ pub(crate) async fn log_in(
         accounts.audit(AUDITED_LISTENER, peer, method, outcome);
         login
     };
-    let Ok(Login { name, groups, expiry_ms, .. }) = blocking(verify).await else {
+    let Ok(Login { name, groups, expiry_ms, .. }) = blocking_login(verify).await else {
         tokio::time::sleep(broker.shared.logins.security.failure_delay()).await;
         return Err(LoginError::Invalid);
     };

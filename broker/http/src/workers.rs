@@ -2,19 +2,26 @@
 
 use std::cell::OnceCell;
 use std::sync::Arc;
+use std::thread::LocalKey;
 
 use tokio::sync::Semaphore;
 
 /// Parsers of schemas and JSON recurse up to their depth limits.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
 
+type Pool = OnceCell<Arc<Semaphore>>;
+
 thread_local! {
-    static WORKERS: OnceCell<Arc<Semaphore>> = const { OnceCell::new() };
+    static WORKERS: Pool = const { OnceCell::new() };
+    /// Logins have their own workers, so that they never wait for the work of requests.
+    static LOGIN_WORKERS: Pool = const { OnceCell::new() };
 }
 
 /// Sets the number of workers for the listener of this thread.
 pub(crate) fn set_limit(workers_max: usize) {
-    WORKERS.with(|workers| drop(workers.set(Arc::new(Semaphore::new(workers_max)))));
+    for pool in [&WORKERS, &LOGIN_WORKERS] {
+        pool.with(|workers| drop(workers.set(Arc::new(Semaphore::new(workers_max)))));
+    }
 }
 
 /// Runs `work` on a worker thread, once one is free. If the connection closes before that, the work
@@ -23,11 +30,43 @@ pub(crate) fn set_limit(workers_max: usize) {
 /// # Panics
 /// If not called by a [`Handler`](crate::Handler), or if `work` panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let workers = WORKERS.with(|it| it.get().cloned()).expect("a listener's thread has workers");
+    run_in(&WORKERS, work).await
+}
+
+/// Like [`blocking`], for the check of credentials.
+pub(crate) async fn blocking_login<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    run_in(&LOGIN_WORKERS, work).await
+}
+
+async fn run_in<T: Send + 'static>(
+    pool: &'static LocalKey<Pool>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let workers = pool.with(|it| it.get().cloned()).expect("a listener's thread has workers");
     let permit = workers.acquire_owned().await;
     let run = move || {
         let _permit = permit;
         work()
     };
     tokio::task::spawn_blocking(run).await.expect("a worker does not panic")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_login_runs_while_requests_occupy_every_worker() {
+        set_limit(1);
+        let workers = WORKERS.with(|it| it.get().cloned()).unwrap();
+        let _occupied = workers.try_acquire().unwrap();
+        let executor = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let login =
+            async { tokio::time::timeout(Duration::from_secs(30), blocking_login(|| 7)).await };
+        assert_eq!(executor.block_on(login), Ok(7));
+    }
 }

@@ -31,7 +31,7 @@ const PLAIN_RECORDS_MAX: i32 = 200_000;
 const RATIO_ASSUMED: usize = 2;
 /// A produced batch may expand to this size even if the shard's share of memory is smaller.
 const EXPANSION_BYTES_MIN: usize = 32 << 20;
-/// The compute thread also serves logins, which wait behind at most this many batches.
+/// The compute thread also serves other requests, which wait behind at most this many batches.
 const COMPUTE_JOBS_MAX: usize = 2;
 /// Simulated batches are small, so one compressed batch in this many counts as large.
 const SIMULATED_LARGE_ONE_IN: u32 = 4;

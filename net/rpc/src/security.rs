@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use runtime::task::compute;
+use runtime::task::compute_login;
 use runtime::time::{sleep, wall_clock_ms};
 use sasl::client::Credentials;
 use sasl::{Exchange, Step};
@@ -100,7 +100,7 @@ impl Policy {
                 return Err(CloseReason::Security("it rejected this node's password".to_owned()));
             }
             let next;
-            (next, client) = compute(move || (client.respond(&challenge), client)).await;
+            (next, client) = compute_login(move || (client.respond(&challenge), client)).await;
             match next.map_err(|error| CloseReason::Security(error.to_string()))? {
                 Some(next) => message = next,
                 None => return Ok(()),
@@ -153,7 +153,8 @@ impl Policy {
         loop {
             let (message, now_ms) = (receive(stream, buffer).await?, wall_clock_ms());
             let step;
-            (step, exchange) = compute(move || (exchange.step(&message, now_ms), exchange)).await;
+            (step, exchange) =
+                compute_login(move || (exchange.step(&message, now_ms), exchange)).await;
             match step {
                 Ok(Step::Challenge(challenge)) => send(stream, &challenge).await?,
                 Ok(Step::Done { message, login }) => {

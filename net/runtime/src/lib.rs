@@ -25,6 +25,7 @@ pub mod allocator;
 pub mod buffer_pool;
 pub mod collections;
 pub mod fs;
+pub mod helper_time;
 pub mod load;
 pub mod memory;
 mod mutant;

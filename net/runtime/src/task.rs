@@ -89,7 +89,7 @@ pub async fn collect_sliced<T, C: Default + Extend<T>>(items: impl IntoIterator<
     collected
 }
 
-/// Runs a computation of milliseconds, such as a signature, on the shard's low-priority compute
+/// Runs a computation of milliseconds, such as an assignor, on the shard's low-priority compute
 /// thread, so that it does not delay other tasks. Computations run one at a time, in order. If the
 /// future is dropped before `f` starts, `f` never runs.
 pub async fn compute<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
@@ -107,8 +107,17 @@ pub async fn compute_urgent<R: Send + 'static>(f: impl FnOnce() -> R + Send + 's
     return f();
 }
 
+/// Like [`compute`], for a step of a login or a TLS handshake. These have a thread of their own, so
+/// that they never wait for the work of requests.
+pub async fn compute_login<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    #[cfg(not(simulation))]
+    return world::blocking::compute_login(f).await;
+    #[cfg(simulation)]
+    return f();
+}
+
 /// Like [`compute`], for compression that may take seconds. It has a thread of its own, so that
-/// logins and TLS handshakes do not wait for it.
+/// short computations do not wait for it.
 pub async fn compress<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     #[cfg(not(simulation))]
     return world::blocking::compress(f).await;

@@ -2,7 +2,7 @@
 //!
 //! Pure, except for the operating system's secure randomness. A server runs an [`Exchange`] per
 //! login; a step may take milliseconds (key derivation, signatures), so shards run it on their
-//! compute thread. [`client`] has the other side for the CLI and for nodes, and [`jaas`] reads the
+//! login thread. [`client`] has the other side for the CLI and for nodes, and [`jaas`] reads the
 //! configuration syntax.
 //!
 //! Secrets are compared in constant time, and no [`Failure`] contains one.

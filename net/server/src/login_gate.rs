@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use protocol::{ApiKey, RequestHeader};
 use runtime::{
-    task::compute,
+    task::compute_login,
     time::{Instant, sleep, wall_clock_ms},
 };
 use transport::{HandshakeError, Stream};
@@ -197,7 +197,7 @@ impl LoginGate {
                 Action::Evaluate(mut attempt, header, message) => {
                     let now_ms = wall_clock_ms();
                     let step = move || (attempt.exchange.step(&message, now_ms), attempt);
-                    let (step, attempt) = compute(step).await;
+                    let (step, attempt) = compute_login(step).await;
                     let limit = limits.sessions_max.iter().find(|(of, _)| *of == attempt.mechanism);
                     let (header, session_max) = (header.as_ref(), limit.map(|(_, max)| *max));
                     sasl_session::conclude(attempt, header, step, previous, session_max, now_ms)

@@ -2,7 +2,7 @@
 //!
 //! The client-facing server and the node-to-node transport read and write plain bytes through
 //! [`Stream`]. Records are encrypted on the shard that owns the connection; the public-key
-//! operations of a handshake run on that shard's compute thread.
+//! operations of a handshake run on that shard's login thread.
 
 #![forbid(unsafe_code)]
 

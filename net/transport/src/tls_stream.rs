@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use runtime::net::TcpStream;
-use runtime::task::{compute, yield_if_needed};
+use runtime::task::{compute_login, yield_if_needed};
 use rustls::Connection;
 
 const READ_BYTES_MIN: usize = 4 << 10;
@@ -76,7 +76,7 @@ impl TlsSession {
                 return Err(HandshakeError::Plaintext);
             }
             let processed;
-            (connection, received, processed) = compute(move || {
+            (connection, received, processed) = compute_login(move || {
                 let mut input = &received[..];
                 let processed = process(&mut connection, &mut input);
                 let rest = Bytes::copy_from_slice(input);

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use protocol::ApiKey;
+use runtime::helper_time;
 use runtime::time::Instant;
 use security::{Quota, QuotaKind};
 use server::Reply;
@@ -80,7 +81,8 @@ impl RequestContext {
         })
     }
 
-    /// Runs a handler and charges the time that it spends on this shard, without its waits.
+    /// Runs a handler and charges the time that it spends on this shard and on helper threads,
+    /// without its waits. A job is charged when it ends, because the handler may never finish.
     pub fn measure(
         self: Box<Self>,
         handler: impl Future<Output = Reply>,
@@ -88,10 +90,12 @@ impl RequestContext {
         // Boxed, so that requests without a quota do not carry a second copy of the handler.
         let (mut handler, mut busy) = (Box::pin(handler), Duration::ZERO);
         poll_fn(move |cx| {
-            let start = Instant::now();
+            let (start, jobs_before) = (Instant::now(), helper_time::total());
             let polled = handler.as_mut().poll(cx);
-            busy += start.elapsed();
-            if polled.is_ready() {
+            let jobs = helper_time::total() - jobs_before;
+            busy += start.elapsed() + jobs;
+            if polled.is_ready() || !jobs.is_zero() {
+                let busy = std::mem::take(&mut busy);
                 self.debt(QuotaKind::RequestPercentage, 100.0 * busy.as_secs_f64());
             }
             polled

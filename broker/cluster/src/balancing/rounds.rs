@@ -115,7 +115,7 @@ pub(super) async fn survey(shard: &Rc<ClusterShard>, measurement: Measurement) -
     compute(move || Survey::new(image, measurement, now_ms)).await
 }
 
-/// Searches off the shard, in steps between which logins get the compute thread.
+/// Searches off the shard, in steps between which requests get the compute thread.
 pub(super) async fn complete_plan(mut survey: Survey) -> (Survey, BalancerReport) {
     let mut continues = true;
     while continues {

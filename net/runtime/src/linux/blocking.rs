@@ -1,20 +1,23 @@
 //! A shard's threads for blocking calls: one for the disk, one for DNS, two for computations, one
-//! for compression, and one per long call.
+//! for logins, one for compression, and one per long call.
 //!
 //! DNS has its own thread because an unresponsive name server blocks a lookup for seconds, which
 //! would delay file operations, including the creation of the next WAL file.
 
 use std::cell::OnceCell;
 use std::io;
+use std::time::Duration;
 
 use super::commit_thread::CommitThread;
 use super::completion::completion_pair;
 use super::queue::{Receiver, Sender, start_worker};
+use super::realtime::thread_cpu_ns;
 use super::shard::Shard;
+use crate::helper_time;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The compute thread may share a pinned shard's core, and then gets about a tenth of it.
+/// The compute and login threads may share a pinned shard's core, and then get about a tenth each.
 const COMPUTE_NICE: i32 = 10;
 /// The compression thread gets about a quarter, because producers wait for it.
 const COMPRESS_NICE: i32 = 5;
@@ -27,14 +30,15 @@ pub(super) struct Threads {
     resolver: OnceCell<HelperThread>,
     compute: OnceCell<HelperThread>,
     urgent: OnceCell<HelperThread>,
+    login: OnceCell<HelperThread>,
     compress: OnceCell<HelperThread>,
 }
 
 impl Threads {
     pub fn start() -> io::Result<Threads> {
         let (commit, helper) = (CommitThread::start()?, HelperThread::start("helper")?);
-        let [resolver, compute, urgent, compress] = Default::default();
-        Ok(Threads { commit, helper, resolver, compute, urgent, compress })
+        let [resolver, compute, urgent, login, compress] = Default::default();
+        Ok(Threads { commit, helper, resolver, compute, urgent, login, compress })
     }
 
     /// Blocks until writes whose futures were dropped have completed; called at shard shutdown.
@@ -55,6 +59,10 @@ impl Threads {
 
     fn urgent(&self) -> &HelperThread {
         self.started(&self.urgent, "urgent", 0)
+    }
+
+    fn login(&self) -> &HelperThread {
+        self.started(&self.login, "login", COMPUTE_NICE)
     }
 
     fn compress(&self) -> &HelperThread {
@@ -131,6 +139,11 @@ pub async fn compute_urgent<R: Send + 'static>(f: impl FnOnce() -> R + Send + 's
     run_if_awaited(Threads::urgent, f).await
 }
 
+/// Like [`compute`], on the login thread.
+pub async fn compute_login<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    run_if_awaited(Threads::login, f).await
+}
+
 /// Like [`compute`], on the compression thread.
 pub async fn compress<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     run_if_awaited(Threads::compress, f).await
@@ -143,10 +156,22 @@ async fn run_if_awaited<R: Send + 'static>(
     let (completer, completion) = completion_pair();
     thread(&Shard::current().threads).queue(move || {
         if completer.is_awaited() {
-            completer.complete(f());
+            completer.complete(timed(f));
         }
     });
-    completion.await
+    counted(completion.await)
+}
+
+/// Runs `f` on a helper thread, and measures its CPU time.
+fn timed<R>(f: impl FnOnce() -> R) -> (R, Duration) {
+    let began_ns = thread_cpu_ns();
+    (f(), Duration::from_nanos(thread_cpu_ns() - began_ns))
+}
+
+/// Attributes the time of a job to the task that receives its result.
+fn counted<R>((result, time): (R, Duration)) -> R {
+    helper_time::add(time);
+    result
 }
 
 /// Runs `f`, which may take seconds, on a new thread, or on the helper thread if none can be
@@ -154,8 +179,8 @@ async fn run_if_awaited<R: Send + 'static>(
 pub async fn run_on_new_thread<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     let Ok(thread) = HelperThread::start("helper") else { return run(f).await };
     let (completer, completion) = completion_pair();
-    thread.queue(move || completer.complete(f()));
-    completion.await
+    thread.queue(move || completer.complete(timed(f)));
+    counted(completion.await)
 }
 
 #[cfg(test)]
@@ -163,7 +188,6 @@ mod tests {
     use std::pin::pin;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::{Arc, mpsc};
-    use std::time::Duration;
 
     use futures_lite::future::poll_once;
 
@@ -173,6 +197,40 @@ mod tests {
 
     /// Fails the test if it hangs.
     const TIMEOUT: Duration = Duration::from_secs(30);
+
+    #[test]
+    fn logins_do_not_wait_for_other_computations() {
+        block_on(async {
+            let (release, released) = mpsc::channel();
+            let mut long = pin!(compute(move || released.recv()));
+            assert!(poll_once(&mut long).await.is_none());
+            timeout(TIMEOUT, compute_login(|| ())).await.expect("the login thread is free");
+            release.send(()).expect("the computation is under way");
+            assert_eq!(long.await, Ok(()));
+        });
+    }
+
+    #[test]
+    fn the_cpu_time_of_a_job_counts_only_for_the_future_that_awaits_it() {
+        const WORK: Duration = Duration::from_millis(2);
+        let work = || {
+            let began_ns = thread_cpu_ns();
+            while Duration::from_nanos(thread_cpu_ns() - began_ns) < WORK {
+                std::hint::spin_loop();
+            }
+        };
+        block_on(async move {
+            let jobs = pin!(async {
+                compute(work).await;
+                compress(work).await;
+                run_on_new_thread(work).await;
+            });
+            let idle = pin!(crate::time::sleep(WORK));
+            let (jobs, idle) = (helper_time::measure(jobs), helper_time::measure(idle));
+            let (((), busy), ((), idle)) = futures_lite::future::zip(jobs, idle).await;
+            assert!(busy >= 3 * WORK && idle.is_zero(), "{busy:?}, {idle:?}");
+        });
+    }
 
     #[test]
     fn files_do_not_wait_for_dns_and_abandoned_lookups_are_skipped() {

@@ -159,7 +159,7 @@ pub(super) fn granted(wanted: shards::Realtime) -> Result<u8, StartError> {
 }
 
 /// CPU time of this thread; a system call, unlike other clocks.
-fn thread_cpu_ns() -> u64 {
+pub(super) fn thread_cpu_ns() -> u64 {
     let mut ts = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `ts` is valid for writing; every Linux has this clock, so it cannot fail.
     unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut ts) };

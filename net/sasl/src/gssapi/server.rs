@@ -56,7 +56,7 @@ impl From<Malformed> for KerberosError {
 }
 
 /// The authenticators that a node has accepted recently, by their time. Shared by its shards'
-/// compute threads.
+/// login threads.
 #[derive(Default)]
 pub struct ReplayCache(Mutex<BTreeSet<(i64, [u8; 16])>>);
 
