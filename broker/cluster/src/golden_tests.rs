@@ -105,7 +105,8 @@ fn messages_and_calls_keep_their_numbers() {
     );
     assert_eq!(
         numbered(RegisteredMethod::from_number),
-        "100=VerifyPartitions 101=WriteMarkers 120=ShareCoordinator 121=ShareHasMembers \
+        "100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
+         120=ShareCoordinator 121=ShareHasMembers \
          122=ShareHighWatermark 123=ShareAppend 160=ForwardRequest 161=NodeStats \
          170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
          191=FindSchemaGuids 210=RemoteSegments \

@@ -110,6 +110,8 @@ method_enum! {
         VerifyPartitions = 100,
         /// Writes transaction markers.
         WriteMarkers = 101,
+        /// Like `WriteMarkers`, with the partition of the sending coordinator.
+        WriteMarkersFrom = 102,
         /// A request to the share coordinator.
         ShareCoordinator = 120,
         /// Whether a share group has members.

@@ -160,6 +160,8 @@ shard_metrics! {
         produce_extent_bytes,
         /// Idle producer states evicted to stay within millrace.producer.ids.max.
         producer_state_evictions,
+        /// Epochs of idle transactional producers dropped to stay within millrace.producer.ids.max.
+        producer_fence_evictions,
         /// Batches of new producers rejected at millrace.producer.ids.max.
         producer_state_rejections,
         /// Fetch requests.
@@ -323,7 +325,7 @@ shard_metrics! {
         remote_missing_segments,
         /// Fetch sessions open.
         fetch_sessions,
-        /// Idempotent producer states held, one per producer and partition.
+        /// Producer states and fences held, one per producer and partition.
         producer_states,
         /// Transactions open on partitions led here, one per producer and partition.
         open_transactions,

@@ -429,12 +429,10 @@ impl Appender<'_> {
         {
             return Err(AppendError::TooEarly);
         }
-        let known = state.producers.len();
+        let known = state.producers.counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
         self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
-        if state.producers.len() > known {
-            self.shard.producers().producer_added();
-        }
+        self.shard.producers().count_added(known, state.producers.counts());
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
                 let header =

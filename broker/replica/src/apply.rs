@@ -89,11 +89,9 @@ pub(crate) fn apply_item(
             }
             let bytes = item.body.len();
             let body = unpinned(item.body);
-            let known = state.producers.len();
+            let known = state.producers.counts();
             let news = state.commit(&header, body, shard.producer_bound.clock_ms());
-            if state.producers.len() > known {
-                shard.producers().producer_added();
-            }
+            shard.producers().count_added(known, state.producers.counts());
             if news {
                 shard.tail_grew(cached_bytes(bytes));
                 shard.segment_flush.mark_dirty(partition);

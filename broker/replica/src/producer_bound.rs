@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use config::Limits;
 use context::LogRateLimiter;
+use metadata::FormatVersion;
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::append_error::AppendError;
-use crate::partition::{ProducerBudget, ProducerStates};
+use crate::partition::{ProducerBudget, ProducerCounts, ProducerStates};
 use crate::shard::{Partition, ReplicaShard};
 
 /// Shortest time between two log lines of one kind.
@@ -27,6 +28,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The fewest producers that a partition keeps while it is copied: the source may have a larger
 /// bound.
 const COPIED_PRODUCERS_MIN: usize = 50_000;
+/// Its transactional batches come from the group coordinator, which never sends one twice.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// A shard's budget, with the clock that ages its producer states.
 pub(crate) struct ProducerBound {
@@ -105,11 +108,17 @@ impl ProducerLimiter<'_> {
         Err(AppendError::TooManyProducers)
     }
 
-    /// Records that a partition has one more producer.
-    pub(crate) fn producer_added(self) {
+    /// Records the state or fence that one batch has added to a partition, if any.
+    pub(crate) fn count_added(self, before: ProducerCounts, after: ProducerCounts) {
+        if before == after {
+            return;
+        }
         let mut budget = self.shard.producer_bound.budget.borrow_mut();
-        budget.add();
-        self.shard.metrics.producer_states.set(budget.states() as u64);
+        match after.states > before.states {
+            true => budget.add(),
+            false => budget.add_fence(),
+        }
+        self.shard.metrics.producer_states.set((budget.states() + budget.fences()) as u64);
     }
 
     /// Evicts idle producers if new ones have brought the shard near its bound. No partition may be
@@ -127,6 +136,11 @@ impl ProducerLimiter<'_> {
         let producers = &mut partition.state.borrow_mut().producers;
         if producers.len() > keep + keep / 8 {
             self.shard.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
+            partition.log.evict_all_producers(self.shard.clock_ms());
+        }
+        // All of them have the time of the copy, so none is known to be newer.
+        if producers.counts().fences > keep + keep / 4 && self.may_drop_fences() {
+            self.shard.metrics.producer_fence_evictions.add(producers.drop_fences(i64::MAX) as u64);
             partition.log.evict_all_producers(self.shard.clock_ms());
         }
     }
@@ -157,7 +171,12 @@ impl ProducerLimiter<'_> {
             return;
         }
         let partitions = self.shard.owned();
-        let states = partitions.iter().map(|p| p.state.borrow().producers.len()).sum();
+        let count = || partitions.iter().map(|p| p.state.borrow().producers.len()).sum::<usize>();
+        let mut states = count();
+        if budget.is_near_bound(states) {
+            self.evict_offset_committers(&partitions);
+            states = count();
+        }
         let last_appends_ms = partitions
             .iter()
             .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
@@ -183,7 +202,43 @@ impl ProducerLimiter<'_> {
             }
         }
         budget.audited(now, states - evicted, spared);
-        self.shard.metrics.producer_states.set(budget.states() as u64);
+        self.bound_fences(&mut budget, &partitions);
+        self.shard.metrics.producer_states.set((budget.states() + budget.fences()) as u64);
+    }
+
+    /// These producers were never admitted, and need no retry window.
+    fn evict_offset_committers(self, partitions: &[Rc<Partition>]) {
+        let topic = self.shard.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);
+        for partition in partitions.iter().filter(|it| Some(it.id.topic) == topic) {
+            partition.state.borrow_mut().producers.evict_transactional();
+        }
+    }
+
+    /// An older node would take a missing fence for none.
+    fn may_drop_fences(self) -> bool {
+        self.shard.image().format_version() >= FormatVersion::V7
+    }
+
+    fn bound_fences(self, budget: &mut ProducerBudget, partitions: &[Rc<Partition>]) {
+        let mut fences: usize =
+            partitions.iter().map(|p| p.state.borrow().producers.counts().fences).sum();
+        let written_ms = partitions
+            .iter()
+            .flat_map(|p| p.state.borrow().producers.fences_seen_ms().collect::<Vec<i64>>());
+        if self.may_drop_fences()
+            && let Some(before_ms) =
+                budget.drop_fences_before_ms(budget.states(), fences, written_ms)
+        {
+            for partition in partitions {
+                let dropped = partition.state.borrow_mut().producers.drop_fences(before_ms);
+                if dropped > 0 {
+                    partition.log.evict_all_producers(self.shard.clock_ms());
+                    self.shard.metrics.producer_fence_evictions.add(dropped as u64);
+                    fences -= dropped;
+                }
+            }
+        }
+        budget.audited_fences(fences);
     }
 
     fn evict_producers(self, partition: &Partition, before_ms: i64) -> usize {

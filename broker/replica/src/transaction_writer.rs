@@ -208,6 +208,13 @@ impl TransactionWriter<'_> {
         }
     }
 
+    /// Whether a partition has dropped fences, so that only a producer's coordinator knows the
+    /// current epochs.
+    pub fn lacks_fences(self, partition: PartitionId) -> bool {
+        let partition = self.shard.partition(partition);
+        partition.is_some_and(|it| it.state.borrow().producers.dropped_marker_end().is_some())
+    }
+
     /// Whether a verification that began with `guard` still holds.
     pub fn is_guard_valid(self, partition: PartitionId, producer_id: i64, guard: TxnGuard) -> bool {
         let partition = self.shard.partition(partition);

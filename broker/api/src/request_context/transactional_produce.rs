@@ -77,7 +77,9 @@ impl Transaction {
                 partitions.len()
             ];
         }
-        if !bumps_epoch && !shard.replicas.settings().verifies_transactions {
+        let checks_only_epoch = !bumps_epoch && !shard.replicas.settings().verifies_transactions;
+        let writer = shard.replicas.transactions();
+        if checks_only_epoch && !partitions.iter().any(|it| writer.lacks_fences(*it)) {
             return vec![Ok(()); partitions.len()];
         }
         let name =
@@ -87,11 +89,12 @@ impl Transaction {
         };
         let results = verify_partitions(&shard.cluster, &self.id, (id, epoch), names, bumps_epoch);
         let for_client = |error| match error {
+            VerifyError::NotInTransaction { .. } if checks_only_epoch => Ok(()),
             VerifyError::NotInTransaction { .. } => {
-                VerifyError::NotInTransaction { is_abortable: self.is_abortable }
+                Err(VerifyError::NotInTransaction { is_abortable: self.is_abortable })
             }
-            other => other,
+            other => Err(other),
         };
-        results.await.into_iter().map(|result| result.map_err(for_client)).collect()
+        results.await.into_iter().map(|result| result.or_else(for_client)).collect()
     }
 }

@@ -108,7 +108,7 @@ pub(super) const KEYS: &[Key] = &[
     int("millrace.request.partitions.max", V1).default("200000").valid(AtLeast(1))
         .applied("Maximum partitions in one Produce or Fetch request; a request with more closes its connection. The default is far above what clients need, although a consumer's first request lists every partition that it reads from a node."),
     int("millrace.producer.ids.max", V1).default("250000").valid(AtLeast(1))
-        .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error."),
+        .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error. The epochs of idle transactional producers take the room that is left, and at least a quarter of this number."),
     long("millrace.producer.retry.window.ms", V1).default("600000").valid(AtLeast(1))
         .applied("How long after its last batch a producer's state is safe from eviction. Keep it above the delivery.timeout.ms of all clients."),
     int("millrace.telemetry.series.max", V1).default("10000").valid(AtLeast(0))

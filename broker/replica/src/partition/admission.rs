@@ -46,10 +46,11 @@ pub enum BatchSource {
 
 impl TxnGuard {
     /// Whether no marker can have ended the transaction since the guard was taken.
-    fn is_valid(self, producer: Option<&Producer>, leader_epoch: i32) -> bool {
-        let txn = producer.and_then(|producer| producer.txn.as_ref());
+    fn is_valid(self, producers: &ProducerStates, producer_id: i64, leader_epoch: i32) -> bool {
+        let txn = producers.get(producer_id).and_then(|producer| producer.txn.as_ref());
         self.leader_epoch == leader_epoch
             && txn.is_none_or(|txn| txn.unbumped_marker_end <= self.log_end_offset)
+            && producers.dropped_marker_end().is_none_or(|end| end <= self.log_end_offset)
     }
 }
 
@@ -92,7 +93,7 @@ pub(super) fn check(
         BatchSource::Coordinator | BatchSource::Marker { .. } => checked,
         _ if is_ongoing(producer, epoch) => checked,
         BatchSource::VerifiedClient { guard, bumps_epoch }
-            if guard.is_valid(producer, leader_epoch) =>
+            if guard.is_valid(producers, producer_id, leader_epoch) =>
         {
             let found = batch.base_sequence;
             match bumps_epoch && found != 0 && producer.is_none_or(|it| it.batches.is_empty()) {
@@ -123,6 +124,6 @@ impl PartitionState {
 
     /// Whether a verification that began with `guard` still holds.
     pub fn is_guard_valid(&self, producer_id: i64, guard: TxnGuard) -> bool {
-        self.leads && guard.is_valid(self.producers.get(producer_id), self.leader_epoch)
+        self.leads && guard.is_valid(&self.producers, producer_id, self.leader_epoch)
     }
 }

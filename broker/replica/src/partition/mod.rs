@@ -3,6 +3,7 @@
 //! Owned by the shard that hosts the partition's Raft group. All state changes are synchronous.
 
 mod admission;
+mod fences;
 mod partition_state;
 mod producer;
 mod producer_budget;
@@ -16,6 +17,6 @@ pub use admission::{BatchSource, TxnGuard};
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
 pub use producer::{ActiveProducer, SequenceError};
 pub use producer_budget::ProducerBudget;
-pub use producer_state::{MissingBatch, ProducerStates};
+pub use producer_state::{MissingBatch, ProducerCounts, ProducerStates};
 pub use tail_cache::cached_bytes;
 pub use waiters::{FetchSignal, ProduceJoin, ProduceTicket};

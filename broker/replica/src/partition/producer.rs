@@ -115,6 +115,9 @@ pub(super) struct TxnState {
     /// The offset after the last marker without an epoch bump that this replica proposed.
     #[serde(skip)]
     pub unbumped_marker_end: i64,
+    /// The offset after the last marker since the state was restored.
+    #[serde(skip)]
+    pub marker_end: i64,
 }
 
 impl Default for TxnState {
@@ -125,6 +128,7 @@ impl Default for TxnState {
             marker_timestamp: None,
             is_epoch_unused: false,
             unbumped_marker_end: 0,
+            marker_end: 0,
         }
     }
 }
@@ -237,6 +241,7 @@ impl Producer {
         let is_new_epoch = self.enter_epoch(batch.producer_epoch, now_ms);
         let txn = self.txn.get_or_insert_default();
         txn.open = None;
+        txn.marker_end = batch.next_offset();
         txn.coordinator_epoch = coordinator_epoch;
         txn.marker_timestamp = Some(batch.max_timestamp);
         txn.is_epoch_unused |= is_new_epoch;

@@ -8,7 +8,7 @@
 //!
 //! The number of producers is bounded per shard (`producer_budget.rs`). Replicas evict at different
 //! times, so eviction drops only sequences: an open transaction is never evicted, and the epochs of
-//! a transactional producer remain as a fence until `producer.id.expiration.ms`.
+//! a transactional producer remain as a fence (`fences.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +16,7 @@ use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
 
+use super::fences::{Dropped, Fences, shrink};
 use super::producer::{
     ActiveProducer, BATCHES_MAX, Producer, SequenceCheck, SequenceError, TxnState,
 };
@@ -50,12 +51,20 @@ struct Undo {
     before: Option<Producer>,
 }
 
+/// The numbers of a partition's producers, by the bound that applies to them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerCounts {
+    /// Producers with sequences or an open transaction.
+    pub states: usize,
+    /// Producers of which only the epochs are kept.
+    pub fences: usize,
+}
+
 /// The state of all producers of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStates {
     by_id: HashMap<i64, Producer>,
-    /// Evicted transactional producers, without their batches.
-    fences: HashMap<i64, Producer>,
+    fences: Fences,
     /// Ascending by offset.
     undo: VecDeque<Undo>,
     /// When the states were decoded from a snapshot, whose times come from another clock.
@@ -64,7 +73,7 @@ pub struct ProducerStates {
 
 impl ProducerStates {
     pub(super) fn get(&self, producer_id: i64) -> Option<&Producer> {
-        self.by_id.get(&producer_id).or_else(|| self.fences.get(&producer_id))
+        self.by_id.get(&producer_id).or_else(|| self.fences.by_id.get(&producer_id))
     }
 
     /// Checks the epoch and sequence of an idempotent producer's batch. Changes no state.
@@ -106,10 +115,15 @@ impl ProducerStates {
         ends_guards: bool,
         now_ms: i64,
     ) {
+        let had_state = self.knows(batch.producer_id);
         let producer = self.change(batch);
         producer.end_transaction(batch, coordinator_epoch, now_ms);
         if let Some(txn) = producer.txn.as_mut().filter(|_| ends_guards) {
             txn.unbumped_marker_end = batch.next_offset();
+        }
+        // No producer was admitted for this marker, so it must not take the room of one.
+        if !had_state && let Some(producer) = self.by_id.remove(&batch.producer_id) {
+            self.fences.insert(batch.producer_id, producer);
         }
     }
 
@@ -120,7 +134,7 @@ impl ProducerStates {
         if before.is_some() || batch.is_transactional() {
             self.undo.push_back(Undo { offset: batch.base_offset, producer_id, before });
         }
-        let fence = self.fences.remove(&producer_id);
+        let fence = self.fences.by_id.remove(&producer_id);
         self.by_id.entry(producer_id).or_insert_with(|| fence.unwrap_or_else(Producer::new))
     }
 
@@ -134,7 +148,7 @@ impl ProducerStates {
 
     /// Every producer, by id.
     pub fn active(&self) -> Vec<ActiveProducer> {
-        let all = self.by_id.iter().chain(&self.fences);
+        let all = self.by_id.iter().chain(&self.fences.by_id);
         let mut active: Vec<_> = all.map(|(id, producer)| producer.describe(*id)).collect();
         active.sort_by_key(|p| p.producer_id);
         active
@@ -154,7 +168,7 @@ impl ProducerStates {
         };
         let forgotten = self.by_id.iter().filter_map(first_lost).collect();
         while let Some(undo) = self.undo.pop_back_if(|undo| undo.offset >= end) {
-            self.fences.remove(&undo.producer_id);
+            self.fences.by_id.remove(&undo.producer_id);
             match undo.before {
                 _ if Mutant::UncommittedMarkerKept.is_on() => {}
                 Some(before) => drop(self.by_id.insert(undo.producer_id, before)),
@@ -162,19 +176,39 @@ impl ProducerStates {
             }
         }
         self.by_id.retain(|_, producer| producer.truncate(end));
+        self.fences.truncate(end);
         forgotten
     }
 
     /// Removes the producers without an open transaction whose last append was before `before_ms`.
     pub fn expire(&mut self, before_ms: i64) {
         self.evict(before_ms);
-        self.fences.retain(|_, fence| fence.seen_ms >= before_ms);
-        shrink(&mut self.fences);
+        self.fences.expire(before_ms);
     }
 
     /// Evicts the producers whose last append was before `before_ms`; returns how many.
     pub fn evict(&mut self, before_ms: i64) -> usize {
         self.evict_unless(|p| p.seen_ms >= before_ms)
+    }
+
+    /// Evicts the transactional producers, however recent.
+    pub fn evict_transactional(&mut self) {
+        self.evict_unless(|p| p.txn.is_none());
+    }
+
+    /// Drops the fences that were written before `before_ms`; returns how many.
+    pub fn drop_fences(&mut self, before_ms: i64) -> usize {
+        self.fences.drop_before(before_ms)
+    }
+
+    /// The time at which each fence was written in ms, in no particular order.
+    pub fn fences_seen_ms(&self) -> impl Iterator<Item = i64> + '_ {
+        self.fences.by_id.values().map(|fence| fence.seen_ms)
+    }
+
+    /// The offset after the last marker whose fence was dropped. `None` if no fence is missing.
+    pub fn dropped_marker_end(&self) -> Option<i64> {
+        self.fences.dropped.map(|dropped| dropped.marker_end)
     }
 
     /// Keeps the `count` producers whose last batches are latest in the log; returns how many were
@@ -191,7 +225,7 @@ impl ProducerStates {
         let before = self.by_id.len();
         let evicted = self.by_id.extract_if(|_, p| !keep(p) && p.open_transaction().is_none());
         for (id, producer) in evicted.filter(|(_, producer)| producer.txn.is_some()) {
-            self.fences.insert(id, Producer { batches: VecDeque::new(), ..producer });
+            self.fences.insert(id, producer);
         }
         shrink(&mut self.by_id);
         before - self.by_id.len()
@@ -213,16 +247,21 @@ impl ProducerStates {
         self.by_id.len()
     }
 
+    /// The numbers of producers and of fences.
+    pub fn counts(&self) -> ProducerCounts {
+        ProducerCounts { states: self.by_id.len(), fences: self.fences.by_id.len() }
+    }
+
     /// True when no producer is known.
     pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty() && self.fences.is_empty()
+        self.by_id.is_empty() && self.fences.by_id.is_empty()
     }
 
     /// The state as of `end` (exclusive), which is at or after the end of the segments. Empty when
     /// there is none. The list of producers is followed by the transaction state of those that have
-    /// one, if any do.
+    /// one, if any do, and by the time of the latest dropped fence, if there is one.
     pub fn snapshot(&self, end: i64) -> Vec<u8> {
-        let current = self.by_id.iter().chain(&self.fences);
+        let current = self.by_id.iter().chain(&self.fences.by_id);
         let mut at_end: BTreeMap<i64, _> = current.map(|(id, p)| (*id, Some(p))).collect();
         for undo in self.undo.iter().rev().take_while(|undo| undo.offset >= end) {
             at_end.insert(undo.producer_id, undo.before.as_ref());
@@ -235,10 +274,11 @@ impl ProducerStates {
                 all.push((id, producer));
             }
         }
-        let encoded = match (all.is_empty(), transactional.is_empty()) {
-            (true, _) => Ok(Vec::new()),
-            (false, true) => postcard::to_allocvec(&all),
-            (false, false) => postcard::to_allocvec(&(all, transactional)),
+        let encoded = match self.fences.dropped {
+            Some(dropped) => postcard::to_allocvec(&(all, transactional, dropped.seen_ms)),
+            None if all.is_empty() => Ok(Vec::new()),
+            None if transactional.is_empty() => postcard::to_allocvec(&all),
+            None => postcard::to_allocvec(&(all, transactional)),
         };
         encoded.expect("producer state has no unserialisable types")
     }
@@ -257,27 +297,26 @@ impl ProducerStates {
         let invalid = |error| format!("producer state cannot be decoded: {error}");
         let (all, rest): (Vec<(i64, Producer)>, _) =
             postcard::take_from_bytes(bytes).map_err(invalid)?;
-        let mut transactional: BTreeMap<i64, TxnState> = match rest {
-            [] => BTreeMap::new(),
-            _ if Mutant::OpenTransactionsForgotten.is_on() => BTreeMap::new(),
-            rest => postcard::from_bytes(rest).map_err(invalid)?,
+        let (mut transactional, rest): (BTreeMap<i64, TxnState>, _) = match rest {
+            [] => (BTreeMap::new(), rest),
+            rest => postcard::take_from_bytes(rest).map_err(invalid)?,
         };
+        if Mutant::OpenTransactionsForgotten.is_on() {
+            transactional.clear();
+        }
+        if !rest.is_empty() {
+            let seen_ms: i64 = postcard::from_bytes(rest).map_err(invalid)?;
+            states.fences.dropped = Some(Dropped { seen_ms: seen_ms.min(now_ms), marker_end: 0 });
+        }
         for (id, mut producer) in all {
             producer.seen_ms = producer.seen_ms.min(now_ms);
             producer.txn = transactional.remove(&id).map(Box::new);
             match producer.batches.is_empty() && producer.open_transaction().is_none() {
-                true => states.fences.insert(id, producer),
+                true => states.fences.by_id.insert(id, producer),
                 false => states.by_id.insert(id, producer),
             };
         }
         Ok(states)
-    }
-}
-
-/// Without this, each partition would keep the table of its largest flood.
-fn shrink(table: &mut HashMap<i64, Producer>) {
-    if table.len() < table.capacity() / 4 {
-        table.shrink_to_fit();
     }
 }
 

@@ -262,11 +262,9 @@ impl CopyAppender<'_> {
                 return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
             }
         }
-        let known = state.producers.len();
+        let known = state.producers.counts();
         state.extend(&header, batch, self.shard.producer_bound.clock_ms());
-        if state.producers.len() > known {
-            self.shard.producers().producer_added();
-        }
+        self.shard.producers().count_added(known, state.producers.counts());
         partition.traffic.count_in(data_records(&header), batch.len());
         partition.load.count_in(batch.len());
         Ok(Some(window.ticket().index.0))

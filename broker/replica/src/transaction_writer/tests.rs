@@ -203,3 +203,21 @@ fn a_producer_cannot_write_outside_its_open_transaction() {
         assert!(matches!(plain, Err(AppendError::Sequence(SequenceError::TransactionOpen))));
     });
 }
+
+#[test]
+fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
+    on_a_shard(|bench| async move {
+        let partition = bench.shard.partition(ID).unwrap();
+        let verification = async {
+            // The commit loop is driven by the caller.
+            let writer = bench.shard.transactions();
+            writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
+            assert_eq!(partition.state.borrow_mut().producers.drop_fences(i64::MAX), 1);
+            Ok(())
+        };
+        let late = send(&bench, (1, 0), verification).await;
+        assert!(matches!(late, Err(AppendError::Sequence(SequenceError::NotVerified))), "{late:?}");
+        assert!(bench.shard.transactions().lacks_fences(ID));
+        assert_eq!(begin(&bench, 2).await, 1);
+    });
+}

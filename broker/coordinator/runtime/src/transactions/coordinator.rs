@@ -13,7 +13,7 @@ use coordinator_transaction::{
 use runtime::Mutant;
 use runtime::task::{self, Class};
 
-use super::markers::{WriteMarkers, deliver_markers};
+use super::markers::{WriteMarkers, WriteMarkersFrom, deliver_markers};
 use super::verification::VerifyPartitions;
 use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
 
@@ -27,6 +27,7 @@ pub type TransactionShard = CoordinatorRuntime<TransactionCoordinator>;
 pub fn start_transactions(cluster: &Rc<ClusterShard>) -> Rc<TransactionShard> {
     cluster.calls().register::<VerifyPartitions>();
     cluster.calls().register::<WriteMarkers>();
+    cluster.calls().register::<WriteMarkersFrom>();
     TransactionShard::new(cluster)
 }
 
@@ -83,7 +84,9 @@ impl Coordinator for TransactionCoordinator {
                     bumps_epoch: markers.protocol == Protocol::EpochBump,
                 };
                 let (cluster, partitions) = (runtime.cluster.clone(), markers.partitions);
-                let delivery = async move { deliver_markers(&cluster, marker, &partitions).await };
+                let from = context.partition;
+                let delivery =
+                    async move { deliver_markers(&cluster, from, marker, &partitions).await };
                 if Mutant::CompleteBeforeMarkers.is_on() {
                     task::spawn(Class::Background, delivery).detach();
                 } else if !(Mutant::MarkersNotResumed.is_on() && markers.cause.is_none()) {

@@ -14,7 +14,7 @@ use coordinator::{GroupError, Request, Response};
 use coordinator_core::{Marker, Producer};
 use coordinator_transaction::{Partitions, Protocol, TopicPartition};
 use futures_util::future::{join, join_all};
-use metadata::{Image, PartitionId, PartitionPlacement, TopicId};
+use metadata::{FormatVersion, Image, PartitionId, PartitionPlacement, TopicId};
 use replica::{AppendError, ReplicaShard, SequenceError, TxnMarker};
 use rpc::PeerId;
 use runtime::Mutant;
@@ -73,9 +73,44 @@ impl PeerCall for WriteMarkers {
     }
 }
 
+/// [`WriteMarkers`] with the partition of the sending coordinator, from format version 7 on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct WriteMarkersFrom {
+    coordinator: (TopicId, i32),
+    markers: WriteMarkers,
+}
+
+impl WriteMarkersFrom {
+    /// Whether a later leader of the sender's partition has been announced.
+    fn is_from_replaced_coordinator(&self, image: &Image) -> bool {
+        let (topic, index) = self.coordinator;
+        let placement = image.placement_by_id(PartitionId { topic, index });
+        placement.is_some_and(|it| it.leader_epoch > self.markers.coordinator_epoch)
+    }
+}
+
+impl PeerCall for WriteMarkersFrom {
+    const METHOD: RegisteredMethod = RegisteredMethod::WriteMarkersFrom;
+    type Response = Vec<Result<(), MarkerError>>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+        let (writer, partitions) = (shard.replicas.transactions(), &self.markers.partitions);
+        // The epoch of the next coordinator may have been dropped with a fence.
+        if self.is_from_replaced_coordinator(&shard.image())
+            && partitions
+                .iter()
+                .any(|&(topic, index)| writer.lacks_fences(PartitionId { topic, index }))
+        {
+            return vec![Err(MarkerError::CoordinatorFenced); partitions.len()];
+        }
+        self.markers.serve(shard).await
+    }
+}
+
 /// Returns once every partition has the marker or no longer exists.
 pub(super) async fn deliver_markers(
     shard: &Rc<ClusterShard>,
+    coordinator: PartitionId,
     marker: Marker,
     partitions: &Partitions,
 ) {
@@ -85,7 +120,7 @@ pub(super) async fn deliver_markers(
         .collect();
     let (mut backoff, mut warn_at) = (BACKOFF_MIN, Some(Instant::now() + WARN_AFTER));
     loop {
-        pending = attempt_delivery(shard, marker, pending).await;
+        pending = attempt_delivery(shard, coordinator, marker, pending).await;
         let Some((topic, partition)) = pending.first() else { return };
         if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
@@ -101,6 +136,7 @@ pub(super) async fn deliver_markers(
 /// Sends the marker to each partition's leader, and returns the partitions that still need it.
 async fn attempt_delivery(
     shard: &Rc<ClusterShard>,
+    coordinator: PartitionId,
     marker: Marker,
     partitions: Vec<TopicPartition>,
 ) -> Vec<TopicPartition> {
@@ -123,7 +159,14 @@ async fn attempt_delivery(
             bumps_epoch: marker.bumps_epoch,
             partitions: partitions.iter().map(|((_, index), topic)| (*topic, *index)).collect(),
         };
-        let mut results = shard.calls().call(to, call, CALL_TIMEOUT).await.into_iter().flatten();
+        let results = if shard.image().format_version() >= FormatVersion::V7 {
+            let coordinator = (coordinator.topic, coordinator.index);
+            let call = WriteMarkersFrom { coordinator, markers: call };
+            shard.calls().call(to, call, CALL_TIMEOUT).await
+        } else {
+            shard.calls().call(to, call, CALL_TIMEOUT).await
+        };
+        let mut results = results.into_iter().flatten();
         // With a higher epoch on the partition, an earlier marker has ended the transaction. A
         // fenced coordinator retries until it is unloaded.
         partitions.into_iter().map(|(partition, _)| partition).filter(move |_| {
@@ -227,8 +270,7 @@ fn marker_error(error: &AppendError) -> MarkerError {
 #[cfg(test)]
 mod tests {
     use metadata::{
-        CopyRecord, CopyWriter, Extensions, FormatVersion, MetadataRecord, NodeId, PartitionRecord,
-        RaftGroupId,
+        CopyRecord, CopyWriter, Extensions, MetadataRecord, NodeId, PartitionRecord, RaftGroupId,
     };
 
     use super::*;
@@ -253,6 +295,33 @@ mod tests {
     }
 
     #[test]
+    fn a_coordinator_is_replaced_once_its_partition_has_a_higher_leader_epoch() {
+        let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/d").unwrap();
+        let mut image = Image::empty("c", NodeId(1), 1, config.values.into());
+        let (topic, group) = (TopicId([9; 16]), RaftGroupId(1));
+        let partitions = vec![PartitionRecord { group, epoch_base: 5 }];
+        let records = [
+            MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] },
+            MetadataRecord::CreateTopic { topic, name: "t".into(), partitions, configs: vec![] },
+        ];
+        image.apply_all(&records).unwrap();
+        let current = image.placement_by_id(PartitionId { topic, index: 0 }).unwrap().leader_epoch;
+        let is_replaced = |coordinator_epoch| {
+            let markers = WriteMarkers {
+                producer_id: 1,
+                producer_epoch: 0,
+                is_commit: true,
+                coordinator_epoch,
+                bumps_epoch: false,
+                partitions: Vec::new(),
+            };
+            WriteMarkersFrom { coordinator: (topic, 0), markers }
+                .is_from_replaced_coordinator(&image)
+        };
+        assert_eq!([current - 1, current, current + 1].map(is_replaced), [true, false, false]);
+    }
+
+    #[test]
     fn the_call_and_its_response_keep_their_bytes() {
         let call = WriteMarkers {
             producer_id: 1,
@@ -263,6 +332,9 @@ mod tests {
             partitions: vec![(TopicId([9; 16]), 4)],
         };
         let expected = [&[2, 4, 1, 6, 0, 1][..], &[9; 16], &[8]].concat();
+        assert_eq!(Extensions::default().encode_after(&call), expected);
+        let call = WriteMarkersFrom { coordinator: (TopicId([5; 16]), 6), markers: call };
+        let expected = [&[5; 16][..], &[12], &expected[..]].concat();
         assert_eq!(Extensions::default().encode_after(&call), expected);
         use MarkerError::*;
         let response = vec![

@@ -243,3 +243,37 @@ fn idle_producers_expire() {
     assert_eq!(s.len(), 1);
     assert!(!s.is_empty());
 }
+
+#[test]
+fn a_marker_without_records_leaves_only_a_fence() {
+    let mut s = ProducerStates::default();
+    s.end_transaction(&marker(1, 0), 0, false, 100);
+    assert_eq!(s.counts(), ProducerCounts { states: 0, fences: 1 });
+    assert!(matches!(s.check(&transactional(0, 0, 0)), Err(SequenceError::StaleEpoch { .. })));
+    s.forget_from(0);
+    assert!(s.is_empty());
+}
+
+#[test]
+fn a_dropped_fence_is_remembered_until_it_would_have_expired() {
+    let mut s = ProducerStates::default();
+    s.end_transaction(&marker(1, 4), 0, false, 100);
+    s.release_undo(5);
+    assert_eq!((s.drop_fences(100), s.dropped_marker_end()), (0, None));
+    assert_eq!((s.drop_fences(101), s.dropped_marker_end()), (1, Some(5)));
+    assert_eq!(s.snapshot(5), [0, 0, 0xc8, 1]);
+    let mut restored = ProducerStates::restore(&s.snapshot(5), 500).unwrap();
+    restored.expire(100);
+    assert_eq!(restored.dropped_marker_end(), Some(0));
+    restored.expire(101);
+    assert_eq!((restored.dropped_marker_end(), restored.snapshot(5)), (None, vec![]));
+}
+
+#[test]
+fn a_discarded_marker_does_not_invalidate_later_verifications() {
+    let mut s = ProducerStates::default();
+    s.end_transaction(&marker(1, 4), 0, false, 100);
+    s.drop_fences(101);
+    s.forget_from(4);
+    assert_eq!(s.dropped_marker_end(), Some(4));
+}
