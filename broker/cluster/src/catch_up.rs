@@ -48,6 +48,7 @@ use crate::corrupt_source::{may_skip_corruption, skip_corruption};
 use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, decode_extended, encode};
 use crate::methods::BuiltInMethod;
 use crate::offline_peers::skip_unavailable;
+use crate::paged_calls::call_paged;
 use crate::reassignment::Side;
 use crate::reassignment::throttle::{charge_throttle, chunk_bytes_max, may_copy};
 use crate::remote_copy::{RemoteMark, copy_remote_log};
@@ -241,7 +242,8 @@ impl ReplicaCopier<'_> {
             // yet.
             return Err(CopyError::TooEarly);
         }
-        let state = self.call_peer(peer, BuiltInMethod::DescribeGroup, encode(&group.0)).await?;
+        let state =
+            call_paged(self.shard, peer, BuiltInMethod::DescribeGroup, encode(&group.0)).await?;
         let (mut state, marks) = decode_extended::<GroupState, Vec<RemoteMark>>(&state)?;
         for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
             copy.remote = mark;
@@ -291,7 +293,8 @@ impl ReplicaCopier<'_> {
     }
 
     async fn copy_metadata(self, peer: PeerId, offered: RaftIndex) -> Result<RaftIndex, CopyError> {
-        let snapshot = self.call_peer(peer, BuiltInMethod::MetadataSnapshot, Bytes::new()).await?;
+        let snapshot =
+            call_paged(self.shard, peer, BuiltInMethod::MetadataSnapshot, Bytes::new()).await?;
         let snapshot: MetadataSnapshot = decode_call(&snapshot)?;
         if snapshot.index < offered.0 {
             // The source has restarted, and its state lags until the group has a leader.

@@ -16,6 +16,7 @@ use crate::corrupt_source::SkipDelay;
 use crate::isr_monitor::IsrMonitor;
 use crate::leader_silence::LeaderSilence;
 use crate::metadata_writer::ChangeError;
+use crate::paged_calls::HeldResponses;
 use crate::quorum::LastResponse;
 use crate::reassignment::{CopyProgress, Side, TokenBucket};
 
@@ -53,6 +54,8 @@ pub struct Cluster {
     pub(crate) offers: RefCell<BTreeMap<RaftGroupId, SnapshotOffer>>,
     /// One group is copied at a time.
     pub(crate) copying: Semaphore,
+    /// State that other replicas are reading in pages.
+    pub(crate) held_responses: HeldResponses,
     /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
     pub(crate) corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
     /// Notified when another corrupt segment is found.
@@ -91,15 +94,17 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(peers: Rc<rpc::Peers>, member: Rc<ClusterMember>) -> Rc<Cluster> {
+        // Random, because a message meant for an earlier run of this node may still arrive.
+        let first_number = runtime::random::u64() >> 1;
         Rc::new(Cluster {
             member,
             peers,
             unpublished: Notify::new(),
             leases: RefCell::default(),
-            // Random, because a message meant for an earlier run of this node may still arrive.
-            next_lease: Cell::new(runtime::random::u64() >> 1),
+            next_lease: Cell::new(first_number),
             offers: RefCell::default(),
             copying: Semaphore::new(1),
+            held_responses: HeldResponses::new(first_number),
             corrupt: RefCell::default(),
             peer_disks: RefCell::default(),
             corruption_found: Notify::new(),

@@ -98,7 +98,8 @@ fn messages_and_calls_keep_their_numbers() {
     assert_eq!(
         numbered(BuiltInMethod::from_number),
         "1=FindLeader 2=Join 3=BeginChange 4=CommitChange 5=MetadataSnapshot 6=DescribeGroup \
-         7=ReadBatches 8=LogStart 9=ResumePoint 20=ReassignmentProgress 21=SealPartitions \
+         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged \
+         20=ReassignmentProgress 21=SealPartitions \
          22=CompleteCopies 23=DescribePartition 30=TransferLeadership 31=Quorum 32=ChangeVoters \
          45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds 90=FormatSupport \
          150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 270=LeaderChanges"

@@ -65,6 +65,7 @@ mod metadata_writer;
 mod methods;
 mod offline_announcer;
 mod offline_peers;
+mod paged_calls;
 mod peer_calls;
 mod peer_disks;
 pub mod predecessor;

@@ -36,6 +36,7 @@ use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
 use crate::messages::{HEARTBEAT, Heartbeat, LEADERS, RAFT, decode, encode};
 use crate::methods::BuiltInMethod;
+use crate::paged_calls::handle_paged;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
@@ -144,6 +145,7 @@ impl Handler for Receiver {
             let method = BuiltInMethod::from_number(method).ok_or_else(unknown)?;
             match method {
                 BuiltInMethod::DescribeGroup => shard.copier().describe_group(&body),
+                BuiltInMethod::Paged => handle_paged(&shard, body).await,
                 BuiltInMethod::LogStart => shard.replica_reader().handle_log_start(&body),
                 BuiltInMethod::ReadBatches => shard.replica_reader().read_for_copy(body).await,
                 BuiltInMethod::ResumePoint => find_resume_point(&shard, body).await,

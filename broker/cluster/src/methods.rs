@@ -65,6 +65,9 @@ method_enum! {
         /// Where a replica's log is readable again after corruption: topic id, partition index and
         /// offset; responds with the two offsets of a `storage::log::ResumePoint`.
         ResumePoint = 9,
+        /// A page of the response to `MetadataSnapshot`, `DescribeGroup` or `DescribePartition`
+        /// (`paged_calls.rs`).
+        Paged = 10,
         /// Asks which of the given reassignments have nearly caught up. `reassignment/calls.rs` has
         /// the types of this call and the next three.
         ReassignmentProgress = 20,

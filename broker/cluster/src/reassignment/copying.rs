@@ -27,6 +27,7 @@ use super::throttle::may_be_throttled;
 use crate::catch_up::PartitionCopy;
 use crate::messages::{decode_extended, encode};
 use crate::methods::BuiltInMethod;
+use crate::paged_calls::call_paged;
 use crate::shard::ClusterShard;
 
 /// The time between two rounds.
@@ -221,7 +222,7 @@ impl ReassignmentCopier<'_> {
         let peer = PeerId { node: leader.0, shard };
         let asked = encode(&(id.topic, id.index));
         let described =
-            self.shard.copier().call_peer(peer, BuiltInMethod::DescribePartition, asked).await?;
+            call_paged(self.shard, peer, BuiltInMethod::DescribePartition, asked).await?;
         let (mut copy, remote): (PartitionCopy, _) = decode_extended(&described)?;
         copy.remote = remote.unwrap_or_default();
         let lag = copy.end - partition.state.borrow().high_watermark();
