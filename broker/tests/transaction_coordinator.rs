@@ -347,3 +347,55 @@ fn transactions_wait_for_their_format_version() {
     let producer = Producer::init(to, EPOCH_BUMP, 600_000);
     assert_eq!((producer.write(to, "t", 0), transaction_version(to)), (OK, Some(2)));
 }
+
+/// Leaves a fence of each of these producers on partition 0 of `t`.
+fn write_markers_of(to: &mut Connection, producers: std::ops::Range<i64>) {
+    let topic =
+        WritableTxnMarkerTopic::default().with_name(name("t")).with_partition_indexes(vec![0]);
+    for id in producers {
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(ProducerId(id))
+            .with_topics(vec![topic.clone()]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let response = call(to, &request, 1);
+        assert_eq!(known(response.markers[0].topics[0].partitions[0].error_code), OK);
+    }
+}
+
+/// The producers that partition 0 of `t` knows.
+fn producers_of(to: &mut Connection) -> Vec<ProducerId> {
+    let topic = describe_producers_request::TopicRequest::default()
+        .with_name(name("t"))
+        .with_partition_indexes(vec![0]);
+    let response = call(to, &DescribeProducersRequest::default().with_topics(vec![topic]), 0);
+    response.topics[0].partitions[0].active_producers.iter().map(|it| it.producer_id).collect()
+}
+
+#[test]
+fn fences_are_bounded_and_a_producer_stays_fenced_without_its_own() {
+    for verification in [true, false] {
+        let data = tempfile::tempdir().unwrap();
+        let verification = format!("transaction.partition.verification.enable={verification}");
+        let settings = ["millrace.producer.ids.max=32", verification.as_str()];
+        let (node, mut connection) = start(&data, &settings);
+        create(&node, "t", 1, &[]);
+        let to = &mut connection;
+        let zombie = Producer::init(to, CLASSIC, 600_000);
+        assert_eq!(zombie.add(to, "t", &[0]), [OK]);
+        let successor = Producer::init(to, CLASSIC, 600_000);
+        assert_eq!(producers_of(to), [zombie.id]);
+
+        write_markers_of(to, 1_000_000..1_000_200);
+        let known = producers_of(to);
+        assert!(known.len() <= 34 && !known.contains(&zombie.id), "{known:?}");
+        assert_eq!(zombie.write(to, "t", 0), InvalidProducerEpoch);
+
+        assert!(node.stop().success());
+        let (_node, mut connection) = start(&data, &settings);
+        let to = &mut connection;
+        assert_eq!(zombie.write(to, "t", 0), InvalidProducerEpoch);
+        assert_eq!(successor.add(to, "t", &[0]), [OK]);
+        assert_eq!(successor.write(to, "t", 0), OK, "fences take no room from producers");
+        assert_eq!(successor.end(to, true), Ok(successor));
+    }
+}

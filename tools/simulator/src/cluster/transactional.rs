@@ -60,7 +60,15 @@ struct Session {
 impl TransactionalProducer {
     /// Fences the earlier producers of `id`, which also names the producer's group.
     pub async fn init(cluster: &Rc<Cluster>, id: &str) -> Result<TransactionalProducer, Stopped> {
-        let bumps_epoch = cluster.below(2) == 0;
+        TransactionalProducer::init_with(cluster, id, cluster.below(2) == 0).await
+    }
+
+    /// Like [`TransactionalProducer::init`], with `transaction.version` 2 or without.
+    pub async fn init_with(
+        cluster: &Rc<Cluster>,
+        id: &str,
+        bumps_epoch: bool,
+    ) -> Result<TransactionalProducer, Stopped> {
         let version_max = if bumps_epoch { i16::MAX } else { OLD_VERSION };
         let mut producer = TransactionalProducer {
             cluster: cluster.clone(),
@@ -200,7 +208,8 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    async fn add_partition(&mut self, at: &TopicPartition) -> Result<(), Stopped> {
+    /// Adds a partition to the open transaction, in the classic protocol.
+    pub async fn add_partition(&mut self, at: &TopicPartition) -> Result<(), Stopped> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(&at.0))
             .with_partitions(vec![at.1]);

@@ -6,6 +6,7 @@ use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use super::features::Feature;
 use super::partition_view::LATEST;
 use super::topic_kind::TopicKind;
+use super::transactional::{Stopped, TransactionalProducer};
 use super::{Cluster, TopicPartition, lost_marker, processor};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use checker::{Observation, OpKind, Outcome};
@@ -20,6 +21,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const TRANSACTIONAL_IDS: [&str; 3] = ["txn0", "txn1", "txn2"];
+/// With `producer-bound`, these end transactions without records, which leave only fences.
+const FENCE_IDS: [&str; 4] = ["fence0", "fence1", "fence2", "fence3"];
+const PARTITIONS_PER_EMPTY_TRANSACTION: usize = 4;
 /// Instances per transactional id, which bounds the cost of a run.
 const INSTANCES_MAX: usize = 12;
 /// The longest transaction timeout, the interval of its check, and some slack.
@@ -28,7 +32,33 @@ const END_TIMEOUT: Duration = Duration::from_secs(40);
 /// The tasks end when the run is quiet.
 pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let ids = TRANSACTIONAL_IDS.into_iter().filter(|_| cluster.has(Feature::Transactions));
-    ids.map(|id| spawn(Class::Latency, restart_instances(cluster.clone(), id))).collect()
+    let processors = ids.map(|id| spawn(Class::Latency, restart_instances(cluster.clone(), id)));
+    let fences =
+        fence_ids(cluster).map(|id| spawn(Class::Latency, leave_fences(cluster.clone(), id)));
+    processors.chain(fences).collect()
+}
+
+fn fence_ids(cluster: &Cluster) -> impl Iterator<Item = &'static str> + use<> {
+    let is_on = cluster.has(Feature::Transactions) && cluster.has(Feature::ProducerBound);
+    FENCE_IDS.into_iter().filter(move |_| is_on)
+}
+
+/// Makes the partitions drop fences, those of the other transactional clients too.
+async fn leave_fences(cluster: Rc<Cluster>, id: &str) {
+    for _ in 0..INSTANCES_MAX {
+        if abort_empty_transaction(&cluster, id).await.is_err() && cluster.quiet.get() {
+            break;
+        }
+        sleep(Duration::from_millis(cluster.below(2_000))).await;
+    }
+}
+
+async fn abort_empty_transaction(cluster: &Rc<Cluster>, id: &str) -> Result<(), Stopped> {
+    let mut producer = TransactionalProducer::init_with(cluster, id, false).await?;
+    for _ in 0..PARTITIONS_PER_EMPTY_TRANSACTION {
+        producer.add_partition(&any_partition(cluster)).await?;
+    }
+    producer.end(false).await
 }
 
 /// A partition that may hold transactions. A power cut may tear a transaction on a `memory` topic,
@@ -69,7 +99,8 @@ pub async fn wait_until_ended(cluster: &Rc<Cluster>) -> Result<(), String> {
         return Ok(());
     }
     // One that added a partition and wrote nothing holds back no reader, but still gets a marker.
-    for id in TRANSACTIONAL_IDS.into_iter().chain([lost_marker::TRANSACTIONAL_ID]) {
+    let ids = TRANSACTIONAL_IDS.into_iter().chain([lost_marker::TRANSACTIONAL_ID]);
+    for id in ids.chain(fence_ids(cluster)) {
         let ended = timeout(END_TIMEOUT, wait_for_coordinator(cluster, id)).await;
         ended.map_err(|_| format!("transaction {id} is open {END_TIMEOUT:?} after healing"))??;
     }
