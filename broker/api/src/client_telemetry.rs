@@ -38,8 +38,8 @@ impl ClientTelemetry {
         }
     }
 
-    /// Gives the receiver the subscriptions of the current image. Each new one is compiled in its own
-    /// job on the compute thread.
+    /// Gives the receiver the subscriptions of the current image. Each new one is compiled in its
+    /// own job on the compute thread.
     pub async fn update(&self, current_image: impl FnOnce() -> Arc<Image>) {
         let _permit = self.updating.acquire(1).await;
         let image = current_image();

@@ -21,8 +21,7 @@ use crate::messages::{UNAVAILABLE, decode_call, encode};
 use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 
-/// Simulated state is small.
-const PAGE_BYTES_MAX: usize = if cfg!(simulation) { 1 << 10 } else { 512 << 10 };
+const PAGE_BYTES_MAX: usize = 512 << 10;
 const HEADER_BYTES: usize = 16;
 /// While a shard holds this much, it computes no further response.
 const HELD_BYTES_MAX: usize = 16 << 20;
@@ -36,6 +35,14 @@ pub(crate) enum PageRequest {
     First { method: u16, body: Vec<u8> },
     /// Asks for the page that begins at `offset`.
     Next { token: u64, offset: usize },
+}
+
+/// Simulated state is small, so there most responses are cut in three.
+fn page_bytes(response_bytes: usize) -> usize {
+    match cfg!(simulation) {
+        true => response_bytes.div_ceil(3).clamp(512, PAGE_BYTES_MAX),
+        false => PAGE_BYTES_MAX,
+    }
 }
 
 struct Held {
@@ -71,7 +78,8 @@ impl HeldResponses {
         let held = all.get_mut(&token).filter(|it| offset <= it.response.len());
         let held = held.ok_or_else(|| CallFailure::new(UNAVAILABLE, "the response has expired"))?;
         held.was_read = true;
-        let (total, end) = (held.response.len(), held.response.len().min(offset + PAGE_BYTES_MAX));
+        let total = held.response.len();
+        let end = total.min(offset + page_bytes(total));
         let page = held.response.slice(offset..end);
         if end == total {
             all.remove(&token);
@@ -79,7 +87,7 @@ impl HeldResponses {
         Ok(vec![[token.to_be_bytes(), (total as u64).to_be_bytes()].concat().into(), page])
     }
 
-    /// Releases a response that was not read since the last check. Returns whether it is still held.
+    /// Releases a response that was not read since the last check. Returns whether it is held.
     fn keep_if_read(&self, token: u64) -> bool {
         let mut all = self.held.borrow_mut();
         let was_read = all.get_mut(&token).is_some_and(|it| std::mem::take(&mut it.was_read));
@@ -118,7 +126,7 @@ pub(crate) async fn handle_paged(
         [whole] => whole.clone(),
         parts => parts.concat().into(),
     };
-    let has_more_pages = response.len() > PAGE_BYTES_MAX;
+    let has_more_pages = response.len() > page_bytes(response.len());
     let token = cluster.held_responses.hold(response);
     let first = cluster.held_responses.page(token, 0);
     if has_more_pages {

@@ -1,8 +1,8 @@
 //! Parses a pattern with bounded work.
 //!
-//! The syntax tree takes linear time, but its translation does not: `regex-syntax` folds the case of
-//! a Unicode class one code point at a time, and sorts a class again for each union. A pass over the
-//! tree therefore computes an upper bound on that work first.
+//! The syntax tree takes linear time, but its translation does not: `regex-syntax` folds the case
+//! of a Unicode class one code point at a time, and sorts a class again for each union. A pass over
+//! the tree therefore computes an upper bound on that work first.
 
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag};
 use regex_syntax::hir::translate::{Translator, TranslatorBuilder};

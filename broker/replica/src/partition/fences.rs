@@ -1,13 +1,13 @@
 //! The fences of one partition: the epochs of transactional producers that have no sequences there.
 //!
-//! Pure. A marker cannot be rejected and leaves a fence, so fences are bounded by dropping the oldest.
-//! The partition remembers that it has done so until the dropped fences would have expired. An
-//! absent fence then means "unknown", and three other checks take its place:
+//! Pure. A marker cannot be rejected and leaves a fence, so fences are bounded by dropping the
+//! oldest. The partition remembers that it has done so until the dropped fences would have expired.
+//! An absent fence then means "unknown", and three other checks take its place:
 //!
 //! | a fence stops | without it |
 //! |---|---|
 //! | a batch of an old epoch | the coordinator is asked, even if verification is disabled |
-//! | a batch whose marker overtook it | verifications that began before a dropped marker are invalid |
+//! | a batch whose marker overtook it | verifications older than a dropped marker are invalid |
 //! | a marker of a replaced coordinator | its epoch is compared with the announced leader epoch |
 
 use std::collections::VecDeque;

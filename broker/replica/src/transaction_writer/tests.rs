@@ -209,7 +209,6 @@ fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
     on_a_shard(|bench| async move {
         let partition = bench.shard.partition(ID).unwrap();
         let verification = async {
-            // The commit loop is driven by the caller.
             let writer = bench.shard.transactions();
             writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
             assert_eq!(partition.state.borrow_mut().producers.drop_fences(i64::MAX), 1);
