@@ -72,7 +72,7 @@ pub use properties::{PropertiesError, Property, decode_properties, parse_propert
 pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
 pub use schema_validation::SubjectNameStrategy;
-pub use security_protocol::{PeerListener, SecurityProtocol};
+pub use security_protocol::{PeerListener, SecurityProtocol, is_login_key};
 pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
 };

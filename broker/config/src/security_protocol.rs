@@ -1,5 +1,6 @@
 //! The security protocol of each listener, and the lookup of per-listener security keys.
 
+use crate::broker_keys::broker_key;
 use crate::broker_values::{BrokerValues, key_without_prefix};
 use crate::listeners;
 
@@ -46,6 +47,15 @@ pub(crate) fn is_listener_security_key(name: &str) -> bool {
         "connection.failed.authentication.delay.ms",
     ];
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Whether the broker config `name` can decide who logs in, or as whom. Every suffix is tried,
+/// because the name of a listener may contain dots.
+pub fn is_login_key(name: &str) -> bool {
+    let suffixes = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
+    std::iter::once(name)
+        .chain(suffixes)
+        .any(|key| is_listener_security_key(key) && broker_key(key).is_some())
 }
 
 impl BrokerValues {
@@ -132,6 +142,22 @@ impl BrokerValues {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_key_is_recognized_behind_any_prefix() {
+        for name in [
+            "sasl.enabled.mechanisms",
+            "principal.builder.class",
+            "listener.name.a.ssl.truststore.certificates",
+            "listener.name.a.oauthbearer.sasl.oauthbearer.jwks.endpoint.url",
+            "listener.name.a.b.plain.sasl.jaas.config",
+        ] {
+            assert!(is_login_key(name), "{name}");
+        }
+        for name in ["log.retention.ms", "listener.name.ssl.max.connections"] {
+            assert!(!is_login_key(name), "{name}");
+        }
+    }
 
     #[test]
     fn a_security_key_of_a_listener_that_does_not_exist_is_reported() {

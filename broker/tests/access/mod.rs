@@ -2,6 +2,7 @@
 
 mod commands;
 pub mod guarded;
+mod login_keys;
 mod quotas;
 mod rules;
 mod visibility;

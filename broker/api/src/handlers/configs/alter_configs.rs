@@ -28,7 +28,7 @@ use super::api_error::ApiError;
 use super::{client_metrics, listener_security, loggers, overrides, resource};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Operation, RequestContext, Resource};
 
 /// Maximum number of brokers, consumer groups and client metrics subscriptions with overrides.
 const RESOURCES_MAX: usize = 100_000;
@@ -45,6 +45,8 @@ pub(super) struct AlterResource {
     /// Whether the stored overrides are discarded first.
     pub(super) replaces: bool,
     pub(super) alterations: Result<Vec<Alteration>, InvalidConfig>,
+    /// Whether the client has Alter on the cluster, which TLS and SASL keys need.
+    pub(super) may_change_logins: bool,
 }
 
 /// The result for one resource.
@@ -100,6 +102,7 @@ pub async fn replace(ctx: RequestContext, request: AlterConfigsRequest) -> Alter
         kind: resource.resource_type,
         name: resource.resource_name,
         replaces: true,
+        may_change_logins: false,
         alterations: Ok(resource
             .configs
             .into_iter()
@@ -164,6 +167,7 @@ pub(super) fn incremental(request: IncrementalAlterConfigsRequest) -> Vec<AlterR
         kind: resource.resource_type,
         name: resource.resource_name,
         replaces: false,
+        may_change_logins: false,
         alterations: alterations(resource.configs),
     });
     requested.collect()
@@ -199,18 +203,26 @@ async fn alter(
     mut requested: Vec<AlterResource>,
     validate_only: bool,
 ) -> Vec<AlterResult> {
-    listener_security::validate(ctx, &mut requested).await;
+    // Validation reads the files and URLs that the request names.
+    if ctx.allows(Operation::Alter, Resource::CLUSTER) {
+        requested.iter_mut().for_each(|requested| requested.may_change_logins = true);
+        listener_security::validate(ctx, &mut requested).await;
+    }
     let (mut authorized, mut local) = (Vec::new(), Vec::new());
     for requested in requested {
         yield_if_slice_used().await;
         let (kind, name) = (requested.kind, requested.name.clone());
-        match ctx.authorize(Operation::AlterConfigs, resource::guard(kind, &name), requested) {
+        let checked = ctx
+            .authorize(Operation::AlterConfigs, resource::guard(kind, &name), requested)
+            .map_err(ApiError::from)
+            .and_then(|requested| listener_security::authorize(ctx, requested));
+        match checked {
             Ok(requested) if kind == resource::BROKER_LOGGER && !requested.replaces => {
                 let api_error = loggers::alter(ctx, &requested, validate_only).err();
                 local.push(AlterResult { kind, name, api_error });
             }
             Ok(requested) => authorized.push(requested),
-            Err(denial) => local.push(AlterResult { kind, name, api_error: Some(denial.into()) }),
+            Err(denial) => local.push(AlterResult { kind, name, api_error: Some(denial) }),
         }
     }
     let names: Vec<_> = authorized.iter().map(|it| (it.kind, it.name.clone())).collect();
@@ -317,6 +329,10 @@ fn altered(
             after.as_map().clone()
         }
         ConfigResource::Broker(node) => {
+            // This image may have keys that the requesting shard has not seen yet.
+            if !requested.may_change_logins && listener_security::changes_logins(image, requested) {
+                return Err(listener_security::denial());
+            }
             overrides::check_broker_format(image, alterations)?;
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
             alter_broker(image, scope, from, alterations, requested.replaces)?

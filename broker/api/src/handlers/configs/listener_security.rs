@@ -1,15 +1,47 @@
-//! Checks a change of this node's TLS or SASL configs before it is stored, by loading what it
-//! names. As in Kafka, a key store that cannot be read is rejected instead of stored.
+//! Checks a change of TLS or SASL configs before it is stored.
+//!
+//! Such a change needs Alter on the cluster, because it can let its author log in as any user. For
+//! this node, what it names is loaded: as in Kafka, a key store that cannot be read is rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{BrokerValues, DynamicScope, InvalidConfig};
 use metadata::{ConfigResource, Image};
+use protocol::ErrorCode;
 
 use super::alter_configs::AlterResource;
+use super::api_error::ApiError;
 use super::resource;
-use crate::request_context::{Operation, RequestContext, Resource};
+use crate::request_context::{Authorized, Operation, RequestContext, Resource};
+
+/// Checks Alter on the cluster if the request changes a TLS or SASL key.
+pub(super) fn authorize(
+    ctx: &RequestContext,
+    requested: Authorized<AlterResource>,
+) -> Result<Authorized<AlterResource>, ApiError> {
+    if changes_logins(ctx.metadata().image_for(&requested), &requested) {
+        ctx.cluster(Operation::Alter).map_err(|_| denial())?;
+    }
+    Ok(requested)
+}
+
+/// Whether the request names a TLS or SASL key, or discards one by replacing all overrides.
+/// Values are not compared, or the response would confirm a guessed password.
+pub(super) fn changes_logins(image: &Image, requested: &AlterResource) -> bool {
+    if requested.kind != resource::BROKER {
+        return false;
+    }
+    let target = resource::to_alter(image, requested.kind, &requested.name).ok();
+    let discarded = target.filter(|_| requested.replaces).and_then(|it| image.configs.get(&it));
+    let named = requested.alterations.iter().flatten().map(|alteration| &alteration.name);
+    named.chain(discarded.into_iter().flat_map(BTreeMap::keys)).any(|it| config::is_login_key(it))
+}
+
+pub(super) fn denial() -> ApiError {
+    let message = "Changing TLS or SASL configs needs the Alter operation on the cluster.";
+    ApiError::new(ErrorCode::ClusterAuthorizationFailed, message)
+}
 
 /// Replaces the alterations of this node with an error if the result would not load.
 pub(super) async fn validate(ctx: &RequestContext, requested: &mut [AlterResource]) {
