@@ -190,7 +190,7 @@ fn topics(rules: &mut Rules) {
         name: name("new"), count: 2, assignments: None);
     rules.check(&[(Alter, new)], 3, message!(CreatePartitionsRequest, topics: vec![topic]));
     let request = message!(DeleteTopicsRequest, topic_names: vec![name("new")]);
-    rules.check_unless(&[(Delete, new)], &[(Delete, CLUSTER)], 5, request);
+    rules.check_unless(&[(Describe, new), (Delete, new)], &[(Delete, CLUSTER)], 5, request);
 
     for (kind, of, guard) in
         [(2, "t", TOPIC), (32, "g", GROUP), (4, "", CLUSTER), (16, "m", CLUSTER)]

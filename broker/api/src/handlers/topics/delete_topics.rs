@@ -57,7 +57,7 @@ pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> Delete
 }
 
 /// A client that may describe a topic but not delete it learns the topic's name, or that there is
-/// no such topic.
+/// no such topic. As in Kafka, deleting by name also needs Describe, and deleting by id does not.
 fn authorize(
     view: &MetadataView<'_>,
     state: DeleteTopicState,
@@ -65,6 +65,11 @@ fn authorize(
     let (name, id) = (state.name.clone(), state.topic_id);
     let checked = match &name {
         Some(name) => {
+            if view.authorize_topic(Operation::Describe, name, ()).is_err() {
+                let error = TopicError::Denied;
+                let api_error = ApiError::new(error.code(), error.to_string());
+                return Err(Box::new(rejected(&state, api_error)));
+            }
             view.authorize_topic(Operation::Delete, name, state).map_err(|_| TopicError::Denied)
         }
         None => view.authorize_topic_id(Operation::Delete, id, state),
