@@ -81,3 +81,18 @@ fn a_foreign_signature_another_identity_and_an_unexpected_audience_are_rejected(
     assert_eq!(log_in("a=root", &valid, &["kafka"]), Err(Reason::AuthorizationId));
     assert_eq!(log_in("", &valid, &[]), Err(TokenError::Audience.into()));
 }
+
+#[test]
+fn a_claim_of_the_wrong_type_is_rejected() {
+    for (name, value) in [
+        ("nbf", json!("9999")),
+        ("nbf", json!([9999])),
+        ("exp", json!("9999")),
+        ("iat", json!(true)),
+        ("iss", json!(1)),
+        ("aud", json!(["kafka", 1])),
+    ] {
+        let result = log_in("", &token(1, &json!({name: value})), &["kafka"]);
+        assert_eq!(result, Err(TokenError::ClaimType(name).into()));
+    }
+}

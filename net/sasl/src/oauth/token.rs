@@ -20,6 +20,8 @@ pub enum TokenError {
     UnknownKey,
     #[error("the token's signature is invalid")]
     Signature,
+    #[error("the token's claim {0} has the wrong type")]
+    ClaimType(&'static str),
     #[error("the token has expired, or has no expiry")]
     Expired,
     #[error("the token is not valid yet")]
@@ -49,6 +51,7 @@ pub struct Validator {
 impl Validator {
     pub fn validate(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Login, TokenError> {
         let claims = verified_claims(token, keys)?;
+        check_types(&claims)?;
         let time_ms = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
         let expiry_ms =
             time_ms("exp").ok_or(TokenError::Expired)?.saturating_add(self.clock_skew_ms);
@@ -95,6 +98,19 @@ fn verified_claims(token: &str, keys: &KeySet) -> Result<Value, TokenError> {
     let signature = signature.ok_or(TokenError::Malformed)?;
     keys.verify(header["kid"].as_str(), algorithm, signed.as_bytes(), &signature)?;
     json(claims)
+}
+
+/// Checks the types of RFC 7519. A claim of another type must not pass as an absent one.
+fn check_types(claims: &Value) -> Result<(), TokenError> {
+    let is_valid = |name: &str| match (name, &claims[name]) {
+        (_, Value::Null)
+        | ("exp" | "nbf" | "iat", Value::Number(_))
+        | ("iss" | "aud", Value::String(_)) => true,
+        ("aud", Value::Array(names)) => names.iter().all(Value::is_string),
+        _ => false,
+    };
+    let invalid = ["exp", "nbf", "iat", "iss", "aud"].into_iter().find(|name| !is_valid(name));
+    invalid.map_or(Ok(()), |name| Err(TokenError::ClaimType(name)))
 }
 
 /// A claim that is a string or an array of strings.
