@@ -151,6 +151,26 @@ pub fn private_dir(dir: &Path) -> PathBuf {
     dir.join(PRIVATE)
 }
 
+/// Creates [`private_dir`] if it is absent, and closes it to other users: the WAL and the checkpoints
+/// hold the passwords of links and dynamic configs. A volume without permissions, or a directory of
+/// another owner, only causes a warning.
+///
+/// # Errors
+/// If the directory cannot be created.
+pub async fn create_private_dir(dir: &Path) -> std::io::Result<()> {
+    let private = private_dir(dir);
+    fs::create_dir_all(&private).await?;
+    if let Err(error) = fs::make_private(&private).await {
+        tracing::warn!(
+            dir = %private.display(),
+            %error,
+            "failed to make the directory private, so other users may read stored passwords; give \
+             it to the node's user with mode 0700"
+        );
+    }
+    Ok(())
+}
+
 /// The checkpoint of the stream of shard number `stream`.
 pub fn checkpoint_path(dir: &Path, stream: u16) -> PathBuf {
     stream_dir(dir, stream).join("checkpoint")
@@ -254,7 +274,7 @@ pub async fn open(
     formation: Formation,
 ) -> Result<Identity, DataDirError> {
     let io = |action| move |source| DataDirError::Io { action, path: dir.to_owned(), source };
-    fs::create_dir_all(&dir.join(PRIVATE)).await.map_err(io("create"))?;
+    create_private_dir(dir).await.map_err(io("create"))?;
     make_ready(dir).await.map_err(io("prepare"))?;
     let (identity, is_new) = read_identity(dir, node_id, formation).await?.unwrap_or_else(|| {
         let cluster_id = match formation {
@@ -295,7 +315,7 @@ pub async fn read_identity(
 pub async fn mark_clustered(dir: &Path) -> Result<(), DataDirError> {
     let path = dir.join(PRIVATE).join(CLUSTERED);
     let noted = async {
-        fs::create_dir_all(&dir.join(PRIVATE)).await?;
+        create_private_dir(dir).await?;
         match fs::exists(&path).await? {
             true => Ok(()),
             false => fs::write_atomic(&path, b"").await,

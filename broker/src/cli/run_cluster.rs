@@ -10,6 +10,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -185,6 +186,10 @@ fn start(
     let file = home.join("server.properties");
     let cannot = |e: std::io::Error| format!("cannot write {}: {e}", file.display());
     fs::create_dir_all(&home).map_err(cannot)?;
+    if security.is_some() {
+        // The file has the administrator's password.
+        fs::set_permissions(&home, fs::Permissions::from_mode(0o700)).map_err(cannot)?;
+    }
     fs::write(&file, properties(args, &home, node, ports, security)).map_err(cannot)?;
     let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
     let mut command = Command::new(program);

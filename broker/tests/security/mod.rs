@@ -1,6 +1,7 @@
 //! TLS and SASL on running nodes.
 
 mod console;
+mod file_modes;
 mod kerberos;
 mod listeners;
 mod oauth;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use context::drives::{Catalog, CatalogEntry, Drive, DriveState};
-use context::{DataDirError, Formation, Identity, NodeContext, data_dir, private_dir, stream_dir};
+use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
 use metadata::TopicId;
 use runtime::fs;
 
@@ -70,7 +70,7 @@ impl DriveSet {
         if is_new && stored.as_ref().is_some_and(|it| self.catalog.entry(it.directory).is_some()) {
             return Err("another entry of log.dirs names the same directory".into());
         }
-        fs::create_dir_all(private_dir(dir)).await?;
+        data_dir::create_private_dir(dir).await?;
         probe_write(dir).await?;
         for stream in data_dir::streams(dir).await?.into_iter().filter(|it| !is_current(*it)) {
             fs::remove_copy(&stream_dir(dir, stream)).await?;

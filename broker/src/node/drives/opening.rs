@@ -186,7 +186,7 @@ async fn open_several(
 }
 
 async fn check_writable(dir: &Path) -> std::io::Result<()> {
-    fs::create_dir_all(context::private_dir(dir)).await?;
+    data_dir::create_private_dir(dir).await?;
     probe_write(dir).await
 }
 

@@ -40,6 +40,11 @@ pub async fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     }
 }
 
+/// Removes all permissions of the group and of others.
+pub async fn make_private(path: impl AsRef<Path>) -> io::Result<()> {
+    world::names::make_private(path.as_ref()).await
+}
+
 /// Unlinks a file.
 pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     match mirror_of_file(path.as_ref()) {

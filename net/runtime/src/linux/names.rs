@@ -1,7 +1,7 @@
 //! Directory and path operations. They may block on the disk, so they run on the helper thread.
 
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -24,6 +24,15 @@ async fn opening<R: Send + 'static>(path: &Path, f: fn(PathBuf) -> io::Result<R>
 
 pub async fn create_dir_all(path: &Path) -> io::Result<()> {
     with_path(path, std::fs::create_dir_all).await
+}
+
+pub async fn make_private(path: &Path) -> io::Result<()> {
+    const GROUP_AND_OTHERS: u32 = 0o077;
+    with_path(path, |path| match path.metadata()?.mode() {
+        mode if mode & GROUP_AND_OTHERS == 0 => Ok(()),
+        mode => std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !GROUP_AND_OTHERS)),
+    })
+    .await
 }
 
 pub async fn remove_file(path: &Path) -> io::Result<()> {

@@ -15,6 +15,11 @@ pub async fn create_dir_all(path: &Path) -> io::Result<()> {
     disk.borrow_mut().create_dir_all(path)
 }
 
+/// A simulated machine has one user.
+pub async fn make_private(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 pub async fn remove_file(path: &Path) -> io::Result<()> {
     let disk = disk();
     operate(&disk, DiskOperation::Name, path, 3).await?;
