@@ -19,6 +19,8 @@ pub struct AccessConfig {
     pub bootstrap_users: Vec<BootstrapUser>,
     /// `None` disables delegation tokens.
     pub token_secret_key: Option<String>,
+    /// Whether OAuth logins get roles from a claim.
+    pub has_claimed_roles: bool,
     /// How long after its creation a token can still be valid.
     pub token_lifetime_ms_max: i64,
     /// How long a token is valid after its creation or renewal.
@@ -60,6 +62,7 @@ impl AccessConfig {
             authorizer: authorizer(values)?,
             bootstrap_users: users.map_err(|e| rejected(BOOTSTRAP_USERS, "[hidden]", e))?,
             token_secret_key: text("delegation.token.secret.key").map(str::to_owned),
+            has_claimed_roles: text("millrace.oauth.groups.claim.name").is_some(),
             token_lifetime_ms_max: integer("delegation.token.max.lifetime.ms"),
             token_renewal_ms: integer("delegation.token.expiry.time.ms"),
             token_sweep_interval: Duration::from_millis(number(

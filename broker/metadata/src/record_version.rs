@@ -53,6 +53,7 @@ impl MetadataRecord {
                 | SecurityRecord::RemoveToken { .. }
                 | SecurityRecord::SetQuota { .. }
                 | SecurityRecord::HadScramCredentials => FormatVersion::V3,
+                SecurityRecord::SetTokenRoles { .. } => FormatVersion::V7,
             },
             Self::Copy(record) => match record {
                 CopyRecord::Begin { writer: CopyWriter::Client | CopyWriter::Link, .. }

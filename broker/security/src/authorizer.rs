@@ -100,20 +100,26 @@ impl Authorizer {
 struct Subject<'a> {
     identity: &'a Identity,
     stored_roles: &'a [Principal],
+    claimed_roles: &'a [Principal],
+    /// The roles of a delegation token, of which only the denials apply.
+    denying_roles: &'a [Principal],
     address: IpAddr,
 }
 
 impl<'a> Subject<'a> {
     fn new(image: &'a SecurityImage, client: Client<'a>) -> Subject<'a> {
+        let (roles, via_token) = (client.identity.roles.as_slice(), client.identity.via_token);
         Subject {
             identity: client.identity,
+            claimed_roles: if via_token { &[] } else { roles },
+            denying_roles: if via_token { roles } else { &[] },
             stored_roles: image.roles().of(&client.identity.principal),
             address: client.address.to_canonical(),
         }
     }
 
     fn principals(&self) -> impl Iterator<Item = &'a str> {
-        let roles = self.stored_roles.iter().chain(&self.identity.roles);
+        let roles = self.stored_roles.iter().chain(self.claimed_roles);
         std::iter::once(&self.identity.principal).chain(roles).map(Principal::as_str)
     }
 
@@ -124,6 +130,13 @@ impl<'a> Subject<'a> {
             for principal in self.principals().chain([EVERYONE]) {
                 let (allows, denies) = rules.verdict(principal, self.address);
                 (allowed, denied) = (allowed | allows, denied | denies);
+            }
+            for role in self.denying_roles {
+                let denies = match role.name() {
+                    Identity::UNKNOWN_ROLES => rules.denied_to_roles(self.address),
+                    _ => rules.verdict(role.as_str(), self.address).1,
+                };
+                denied = denied | denies;
             }
         }
         (allowed, denied)

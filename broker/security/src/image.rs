@@ -38,6 +38,8 @@ pub enum SecurityRecord {
     SetQuota { entity: QuotaEntity, kind: QuotaKind, value: Option<QuotaValue> },
     /// In a snapshot: the cluster has had SCRAM credentials, even if none is left.
     HadScramCredentials,
+    /// Stores the roles that the login which created a token had from OAuth claims.
+    SetTokenRoles { id: String, roles: Vec<Principal> },
 }
 
 /// Describes the change for the audit log, without secrets.
@@ -57,6 +59,10 @@ impl fmt::Display for SecurityRecord {
                 "set delegation token {} of {} to expire at {}",
                 token.id, token.owner, token.expiry_ms
             ),
+            Self::SetTokenRoles { id, roles } => {
+                let roles: Vec<&str> = roles.iter().map(Principal::as_str).collect();
+                write!(f, "bound delegation token {id} to the denials of [{}]", roles.join(", "))
+            }
             Self::RemoveToken { id } => write!(f, "deleted delegation token {id}"),
             Self::SetQuota { entity, kind, value: Some(value) } => {
                 write!(f, "set quota {}={} for {entity}", kind.key(), value.get())
@@ -152,6 +158,7 @@ impl SecurityImage {
                 }
             }
             SecurityRecord::SetToken(token) => self.tokens.insert(token),
+            SecurityRecord::SetTokenRoles { id, roles } => self.tokens.set_roles(id, roles),
             SecurityRecord::RemoveToken { id } => self.tokens.remove(id),
             SecurityRecord::SetQuota { entity, kind, value } => {
                 self.quotas.set(entity, *kind, *value);
@@ -184,8 +191,13 @@ impl SecurityImage {
                 }
             }
         }
-        let tokens = tokens.iter();
-        records.extend(tokens.map(|token| SecurityRecord::SetToken(Box::new(token.clone()))));
+        for token in tokens.iter() {
+            records.push(SecurityRecord::SetToken(Box::new(token.clone())));
+            records.extend(tokens.roles(&token.id).map(|roles| SecurityRecord::SetTokenRoles {
+                id: token.id.clone(),
+                roles: roles.to_vec(),
+            }));
+        }
         for (entity, limits) in quotas.iter() {
             records.extend(limits.into_iter().map(|(kind, value)| SecurityRecord::SetQuota {
                 entity: entity.clone(),

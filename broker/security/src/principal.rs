@@ -69,6 +69,11 @@ impl Principal {
         self.kind() == USER
     }
 
+    /// Whether the type is `Role`.
+    pub fn is_role(&self) -> bool {
+        self.kind() == ROLE
+    }
+
     /// `type:name`.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -107,7 +112,8 @@ impl From<Principal> for String {
 pub struct Identity {
     /// The user that requests are authorized as.
     pub principal: Principal,
-    /// Roles that the login itself grants, from an OAuth groups claim.
+    /// Roles from an OAuth groups claim. With `via_token` they only deny, and may be
+    /// [`Identity::UNKNOWN_ROLES`].
     pub roles: Vec<Principal>,
     /// Whether the client logged in with a delegation token of `principal`.
     pub via_token: bool,
@@ -118,6 +124,10 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The role name for a delegation token whose owner's claims are unknown. The denials of every
+    /// role apply to it.
+    pub const UNKNOWN_ROLES: &str = "*";
+
     /// An authenticated principal without roles.
     pub fn new(principal: Principal) -> Identity {
         let roles = Vec::new();

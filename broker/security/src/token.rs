@@ -4,6 +4,10 @@
 //! logs in with SCRAM, the id as user name and the Base64 of the secret as password. Metadata holds
 //! only values derived from the secret, so it cannot be recovered without the key, and changing the
 //! key invalidates every token.
+//!
+//! A token must not escape a denial of a role that its owner gets from an OAuth claim. The roles of
+//! the login that created it are therefore stored beside it. They only deny, because the owner may
+//! have lost them since.
 
 use std::sync::Arc;
 
@@ -127,6 +131,8 @@ pub struct Tokens {
     by_id: OrdMap<Arc<str>, Arc<DelegationToken>>,
     /// Keyed by digest, so that the time of a search reveals nothing about any secret.
     ids: OrdMap<Digest, Arc<str>>,
+    /// By id. A token without an entry has unknown roles.
+    roles: OrdMap<Arc<str>, Arc<Vec<Principal>>>,
 }
 
 impl Tokens {
@@ -145,6 +151,17 @@ impl Tokens {
         self.by_id.values().map(|token| &**token)
     }
 
+    /// The roles that the owner's login claimed when it created the token, if they are known.
+    pub fn roles(&self, id: &str) -> Option<&[Principal]> {
+        self.roles.get(id).map(|roles| roles.as_slice())
+    }
+
+    pub(crate) fn set_roles(&mut self, id: &str, roles: &[Principal]) {
+        if self.by_id.contains_key(id) {
+            self.roles.insert(id.into(), Arc::new(roles.to_vec()));
+        }
+    }
+
     pub(crate) fn insert(&mut self, token: &DelegationToken) {
         let id: Arc<str> = token.id.as_str().into();
         self.ids.insert(token.secret_digest, id.clone());
@@ -154,6 +171,7 @@ impl Tokens {
     pub(crate) fn remove(&mut self, id: &str) {
         if let Some(token) = self.by_id.remove(id) {
             self.ids.remove(&token.secret_digest);
+            self.roles.remove(id);
         }
     }
 }

@@ -158,3 +158,24 @@ proptest! {
         prop_assert_eq!(permitted(&Authorizer::default(), &image, &name).contains(&Read), expected);
     }
 }
+
+#[test]
+fn the_roles_of_a_delegation_token_deny_but_do_not_grant() {
+    let image = image(&[
+        "Allow User:* * Read Literal t",
+        "Allow Role:temps * Write Literal t",
+        "Deny Role:temps * Read Literal t",
+        "Deny User:b * All Literal t",
+    ]);
+    let super_users = [Principal::role("admins")].into();
+    let authorizer = Authorizer { super_users, ..Authorizer::default() };
+    let rights = |role: &str| {
+        let roles = vec![Principal::role(role)];
+        let identity = Identity { roles, via_token: true, ..Identity::new(Principal::user("a")) };
+        let set = authorizer.permitted(&image, client(&identity), Resource::topic("t"));
+        [Describe, Read, Write].map(|operation| set.contains(operation))
+    };
+    assert_eq!(rights("temps"), [true, false, false]);
+    assert_eq!(rights(Identity::UNKNOWN_ROLES), [true, false, false]);
+    assert_eq!(rights("admins"), [true, true, false]);
+}

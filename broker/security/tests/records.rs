@@ -44,6 +44,10 @@ fn golden() -> Vec<(SecurityRecord, &'static [u8])> {
         (SecurityRecord::RemoveToken { id: "i".into() }, b"\x06\x01i"),
         (SecurityRecord::SetToken(Box::new(token)), TOKEN),
         (
+            SecurityRecord::SetTokenRoles { id: "i".into(), roles: vec![Principal::role("r")] },
+            b"\x09\x01i\x01\x06Role:r",
+        ),
+        (
             set("user=u client-id", "consumer_byte_rate", 2.0),
             b"\x07\x02\x01u\x01\x00\x01\x01\x00\x00\x00\x00\x00\x00\x00\x40",
         ),
@@ -69,7 +73,7 @@ fn every_record_keeps_its_bytes() {
 fn a_snapshot_recreates_the_image_and_remembers_deleted_credentials() {
     assert_eq!(SecurityImage::default().to_records(), []);
     let mut image = replay(golden().iter().map(|(record, _)| record));
-    assert_eq!(image.to_records().len(), 6);
+    assert_eq!(image.to_records().len(), 7);
     assert_eq!(replay(&image.to_records()), image);
     image.apply(&credential(None));
     let restored = replay(&image.to_records());

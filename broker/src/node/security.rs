@@ -45,7 +45,14 @@ impl Accounts for ShardAccounts {
             // Every session is a `User:`; a token of another principal type must not become one.
             let owner = token.owner.is_user().then(|| Login::of_user(token.owner.name()))?;
             let (token_id, expiry_ms) = (Some(name.to_owned()), Some(token.expiry_ms));
-            Some(account(token.credential, Login { token_id, expiry_ms, ..owner }))
+            let groups = match image.security().tokens().roles(name) {
+                Some(roles) => roles.iter().map(|role| role.name().to_owned()).collect(),
+                None if node.config.access.has_claimed_roles => {
+                    vec![Identity::UNKNOWN_ROLES.to_owned()]
+                }
+                None => Vec::new(),
+            };
+            Some(account(token.credential, Login { groups, token_id, expiry_ms, ..owner }))
         })
     }
 

@@ -4,5 +4,5 @@ mod commands;
 pub mod guarded;
 mod login_keys;
 mod quotas;
-mod rules;
+pub mod rules;
 mod visibility;

@@ -8,4 +8,5 @@ mod oauth;
 mod peers;
 mod reload;
 pub mod site;
+mod token_rights;
 mod tokens;

@@ -18,15 +18,18 @@ fn key(id: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[id; 32]).unwrap()
 }
 
-fn key_set(id: u8) -> String {
+pub fn key_set(id: u8) -> String {
     let x = BASE64.encode(key(id).public_key());
     json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": id.to_string(), "x": x}]}).to_string()
 }
 
 /// The client properties for a token that is signed with key `id`.
 fn login(id: u8, algorithm: &str, expiry: u64) -> String {
+    login_with(id, algorithm, json!({"sub": "ada", "iss": "idp", "aud": "kafka", "exp": expiry}))
+}
+
+pub fn login_with(id: u8, algorithm: &str, claims: serde_json::Value) -> String {
     let header = json!({"alg": algorithm, "kid": id.to_string()});
-    let claims = json!({"sub": "ada", "iss": "idp", "aud": "kafka", "exp": expiry});
     let signed = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
     let signature = BASE64.encode(key(id).sign(signed.as_bytes()));
     format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token={signed}.{signature}")

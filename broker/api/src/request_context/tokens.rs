@@ -31,15 +31,11 @@ impl TokenStore<'_> {
         visible.cloned().collect()
     }
 
-    /// Runs `decide` against the latest tokens and commits its record, if any.
+    /// Runs `decide` against the latest tokens and commits its records.
     pub async fn change<T: Send + 'static>(
         &self,
-        decide: impl FnOnce(&Tokens) -> (Option<SecurityRecord>, T) + Send + 'static,
+        decide: impl FnOnce(&Tokens) -> (Vec<SecurityRecord>, T) + Send + 'static,
     ) -> Result<T, CommitError> {
-        let change = self.0.commit_security(|image| {
-            let (record, response) = decide(image.tokens());
-            (record.into_iter().collect(), response)
-        });
-        change.await
+        self.0.commit_security(|image| decide(image.tokens())).await
     }
 }

@@ -1,7 +1,7 @@
 //! A valid sequence of all metadata records, each with the bytes of an entry that holds only it.
 //! The first byte is its format version. These bytes never change.
 
-use super::security_history::security_history;
+use super::security_history::{security_history, token_roles};
 use crate::MetadataRecord::*;
 use crate::*;
 
@@ -18,6 +18,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(version_5().into_iter().map(owned));
     history.extend(redundancy().into_iter().map(owned));
     history.extend(deleted_topics().into_iter().map(owned));
+    history.extend(token_roles());
     history
 }
 

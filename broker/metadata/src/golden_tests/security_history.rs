@@ -1,4 +1,4 @@
-//! The security records of the golden history; all are of format version 3.
+//! The security records of the golden history; all but the roles of a token are of format version 3.
 //!
 //! The lists of variants are written out. With each enum's `ALL`, a new variant would pass as
 //! version 3.
@@ -12,11 +12,25 @@ use crate::MetadataRecord;
 
 type Golden = (SecurityRecord, Vec<u8>);
 
+/// A token has private fields; the tests of `security` check what these bytes mean.
+const TOKEN: &[u8] =
+    b"\x05\x01i\x06User:a\x06User:a\x00\x02\x04\x06ABCDEFGHIJKLMNOPQRSTUVWXYZ012345\x00";
+
 pub(super) fn security_history() -> impl Iterator<Item = (MetadataRecord, Vec<u8>)> {
     let all = [acls(), users(), quotas()].into_iter().flatten();
     all.map(|(record, bytes)| {
         (MetadataRecord::Security(record), [&[3, 1, 0x15], &bytes[..]].concat())
     })
+}
+
+/// A token with roles, once format version 7 is finalized.
+pub(super) fn token_roles() -> [(MetadataRecord, Vec<u8>); 2] {
+    let token = postcard::from_bytes(TOKEN).unwrap();
+    let roles = SecurityRecord::SetTokenRoles { id: "i".into(), roles: vec![Principal::role("r")] };
+    [
+        (MetadataRecord::Security(token), [&b"\x03\x01\x15"[..], TOKEN].concat()),
+        (MetadataRecord::Security(roles), b"\x07\x01\x15\x09\x01i\x01\x06Role:r".to_vec()),
+    ]
 }
 
 fn acls() -> Vec<Golden> {
@@ -61,9 +75,6 @@ fn users() -> Vec<Golden> {
         mechanism,
         credential,
     };
-    // A token has private fields; the tests of `security` check what these bytes mean.
-    let token =
-        b"\x05\x01i\x06User:a\x06User:a\x00\x02\x04\x06ABCDEFGHIJKLMNOPQRSTUVWXYZ012345\x00";
     let golden: [(SecurityRecord, &[u8]); 7] = [
         (
             SecurityRecord::AddRoleMember { role: role.clone(), member: member.clone() },
@@ -73,7 +84,7 @@ fn users() -> Vec<Golden> {
         (SecurityRecord::HadScramCredentials, b"\x08"),
         (set(ScramMechanism::Sha256, Some(keys)), b"\x04\x01a\x00\x01\x01\x01\x01\x02\x01\x03\x04"),
         (set(ScramMechanism::Sha512, None), b"\x04\x01a\x01\x00"),
-        (postcard::from_bytes(token).unwrap(), token),
+        (postcard::from_bytes(TOKEN).unwrap(), TOKEN),
         (SecurityRecord::RemoveToken { id: "i".into() }, b"\x06\x01i"),
     ];
     golden.map(|(record, bytes)| (record, bytes.to_vec())).into()

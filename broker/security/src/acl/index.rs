@@ -50,6 +50,10 @@ impl Rule {
         }
     }
 
+    fn is_for(&self, address: IpAddr) -> bool {
+        *self.host == *WILDCARD || self.address == Some(address)
+    }
+
     fn passes(&self, filter: &AclFilter) -> bool {
         filter.host.as_deref().is_none_or(|host| *self.host == *host)
             && filter.operation.is_none_or(|operation| self.operation == operation)
@@ -66,7 +70,7 @@ impl Rules {
     pub(crate) fn verdict(&self, principal: &str, address: IpAddr) -> (OperationSet, OperationSet) {
         let (mut allowed, mut denied) = (OperationSet::default(), OperationSet::default());
         for rule in self.of_principal(principal) {
-            if *rule.host == *WILDCARD || rule.address == Some(address) {
+            if rule.is_for(address) {
                 match rule.permission {
                     Permission::Allow => allowed = allowed | rule.operations(),
                     Permission::Deny => denied = denied | rule.operations(),
@@ -74,6 +78,14 @@ impl Rules {
             }
         }
         (allowed, denied)
+    }
+
+    /// The operations that the rules deny to any role at an address.
+    pub(crate) fn denied_to_roles(&self, address: IpAddr) -> OperationSet {
+        let denials = self.0.iter().filter(|rule| {
+            rule.permission == Permission::Deny && rule.principal.is_role() && rule.is_for(address)
+        });
+        denials.fold(OperationSet::default(), |denied, rule| denied | rule.operations())
     }
 
     fn of_principal(&self, principal: &str) -> &[Rule] {

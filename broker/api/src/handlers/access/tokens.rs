@@ -4,6 +4,7 @@
 //! message, so a limit is reported by its code alone.
 
 use bytes::Bytes;
+use metadata::FormatVersion;
 use protocol::ErrorCode;
 use protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -29,6 +30,8 @@ const TOKENS_MAX: usize = 50_000;
 const REQUESTER_TOKENS_MAX: usize = 5_000;
 /// Maximum total length of a token's renewers.
 const RENEWERS_BYTES_MAX: usize = 2048;
+/// Maximum total length of the roles that are stored with a token.
+const ROLES_BYTES_MAX: usize = 2048;
 /// First version that tells a token's requester from its owner.
 const REQUESTER_FROM: i16 = 3;
 
@@ -103,17 +106,30 @@ async fn issue(
     token.expiry_ms_max =
         now_ms.saturating_add(at_most(request.max_lifetime_ms, config.token_lifetime_ms_max));
     token.expiry_ms = token.expiry_ms_max.min(now_ms.saturating_add(config.token_renewal_ms));
-    let stored = Box::new(token.clone());
+    let mut records = vec![SecurityRecord::SetToken(Box::new(token.clone()))];
+    records.extend(roles_record(ctx, &token));
+    let requester = requester.clone();
     let created = store.change(move |tokens| {
-        let own = tokens.iter().filter(|it| it.requester == stored.requester).count();
+        let own = tokens.iter().filter(|it| it.requester == requester).count();
         match tokens.iter().len() < TOKENS_MAX && own < REQUESTER_TOKENS_MAX {
-            true => (Some(SecurityRecord::SetToken(stored)), Ok(())),
-            false => (None, Err(ErrorCode::PolicyViolation)),
+            true => (records, Ok(())),
+            false => (Vec::new(), Err(ErrorCode::PolicyViolation)),
         }
     });
     created.await.map_err(|error| error.code())??;
     let secret = token.secret(key);
     Ok((token, secret))
+}
+
+/// The record of the owner's claimed roles, if they are known and can be stored. Without it, the
+/// denials of every role apply to the token.
+fn roles_record(ctx: &RequestContext, token: &DelegationToken) -> Option<SecurityRecord> {
+    let roles = &ctx.identity.roles;
+    let is_stored = ctx.config().access.has_claimed_roles
+        && token.owner == token.requester
+        && ctx.metadata().format_version() >= FormatVersion::V7
+        && roles.iter().map(|role| role.as_str().len()).sum::<usize>() <= ROLES_BYTES_MAX;
+    is_stored.then(|| SecurityRecord::SetTokenRoles { id: token.id.clone(), roles: roles.clone() })
 }
 
 /// Handles a RenewDelegationToken request.
@@ -148,8 +164,8 @@ async fn set_expiry(ctx: &RequestContext, secret: Bytes, period_ms: i64) -> (Err
     let principal = ctx.identity.principal.clone();
     let changed = store.change(move |tokens| {
         match decide_expiry(tokens, &secret, &principal, period_ms, wall_clock_ms()) {
-            Ok((record, expiry_ms)) => (Some(record), (ErrorCode::None, expiry_ms)),
-            Err(error) => (None, (error, 0)),
+            Ok((record, expiry_ms)) => (vec![record], (ErrorCode::None, expiry_ms)),
+            Err(error) => (Vec::new(), (error, 0)),
         }
     });
     changed.await.unwrap_or_else(|error| (error.code(), -1))

@@ -1,0 +1,96 @@
+//! The rights of delegation tokens whose owners log in with OAuth.
+
+use client::Connection;
+use protocol::ErrorCode::{self, TopicAuthorizationFailed};
+use protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use security::{Acl, Operation, Permission, Principal, Resource};
+use serde_json::json;
+
+use super::oauth::{key_set, login_with};
+use super::site::Site;
+use crate::access::guarded::{AUTHORIZER, allow};
+use crate::node::requests::{BY_NAME_MAX, fetch, known, text};
+use crate::node::{Node, eventually};
+
+const PROTOCOL: &str = "SASL_PLAINTEXT";
+
+/// A node on which the role `admins` may do everything, and other users whatever has no ACL.
+fn start(site: &Site) -> Node {
+    let keys = site.write("keys.json", &key_set(1));
+    let settings = [
+        "sasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256",
+        &format!("sasl.oauthbearer.jwks.endpoint.url=file:{keys}"),
+        "millrace.oauth.groups.claim.name=groups",
+        AUTHORIZER,
+        "super.users=Role:admins",
+        "allow.everyone.if.no.acl.found=true",
+        "delegation.token.secret.key=key",
+    ];
+    site.start(PROTOCOL, &settings).0
+}
+
+fn oauth(user: &str, group: &str) -> String {
+    login_with(1, "EdDSA", json!({"sub": user, "groups": [group], "exp": 4_000_000_000_u64}))
+}
+
+fn scram(token: &CreateDelegationTokenResponse) -> String {
+    let secret = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &token.hmac);
+    format!(
+        "sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=ScramLoginModule required \
+         username=\"{}\" password=\"{secret}\" tokenauth=\"true\";",
+        token.token_id.as_str()
+    )
+}
+
+fn connect(site: &Site, node: &Node, login: &str) -> Connection {
+    Connection::open_with(&node.address, &site.security(PROTOCOL, login)).unwrap()
+}
+
+fn create_token(connection: &mut Connection, owner: &str) -> CreateDelegationTokenResponse {
+    let request = CreateDelegationTokenRequest::default()
+        .with_owner_principal_type(Some(text("User")))
+        .with_owner_principal_name(Some(text(owner)));
+    let token = connection.call(&request).unwrap();
+    assert_eq!(known(token.error_code), ErrorCode::None);
+    token
+}
+
+fn create_topic(connection: &mut Connection) {
+    let created = connection.call(&crate::access::rules::create_topic("t", 1)).unwrap();
+    assert_eq!(known(created.topics[0].error_code), ErrorCode::None);
+}
+
+#[test]
+fn a_token_is_denied_what_its_owners_claimed_roles_are_denied_also_after_a_restart() {
+    let site = Site::new();
+    let node = start(&site);
+    let admin = oauth("admin", "admins");
+    create_topic(&mut connect(&site, &node, &admin));
+    let token = |login: &str, owner| scram(&create_token(&mut connect(&site, &node, login), owner));
+    let tokens = [
+        (token(&oauth("carol", "contractors"), "carol"), TopicAuthorizationFailed),
+        (token(&admin, "carol"), TopicAuthorizationFailed),
+        (token(&oauth("dave", "staff"), "dave"), ErrorCode::None),
+    ];
+    let read = Acl { host: "*".into(), ..allow(Operation::Read, Resource::topic("t")) };
+    let contractors = Principal::role("contractors");
+    let acls = [
+        Acl { principal: Principal::user("*"), ..read.clone() },
+        Acl { principal: contractors, permission: Permission::Deny, ..read },
+    ];
+    site.connect(&node, PROTOCOL, &admin).unwrap().access().create_acls(&acls).unwrap();
+    let check = |node: &Node| {
+        for (login, expected) in &tokens {
+            let mut connection = connect(&site, node, login);
+            let error = eventually("a leader", || {
+                let response = connection.call_up_to(&fetch("t", 0..1), BY_NAME_MAX).unwrap();
+                let error = known(response.responses[0].partitions[0].error_code);
+                (error != ErrorCode::NotLeaderOrFollower).then_some(error)
+            });
+            assert_eq!(error, *expected);
+        }
+    };
+    check(&node);
+    assert!(node.stop().success());
+    check(&start(&site));
+}
