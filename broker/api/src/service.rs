@@ -91,6 +91,10 @@ impl Service for KafkaService {
         };
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
+        if ctx.is_token_expired() {
+            let cause = "its delegation token has expired";
+            return rejections::close(&ctx, ErrorCode::DelegationTokenExpired, cause);
+        }
         let Some(delay) = ctx.admit_connection() else {
             let cause = "its address exceeds its connection_creation_rate";
             return rejections::close(&ctx, ErrorCode::ThrottlingQuotaExceeded, cause);

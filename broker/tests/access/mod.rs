@@ -6,3 +6,4 @@ mod login_keys;
 mod quotas;
 pub mod rules;
 mod visibility;
+mod waiting;

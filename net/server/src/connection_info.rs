@@ -52,6 +52,8 @@ pub struct ConnectionInfo {
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
     converted: RefCell<Option<Rc<dyn Any>>>,
+    /// When the client must have re-authenticated, if ever.
+    session_expiry: Cell<Option<Instant>>,
     /// When the last slow write ended.
     slow_write: Cell<Option<Instant>>,
     affinity: Cell<ShardAffinity>,
@@ -87,6 +89,7 @@ impl ConnectionInfo {
             stale_since: Cell::new(None),
             identity: RefCell::default(),
             converted: RefCell::default(),
+            session_expiry: Cell::new(None),
             slow_write: Cell::new(None),
             affinity: Cell::default(),
             gone: Cell::new(false),
@@ -118,6 +121,7 @@ impl ConnectionInfo {
             stale_since: Cell::new(None),
             identity: RefCell::new(sent.identity.map(Rc::new)),
             converted: RefCell::default(),
+            session_expiry: Cell::new(None),
             slow_write: Cell::new(sent.slow_write),
             affinity: Cell::new(sent.affinity),
             gone: Cell::new(false),
@@ -153,6 +157,20 @@ impl ConnectionInfo {
         let mut converted = self.converted.borrow_mut();
         let converted = converted.get_or_insert_with(|| Rc::new(convert(&identity)));
         Some(Rc::clone(converted).downcast().expect("a service converts to one type"))
+    }
+
+    /// The delegation token that the client logged in with.
+    pub fn token_id(&self) -> Option<String> {
+        self.identity()?.token_id.clone()
+    }
+
+    /// Whether the SASL session has expired. Only a request that was already running can see that.
+    pub fn is_session_expired(&self) -> bool {
+        self.session_expiry.get().is_some_and(|expiry| Instant::now() >= expiry)
+    }
+
+    pub(crate) fn set_session_expiry(&self, expiry: Option<Instant>) {
+        self.session_expiry.set(expiry);
     }
 
     pub(crate) fn identity(&self) -> Option<Rc<Identity>> {

@@ -82,6 +82,7 @@ impl LoginGate {
     /// Opens the gate for a client that has logged in on another shard.
     pub fn resume(&self, session_expiry: Option<Instant>) {
         self.phase.set(session_expiry.map_or(Phase::Open, Phase::OpenUntil));
+        self.info.set_session_expiry(session_expiry);
     }
 
     /// Whether the client has logged in and is not re-authenticating.
@@ -233,6 +234,7 @@ impl LoginGate {
         let until =
             |lifetime: Duration| Phase::OpenUntil(Instant::now() + lifetime.min(SESSION_MAX));
         self.phase.set(lifetime.map_or(Phase::Open, until));
+        self.info.set_session_expiry(self.session_expiry());
     }
 
     async fn fail(

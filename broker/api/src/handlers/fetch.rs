@@ -84,6 +84,9 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     else {
         return over_quota(&ctx, context);
     };
+    if ctx.is_login_expired() {
+        return over_quota(&ctx, context);
+    }
     let view = ctx.metadata();
     if view.index() != authorized_at {
         withhold_revoked(&view, by_id, &mut results);
@@ -418,7 +421,8 @@ fn write_partition(
 }
 
 /// The empty response for a client that is still over its quota, as it is when several connections
-/// share one. The session keeps its state, and a full fetch opens none (KIP-219).
+/// share one, or whose login has expired. The session keeps its state, and a full fetch opens
+/// none (KIP-219).
 fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
     let session_id = match context {
         FetchContext::Incremental { id, partitions } => {

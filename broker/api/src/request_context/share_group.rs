@@ -100,13 +100,24 @@ impl ShareGroup<'_> {
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
         let (shard, connection) = (&self.ctx.shard, &self.ctx.connection);
         let budgeted = async || {
-            wait_for_room(shard, connection.read_pace(), connection.gone()).await.then(|| {
+            let has_room = wait_for_room(shard, connection.read_pace(), connection.gone()).await;
+            (has_room && self.may_acquire()).then(|| {
                 let budget = response_budget(shard, limits.bytes_max, limits.bytes_max, 1);
                 (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
             })
         };
         let parts = parts.into_iter().map(|part| part.0).collect();
         shard.share.fetch(member, parts, budgeted, deadline, self.ctx.connection.gone()).await
+    }
+
+    /// Checked before each attempt of a waiting fetch, because acquiring counts as a delivery.
+    fn may_acquire(&self) -> bool {
+        !self.ctx.is_login_expired() && self.ctx.allows(Operation::Read, Resource::group(&self.id))
+    }
+
+    /// Checks Read on the group again, after a wait.
+    pub fn reauthorize(&self) -> Result<(), Denied> {
+        self.ctx.authorize(Operation::Read, Resource::group(&self.id), ()).map(|_| ())
     }
 
     /// The group's positions in the `wanted` partitions that it has fetched, ordered by id.

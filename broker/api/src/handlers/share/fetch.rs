@@ -25,6 +25,7 @@ use super::member_request::{
     Acknowledged, Failure, by_topic, identify, key, leader_hint, readable,
 };
 use crate::codec::{decode, subject_of};
+use crate::error_codes::KafkaCode;
 use crate::handlers::leader_hints::LeaderHints;
 use crate::rejections::{Rejectable, Rejections};
 use crate::request_context::{ByShard, RequestContext, Routing, ShareGroup};
@@ -107,6 +108,7 @@ async fn serve(
         group.close_session(member);
     }
 
+    group.reauthorize().map_err(|denied| Failure::new(denied.code(), denied.message()))?;
     let view = ctx.metadata();
     for (id, result) in fetched {
         // Access may have been revoked during the wait.
