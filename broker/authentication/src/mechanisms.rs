@@ -33,6 +33,7 @@ impl Verifier {
         scope: Scope<'_>,
         caches: &Caches,
     ) -> Result<Vec<(Mechanism, Verifier)>, SettingError> {
+        scope.warn_about_ignored_jaas_key();
         let enabled = scope.get("sasl.enabled.mechanisms").expect("the key has a default");
         let load = |name: &str| {
             let mechanism = Mechanism::from_name(name.trim()).ok_or_else(|| {

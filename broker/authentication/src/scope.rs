@@ -1,5 +1,6 @@
 //! Looks up the settings of one listener with Kafka's precedence, including its JAAS modules.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use config::BrokerValues;
@@ -9,7 +10,7 @@ use tls::{Setting, SettingError};
 
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 const JAAS_FILE: &str = "millrace.jaas.file";
-const JAAS_PROPERTY: &str = "-Djava.security.auth.login.config=";
+const JAAS_PROPERTY: &str = "java.security.auth.login.config";
 
 /// The settings as one listener sees them.
 #[derive(Clone, Copy)]
@@ -20,6 +21,14 @@ pub(crate) struct Scope<'a> {
 
 fn setting((key, value): (String, &str)) -> Setting {
     Setting { key, value: value.to_owned() }
+}
+
+/// The Java system properties that Kafka would get from `KAFKA_OPTS`. The last definition wins.
+fn system_properties() -> BTreeMap<String, String> {
+    let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
+    let definitions = options.split_whitespace().filter_map(|option| option.strip_prefix("-D"));
+    let pairs = definitions.map(|text| text.split_once('=').unwrap_or((text, "")));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 impl Scope<'_> {
@@ -53,31 +62,48 @@ impl Scope<'_> {
     /// The JAAS file, from our key or from the Java property in Kafka's `KAFKA_OPTS`.
     pub fn jaas_file(&self) -> Option<Setting> {
         self.get(JAAS_FILE).filter(|setting| !setting.value.is_empty()).or_else(|| {
-            let options = std::env::var("KAFKA_OPTS").ok()?;
-            let path = options.split_whitespace().find_map(|it| it.strip_prefix(JAAS_PROPERTY))?;
-            Some(setting((format!("KAFKA_OPTS {}", JAAS_PROPERTY.trim_end_matches('=')), path)))
+            let path = system_properties().remove(JAAS_PROPERTY)?;
+            Some(Setting { key: format!("KAFKA_OPTS -D{JAAS_PROPERTY}"), value: path })
         })
     }
 
-    /// The login module of `mechanism`: from `sasl.jaas.config`, else from the JAAS file's context
-    /// `<listener>.KafkaServer` or `KafkaServer`.
+    /// The login module of `mechanism`: from its own key, else from the JAAS file. Kafka ignores a
+    /// `sasl.jaas.config` without the mechanism's prefix; here it applies if there is no context.
     pub fn module(&self, mechanism: Mechanism) -> Result<Option<Module>, SettingError> {
         let find = |modules: Vec<Module>| modules.into_iter().find(|it| it.is_for(mechanism));
-        if let Some(setting) = self.of_mechanism(mechanism, JAAS_CONFIG) {
-            let mut modules = jaas::parse_modules(&setting.value).map_err(|e| setting.error(e))?;
-            // A key for this mechanism applies whatever class it names, as in Kafka.
-            if setting.key == self.jaas_key(mechanism) {
-                return Ok(modules.pop());
-            }
-            if let Some(module) = find(modules) {
-                return Ok(Some(module));
-            }
+        let parse = |key: &Setting| jaas::parse_modules(&key.value).map_err(|e| key.error(e));
+        let key = self.of_mechanism(mechanism, JAAS_CONFIG);
+        // A key for this mechanism applies whatever class it names, as in Kafka.
+        if let Some(own) = key.as_ref().filter(|it| it.key == self.jaas_key(mechanism)) {
+            return Ok(parse(own)?.pop());
         }
+        let Some((file, modules)) = self.jaas_context()? else {
+            return Ok(key.as_ref().map(parse).transpose()?.and_then(find));
+        };
+        let expanded = find(modules).map(|module| module.expand(&system_properties())).transpose();
+        expanded.map_err(|error| file.file_error(format!("{error}; set it with -D in KAFKA_OPTS")))
+    }
+
+    /// The JAAS file with the modules of its context `<listener>.KafkaServer` or `KafkaServer`.
+    fn jaas_context(&self) -> Result<Option<(Setting, Vec<Module>)>, SettingError> {
         let Some(file) = self.jaas_file() else { return Ok(None) };
         let contexts = jaas::parse_file(&String::from_utf8_lossy(&file.read_file()?));
         let mut contexts = contexts.map_err(|error| file.file_error(error))?;
         let own = contexts.remove(&format!("{}.KafkaServer", self.listener.to_lowercase()));
-        Ok(own.or_else(|| contexts.remove("KafkaServer")).and_then(find))
+        Ok(own.or_else(|| contexts.remove("KafkaServer")).map(|modules| (file, modules)))
+    }
+
+    /// Logs a `sasl.jaas.config` without a mechanism's prefix that the JAAS file overrides.
+    pub fn warn_about_ignored_jaas_key(&self) {
+        if let Some(Setting { key, .. }) = self.get(JAAS_CONFIG).filter(|it| !it.value.is_empty())
+            && let Ok(Some(_)) = self.jaas_context()
+        {
+            tracing::warn!(
+                listener = self.listener,
+                "{key} has no effect beside a JAAS file; give it the prefix \
+                 listener.name.<listener>.<mechanism>"
+            );
+        }
     }
 
     /// Fails if a key names a Java class other than Kafka's own: its checks would not run.

@@ -42,6 +42,7 @@ impl BrokerValues {
             }
             if *op != AlterOp::Delete {
                 check_scope(scope, name, key)?;
+                check_no_placeholder(name, key, &altered[name])?;
                 Value::parse(key, &altered[name])?;
             }
         }
@@ -85,6 +86,17 @@ fn warning(name: &str, text: &str) -> Option<Warning> {
         Some(key) => return working_range::warning(name, &Value::parse(key, text).ok()?),
     };
     Some(Warning::no_effect(vec![name.to_owned()], reason))
+}
+
+/// Dynamic values are not resolved, so the text of a placeholder would become the password.
+fn check_no_placeholder(name: &str, key: &Key, text: &str) -> Result<(), InvalidConfig> {
+    let has_placeholder = text.split_once("${").is_some_and(|(_, rest)| rest.contains('}'));
+    if key.name == "sasl.jaas.config" && has_placeholder {
+        return Err(InvalidConfig::Rule(format!(
+            "Placeholders are resolved only in server.properties; set the value itself: [{name}]"
+        )));
+    }
+    Ok(())
 }
 
 /// Kafka accepts key stores only per listener, and security settings only per broker.

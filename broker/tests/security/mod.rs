@@ -2,6 +2,7 @@
 
 mod console;
 mod file_modes;
+mod jaas;
 mod kerberos;
 mod listeners;
 mod oauth;

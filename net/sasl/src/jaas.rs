@@ -36,6 +36,44 @@ impl Module {
         let options = self.options.iter();
         options.filter_map(|(name, value)| Some((name.strip_prefix("user_")?, value.as_str())))
     }
+
+    /// Replaces `${name}` in the values by system properties, as Java does for a JAAS file.
+    pub fn expand(
+        mut self,
+        properties: &BTreeMap<String, String>,
+    ) -> Result<Module, UnsetProperty> {
+        for (option, value) in self.options.iter_mut().filter(|(_, value)| !value.is_empty()) {
+            let expanded = expand(value, properties).filter(|text| !text.is_empty());
+            *value = expanded.ok_or_else(|| UnsetProperty { option: option.clone() })?;
+        }
+        Ok(self)
+    }
+}
+
+/// `${/}` is the path separator; `${{...}}` and a `${` without an end are plain text.
+fn expand(mut rest: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+    let mut text = String::new();
+    while let Some((before, after)) = rest.split_once("${") {
+        let is_literal = after.starts_with('{');
+        let Some((name, after)) = after.split_once(if is_literal { "}}" } else { "}" }) else {
+            break;
+        };
+        text.push_str(before);
+        match name {
+            _ if is_literal => text.extend(["${", name, "}}"]),
+            "/" => text.push('/'),
+            _ => text.push_str(properties.get(name)?),
+        }
+        rest = after;
+    }
+    Some(text + rest)
+}
+
+/// A placeholder without a value. It is not quoted, because it may be part of a password.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the option {option} names a system property that is unset or empty")]
+pub struct UnsetProperty {
+    pub option: String,
 }
 
 /// Invalid JAAS syntax.

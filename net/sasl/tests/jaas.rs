@@ -37,6 +37,25 @@ fn a_syntax_error_has_a_line_and_quotes_no_password() {
     }
 }
 
+#[test]
+fn system_properties_are_expanded_once_and_an_unset_one_is_an_error() {
+    let properties = [("a", "1"), ("nested", "${a}"), ("empty", "")];
+    let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    for (value, expected) in [
+        ("x${a}${/}${a}${empty}", Some("x1/1")),
+        ("${nested}", Some("${a}")),
+        ("${{a}}${a}", Some("${{a}}1")),
+        ("${a}$a${a", Some("1$a${a")),
+        ("", Some("")),
+        ("x${unset}", None),
+        ("${empty}", None),
+    ] {
+        let module = parse_modules(&format!("M required p=\"{value}\";")).unwrap().remove(0);
+        let expanded = module.expand(&properties).ok();
+        assert_eq!(expanded.as_ref().and_then(|it| it.option("p")), expected, "{value}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
