@@ -163,7 +163,7 @@ impl Loader<'_> {
         if let Some(reason) = ignored {
             findings.ignore(&name, reason);
         }
-        let text = match providers.resolve(&written) {
+        let text = match providers.resolve(key.name, &written) {
             Ok(text) => trim(&text).to_owned(),
             // A secret that nothing uses need not exist on this host.
             Err(_) if ignored.is_some() => return Ok(()),

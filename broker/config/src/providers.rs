@@ -15,6 +15,9 @@ use crate::error::ConfigError;
 use crate::properties::{decode_properties, parse_properties};
 
 const DECLARED: &str = "config.providers";
+/// Keys in whose values `${name}` refers to a group of a regular expression.
+const RULE_KEYS: [&str; 2] =
+    ["ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules"];
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// The process environment and the file system, which this crate does not access itself.
@@ -116,14 +119,18 @@ impl<'a> Providers<'a> {
         })
     }
 
-    /// Replaces every placeholder in `text`. Resolved values are not searched for placeholders.
-    pub fn resolve(&self, text: &str) -> Result<String, PlaceholderError> {
+    /// Replaces every placeholder in the value of `key`. Resolved values are not searched again.
+    pub fn resolve(&self, key: &str, text: &str) -> Result<String, PlaceholderError> {
         let (mut resolved, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${")
             && let Some((placeholder, after)) = after.split_once('}')
         {
             resolved.push_str(before);
-            resolved.push_str(&self.look_up(placeholder)?);
+            if RULE_KEYS.contains(&key) && !placeholder.contains(':') {
+                resolved.extend(["${", placeholder, "}"]);
+            } else {
+                resolved.push_str(&self.look_up(placeholder)?);
+            }
             rest = after;
         }
         Ok(resolved + rest)

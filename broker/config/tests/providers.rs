@@ -113,3 +113,13 @@ fn a_resolved_secret_is_in_no_error_warning_or_description() {
     let everything = format!("{warnings:?} {node:?} {:?}", node.values.describe());
     assert!(!everything.contains(SECRET));
 }
+
+#[test]
+fn a_named_group_in_a_mapping_rule_is_not_a_placeholder() {
+    for key in
+        ["listener.name.ssl.ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules"]
+    {
+        let lines = format!("log.dirs=/d\nlisteners=SSL://:1\n{key}=a/${{user}}-${{env:ID}}/");
+        assert_eq!(load(&lines).unwrap().0.values.get(key), Some("a/${user}-7/"));
+    }
+}

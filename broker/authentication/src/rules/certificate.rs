@@ -4,7 +4,7 @@
 
 use regex_lite::Regex;
 
-use super::pattern::{change_case, compile, compile_whole, parse_list, replace};
+use super::pattern::{change_case, compile, compile_whole, number_groups, parse_list, replace};
 
 const SYNTAX: &str = r"DEFAULT|RULE:(?<from>(?:[^\\/]|\\.)*)/(?<to>(?:[^\\/]|\\.)*)/(?<case>[LU]?)";
 
@@ -24,12 +24,15 @@ impl CertificateRules {
         for rule in parse_list(text, SYNTAX)? {
             rules.push(match rule.name("from") {
                 None => None,
-                Some(from) => Some(Rule {
-                    whole: compile_whole(from.as_str())?,
-                    pattern: compile(from.as_str())?,
-                    replacement: rule["to"].to_owned(),
-                    case: rule["case"].to_owned(),
-                }),
+                Some(from) => {
+                    let pattern = compile(from.as_str())?;
+                    Some(Rule {
+                        whole: compile_whole(from.as_str())?,
+                        replacement: number_groups(&pattern, &rule["to"])?,
+                        pattern,
+                        case: rule["case"].to_owned(),
+                    })
+                }
             });
         }
         Ok(CertificateRules(rules))
@@ -72,6 +75,14 @@ mod tests {
         let rules = CertificateRules::parse("RULE:CN=admin/root/").unwrap();
         assert_eq!(rules.apply("CN=admin").as_deref(), Some("root"));
         assert_eq!(rules.apply("CN=admin2"), None);
+    }
+
+    #[test]
+    fn a_replacement_can_name_a_group_of_its_pattern() {
+        let text = r"RULE:^(C)N=(?<user>\p{L}+),.*$/${user}0\${user}$1/L";
+        let name = CertificateRules::parse(text).unwrap().apply("CN=Zoë,O=Acme");
+        assert_eq!(name.as_deref(), Some("zoë0${user}c"));
+        assert!(CertificateRules::parse("RULE:(?<user>.*)/${other}/").is_err());
     }
 
     #[test]

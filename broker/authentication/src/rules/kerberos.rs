@@ -6,7 +6,9 @@
 use regex_lite::Regex;
 use sasl::gssapi::Principal;
 
-use super::pattern::{change_case, compile, compile_whole, expand, parse_list, replace};
+use super::pattern::{
+    change_case, compile, compile_whole, expand, number_groups, parse_list, replace,
+};
 
 const SYNTAX: &str = concat!(
     r"DEFAULT|RULE:\[(?<count>\d):(?<format>[^\]]*)\](?:\((?<filter>[^)]*)\))?",
@@ -34,16 +36,19 @@ impl KerberosRules {
         let mut rules = Vec::new();
         for rule in parse_list(text, SYNTAX)? {
             let part = |name| rule.name(name).map(|found| found.as_str());
-            let from = part("from").map(compile).transpose()?;
+            let substitution = match part("from").map(compile).transpose()? {
+                Some(from) => {
+                    let to = number_groups(&from, &rule["to"])?;
+                    Some((from, to, usize::from(rule["all"].is_empty())))
+                }
+                None => None,
+            };
             let filter = part("filter").map(compile_whole).transpose()?;
             rules.push(part("count").and_then(|count| count.parse().ok()).map(|count| Rule {
                 count,
                 format: rule["format"].to_owned(),
                 filter,
-                substitution:
-                    from.map(|from| {
-                        (from, rule["to"].to_owned(), usize::from(rule["all"].is_empty()))
-                    }),
+                substitution,
                 case: rule["case"].to_owned(),
             }));
         }
@@ -97,5 +102,13 @@ mod tests {
             assert_eq!(rules.apply(&principal).as_deref(), expected, "{principal}");
         }
         assert!(KerberosRules::parse("RULE:[1]", "HOME").is_err());
+    }
+
+    #[test]
+    fn a_rule_can_use_unicode_properties_and_named_groups() {
+        let text = r"RULE:[1:$1](\p{L}+-x)s/(?<user>\p{L}+)-x/${user}/";
+        let principal = Principal { parts: vec!["zoë-x".to_owned()], realm: "HOME".to_owned() };
+        let name = KerberosRules::parse(text, "HOME").unwrap().apply(&principal);
+        assert_eq!(name.as_deref(), Some("zoë"));
     }
 }

@@ -1,6 +1,7 @@
 //! Rules that turn an authenticated name into a principal's name.
 
 mod certificate;
+mod java_syntax;
 mod kerberos;
 mod pattern;
 

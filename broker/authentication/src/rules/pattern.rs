@@ -2,13 +2,43 @@
 
 use regex_lite::{Captures, Regex};
 
+use super::java_syntax::translate;
+
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    Regex::new(pattern).map_err(|error| format!("invalid pattern {pattern:?}: {error}"))
+    let regex = translate(pattern).and_then(|it| Regex::new(&it).map_err(|e| e.to_string()));
+    regex.map_err(|error| format!("invalid pattern {pattern:?}: {error}"))
 }
 
 /// A pattern that must match the whole text, like Java's `Matcher.matches`.
 pub(super) fn compile_whole(pattern: &str) -> Result<Regex, String> {
-    compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")))
+    let whole = format!("^(?:{})$", compile(pattern)?.as_str());
+    Regex::new(&whole).map_err(|error| format!("invalid pattern {pattern:?}: {error}"))
+}
+
+/// Rewrites each `${name}` in a replacement to the number of that group. A name that `pattern`
+/// lacks is an error: as plain text, it would give every client the same principal.
+pub(super) fn number_groups(pattern: &Regex, template: &str) -> Result<String, String> {
+    let (mut chars, mut text) = (template.chars(), String::new());
+    while let Some(c) = chars.next() {
+        text.push(c);
+        if c == '\\' {
+            text.extend(chars.next());
+        } else if c == '$'
+            && let Some(rest) = chars.as_str().strip_prefix('{')
+        {
+            let group = rest.split_once('}').and_then(|(name, rest)| {
+                Some((pattern.capture_names().position(|it| it == Some(name))?, rest))
+            });
+            let (number, rest) = group
+                .ok_or_else(|| format!("{template:?} names a group that its pattern lacks"))?;
+            text.push_str(&number.to_string());
+            if rest.starts_with(|next: char| next.is_ascii_digit()) {
+                text.push('\\');
+            }
+            chars = rest.chars();
+        }
+    }
+    Ok(text)
 }
 
 /// Replaces the first `limit` matches, or all if it is 0.
