@@ -1,5 +1,7 @@
 //! JAAS values and files.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use sasl::Mechanism;
@@ -40,7 +42,8 @@ fn a_syntax_error_has_a_line_and_quotes_no_password() {
 #[test]
 fn system_properties_are_expanded_once_and_an_unset_one_is_an_error() {
     let properties = [("a", "1"), ("nested", "${a}"), ("empty", "")];
-    let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let properties: BTreeMap<_, _> =
+        properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     for (value, expected) in [
         ("x${a}${/}${a}${empty}", Some("x1/1")),
         ("${nested}", Some("${a}")),
