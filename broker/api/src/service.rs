@@ -14,7 +14,7 @@ use server::{
 };
 
 use crate::fetch::response_budget::listing_delay;
-use crate::request_context::RequestContext;
+use crate::request_context::{RequestContext, is_token_expired};
 use crate::shard::ApiShard;
 use crate::{connection_moves, rejections, table, unsupported};
 
@@ -91,7 +91,7 @@ impl Service for KafkaService {
         };
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
-        if ctx.is_token_expired() {
+        if is_token_expired(&ctx) {
             let cause = "its delegation token has expired";
             return rejections::close(&ctx, ErrorCode::DelegationTokenExpired, cause);
         }

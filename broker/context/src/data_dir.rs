@@ -151,9 +151,9 @@ pub fn private_dir(dir: &Path) -> PathBuf {
     dir.join(PRIVATE)
 }
 
-/// Creates [`private_dir`] if it is absent, and closes it to other users: the WAL and the checkpoints
-/// hold the passwords of links and dynamic configs. A volume without permissions, or a directory of
-/// another owner, only causes a warning.
+/// Creates [`private_dir`] if it is absent, and closes it to other users: the WAL and the
+/// checkpoints hold the passwords of links and dynamic configs. A volume without permissions, or a
+/// directory of another owner, only causes a warning.
 ///
 /// # Errors
 /// If the directory cannot be created.

@@ -29,7 +29,7 @@ use crate::fetch::{
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
     AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext, Routing,
-    TopicError,
+    TopicError, is_login_expired,
 };
 
 /// Consumers may read from followers from this version on.
@@ -84,7 +84,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     else {
         return over_quota(&ctx, context);
     };
-    if ctx.is_login_expired() {
+    if is_login_expired(&ctx) {
         return over_quota(&ctx, context);
     }
     let view = ctx.metadata();

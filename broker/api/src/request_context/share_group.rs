@@ -11,7 +11,7 @@ use security::{Operation, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
-use super::{Authorized, Denied, Partition, RequestContext, Routing};
+use super::{Authorized, Denied, Partition, RequestContext, Routing, is_login_expired};
 use crate::fetch::response_budget::{response_budget, wait_for_room};
 
 /// A share group, which need not exist.
@@ -112,7 +112,7 @@ impl ShareGroup<'_> {
 
     /// Checked before each attempt of a waiting fetch, because acquiring counts as a delivery.
     fn may_acquire(&self) -> bool {
-        !self.ctx.is_login_expired() && self.ctx.allows(Operation::Read, Resource::group(&self.id))
+        !is_login_expired(self.ctx) && self.ctx.allows(Operation::Read, Resource::group(&self.id))
     }
 
     /// Checks Read on the group again, after a wait.

@@ -1,6 +1,5 @@
 //! Access to delegation tokens, which depends on how a client logged in instead of on an ACL.
 
-use runtime::time::wall_clock_ms;
 use security::{DelegationToken, Operation, Resource, ResourceType, SecurityRecord, Tokens};
 
 use super::{Authorized, CommitError, RequestContext};
@@ -14,21 +13,6 @@ impl RequestContext {
     pub fn token_store(&self) -> Option<Authorized<TokenStore<'_>>> {
         let is_allowed = self.identity.authenticated && !self.identity.via_token;
         is_allowed.then_some(Authorized(TokenStore(self)))
-    }
-
-    /// Whether the client logged in with a token that has expired or been removed since.
-    pub(crate) fn is_token_expired(&self) -> bool {
-        self.identity.via_token
-            && self.connection.token_id().is_some_and(|id| {
-                let image = self.shard.image();
-                image.security().tokens().get(&id).is_none_or(|it| it.is_expired(wall_clock_ms()))
-            })
-    }
-
-    /// Whether the login has ended while the request was waiting. It must then return no records.
-    /// It gets no error, because the client may be about to re-authenticate.
-    pub(crate) fn is_login_expired(&self) -> bool {
-        self.connection.is_session_expired() || self.is_token_expired()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The security records of the golden history; all but the roles of a token are of format version 3.
+//! The security records of the golden history; all but a token's roles are of format version 3.
 //!
 //! The lists of variants are written out. With each enum's `ALL`, a new variant would pass as
 //! version 3.
