@@ -14,7 +14,7 @@ use server::{
 };
 
 use crate::fetch::response_budget::unsent_delay;
-use crate::request_context::RequestContext;
+use crate::request_context::{RequestContext, is_token_expired};
 use crate::shard::ApiShard;
 use crate::{connection_moves, rejections, table, unsupported};
 
@@ -91,6 +91,10 @@ impl Service for KafkaService {
         };
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
+        if is_token_expired(&ctx) {
+            let cause = "its delegation token has expired";
+            return rejections::close(&ctx, ErrorCode::DelegationTokenExpired, cause);
+        }
         let Some(delay) = ctx.admit_connection() else {
             let cause = "its address exceeds its connection_creation_rate";
             return rejections::close(&ctx, ErrorCode::ThrottlingQuotaExceeded, cause);

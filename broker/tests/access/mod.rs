@@ -2,6 +2,8 @@
 
 mod commands;
 pub mod guarded;
+mod login_keys;
 mod quotas;
-mod rules;
+pub mod rules;
 mod visibility;
+mod waiting;

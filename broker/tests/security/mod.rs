@@ -1,10 +1,13 @@
 //! TLS and SASL on running nodes.
 
 mod console;
+mod file_modes;
+mod jaas;
 mod kerberos;
 mod listeners;
 mod oauth;
 mod peers;
 mod reload;
 pub mod site;
+mod token_rights;
 mod tokens;

@@ -1,5 +1,7 @@
 //! JAAS values and files.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use sasl::Mechanism;
@@ -34,6 +36,26 @@ fn a_syntax_error_has_a_line_and_quotes_no_password() {
         let error = parse_modules(text).err().expect(text);
         assert!(error.line == line && error.expected.contains(expected), "{text}: {error}");
         assert!(!error.to_string().contains("secret"));
+    }
+}
+
+#[test]
+fn system_properties_are_expanded_once_and_an_unset_one_is_an_error() {
+    let properties = [("a", "1"), ("nested", "${a}"), ("empty", "")];
+    let properties: BTreeMap<_, _> =
+        properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    for (value, expected) in [
+        ("x${a}${/}${a}${empty}", Some("x1/1")),
+        ("${nested}", Some("${a}")),
+        ("${{a}}${a}", Some("${{a}}1")),
+        ("${a}$a${a", Some("1$a${a")),
+        ("", Some("")),
+        ("x${unset}", None),
+        ("${empty}", None),
+    ] {
+        let module = parse_modules(&format!("M required p=\"{value}\";")).unwrap().remove(0);
+        let expanded = module.expand(&properties).ok();
+        assert_eq!(expanded.as_ref().and_then(|it| it.option("p")), expected, "{value}");
     }
 }
 

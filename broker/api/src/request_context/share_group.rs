@@ -11,7 +11,7 @@ use security::{Operation, QuotaKind, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
-use super::{Authorized, Denied, Partition, RequestContext, Routing};
+use super::{Authorized, Denied, Partition, RequestContext, Routing, is_login_expired};
 use crate::fetch::response_budget::{response_budget, wait_for_room};
 
 /// A share group, which need not exist.
@@ -105,13 +105,24 @@ impl ShareGroup<'_> {
         let budgeted = async || {
             let has_room = wait_for_room(shard, connection.read_pace(), connection.gone()).await;
             // Checked after every wait, in which the client's other connections may use the quota.
-            (has_room && !self.ctx.is_over_quota(QuotaKind::ConsumerByteRate)).then(|| {
+            let is_within_quota = !self.ctx.is_over_quota(QuotaKind::ConsumerByteRate);
+            (has_room && is_within_quota && self.may_acquire()).then(|| {
                 let budget = response_budget(shard, bytes_max, bytes_max, 1);
                 (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
             })
         };
         let parts = parts.into_iter().map(|part| part.0).collect();
         shard.share.fetch(member, parts, budgeted, deadline, self.ctx.connection.gone()).await
+    }
+
+    /// Checked before each attempt of a waiting fetch, because acquiring counts as a delivery.
+    fn may_acquire(&self) -> bool {
+        !is_login_expired(self.ctx) && self.ctx.allows(Operation::Read, Resource::group(&self.id))
+    }
+
+    /// Checks Read on the group again, after a wait.
+    pub fn reauthorize(&self) -> Result<(), Denied> {
+        self.ctx.authorize(Operation::Read, Resource::group(&self.id), ()).map(|_| ())
     }
 
     /// The group's positions in the `wanted` partitions that it has fetched, ordered by id.
