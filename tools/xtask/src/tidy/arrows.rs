@@ -90,9 +90,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tls", &["der"]),
     ("sasl", &["der"]),
     ("transport", &["runtime"]),
+    ("http_client", &[]),
     ("server", &["protocol", "sasl", "transport", "runtime"]),
     ("rpc", &["sasl", "transport", "runtime"]),
-    ("authentication", &["config", "server", "rpc", "sasl", "tls"]),
+    ("authentication", &["config", "http_client", "server", "rpc", "sasl", "tls"]),
     ("storage", &["record", "runtime"]),
     ("remote_log", &["record"]),
     ("remote_store", &["remote_log"]),
@@ -114,7 +115,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("raft_group", &["storage", "record", "runtime"]),
-    ("client", &["security", "protocol", "record", "sasl", "tls"]),
+    ("client", &["http_client", "security", "protocol", "record", "sasl", "tls"]),
     (
         "importer",
         &[
@@ -353,7 +354,7 @@ const SHARD_CRATES: &[&str] = &[
     "millrace",
 ];
 /// The crates that may use another executor: they run on side threads.
-const SIDE_THREADS: [&str; 2] = ["http_server", "remote_store"];
+const SIDE_THREADS: [&str; 3] = ["http_client", "http_server", "remote_store"];
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
 
 fn members(metadata: &Metadata) -> Vec<&Package> {
