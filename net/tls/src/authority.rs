@@ -2,15 +2,37 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
+use std::time::Duration;
 
-use der::tag;
-use der::write::{bits, certificate_time, element, field, integer, octets, oid, sequence};
+use der::asn1::{
+    Any, BitString, GeneralizedTime, Ia5String, ObjectIdentifier, OctetString, UtcTime,
+};
+use der::oid::AssociatedOid;
+use der::{Encode, Tag};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING as P256, EcdsaKeyPair, KeyPair};
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{
+    AuthorityKeyIdentifier, BasicConstraints, KeyUsage, KeyUsages, SubjectAltName,
+    SubjectKeyIdentifier,
+};
+use x509_cert::name::{RdnSequence, RelativeDistinguishedName};
+use x509_cert::serial_number::SerialNumber;
+use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
+use x509_cert::time::{Time, Validity};
+use x509_cert::{Certificate, TbsCertificate, Version};
 
 use crate::store::encode_pem;
 
 const RANDOM: &str = "the operating system provides randomness";
+const ENCODABLE: &str = "the names are short and the times are before the year 10000";
+
+const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+const EC_PUBLIC_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
+const CURVE_P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
+const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
 
 /// A certificate and its private key, as PEM.
 pub struct Issued {
@@ -30,14 +52,12 @@ impl Authority {
     pub fn new(name: &str, validity: Range<i64>) -> Authority {
         let (key, _) = generate_key();
         let mut authority = Authority { name: name.to_owned(), key, certificate: String::new() };
-        let yes = element(tag::BOOLEAN, &[0xff]);
-        let is_ca = octets(&sequence(std::slice::from_ref(&yes)));
-        let signs_certificates = octets(&element(tag::BIT_STRING, &[2, 0x04]));
         let extensions = vec![
-            sequence(&[oid(&[2, 5, 29, 19]), yes.clone(), is_ca]),
-            sequence(&[oid(&[2, 5, 29, 15]), yes, signs_certificates]),
+            extension(&BasicConstraints { ca: true, path_len_constraint: None }, true),
+            extension(&KeyUsage(KeyUsages::KeyCertSign.into()), true),
         ];
-        authority.certificate = authority.sign(name, &authority.key, validity, extensions);
+        let signed = authority.sign(name, &authority.key, validity, extensions);
+        authority.certificate = signed.expect(ENCODABLE);
         authority
     }
 
@@ -49,15 +69,13 @@ impl Authority {
     /// Issues a certificate for `CN=name` that is valid for these host names and addresses.
     pub fn issue(&self, name: &str, hosts: &[&str], validity: Range<i64>) -> Issued {
         let (key, pem) = generate_key();
-        let encode = |host: &&str| match host.parse() {
-            Ok(IpAddr::V4(address)) => element(tag::implicit(7), &address.octets()),
-            Ok(IpAddr::V6(address)) => element(tag::implicit(7), &address.octets()),
-            Err(_) => element(tag::implicit(2), host.as_bytes()),
+        let names: Vec<GeneralName> = hosts.iter().filter_map(|host| host_name(host)).collect();
+        let extensions = match names.is_empty() {
+            true => Vec::new(),
+            false => vec![extension(&SubjectAltName(names), false)],
         };
-        let names: Vec<Vec<u8>> = hosts.iter().map(encode).collect();
-        let names = sequence(&[oid(&[2, 5, 29, 17]), octets(&sequence(&names))]);
-        let extensions = if hosts.is_empty() { Vec::new() } else { vec![names] };
-        Issued { certificate: self.sign(name, &key, validity, extensions), key: pem }
+        let certificate = self.sign(name, &key, validity, extensions).expect(ENCODABLE);
+        Issued { certificate, key: pem }
     }
 
     fn sign(
@@ -65,29 +83,40 @@ impl Authority {
         subject: &str,
         key: &EcdsaKeyPair,
         validity: Range<i64>,
-        mut extensions: Vec<Vec<u8>>,
-    ) -> String {
+        mut extensions: Vec<Extension>,
+    ) -> der::Result<String> {
         let random = SystemRandom::new();
-        let serial = i64::from_be_bytes(ring::rand::generate(&random).expect(RANDOM).expose());
-        let algorithm = sequence(&[oid(&[1, 2, 840, 10_045, 4, 3, 2])]);
-        let curve =
-            sequence(&[oid(&[1, 2, 840, 10_045, 2, 1]), oid(&[1, 2, 840, 10_045, 3, 1, 7])]);
+        let serial = u64::from_be_bytes(ring::rand::generate(&random).expect(RANDOM).expose());
+        let algorithm = AlgorithmIdentifierOwned { oid: ECDSA_SHA256, parameters: None };
+        let curve = Some(Any::encode_from(&CURVE_P256)?);
         // Strict verifiers, such as Python's, require both key identifiers.
-        let issuer_id = sequence(&[element(tag::implicit(0), &key_id(&self.key))]);
-        extensions.push(sequence(&[oid(&[2, 5, 29, 14]), octets(&octets(&key_id(key)))]));
-        extensions.push(sequence(&[oid(&[2, 5, 29, 35]), octets(&issuer_id)]));
-        let signed = sequence(&[
-            field(0, &integer(2)),
-            integer(serial & i64::MAX | 1),
-            algorithm.clone(),
-            common_name(&self.name),
-            sequence(&[certificate_time(validity.start), certificate_time(validity.end)]),
-            common_name(subject),
-            sequence(&[curve, bits(key.public_key().as_ref())]),
-            field(3, &sequence(&extensions)),
-        ]);
-        let signature = self.key.sign(&random, &signed).expect(RANDOM);
-        encode_pem("CERTIFICATE", &sequence(&[signed, algorithm, bits(signature.as_ref())]))
+        let key_identifier = Some(key_id(&self.key)?);
+        let issuer_id = AuthorityKeyIdentifier { key_identifier, ..Default::default() };
+        extensions.push(extension(&SubjectKeyIdentifier(key_id(key)?), false));
+        extensions.push(extension(&issuer_id, false));
+        let body = TbsCertificate {
+            version: Version::V3,
+            serial_number: SerialNumber::from(serial | 1),
+            signature: algorithm.clone(),
+            issuer: common_name(&self.name)?,
+            validity: Validity {
+                not_before: time(validity.start)?,
+                not_after: time(validity.end)?,
+            },
+            subject: common_name(subject)?,
+            subject_public_key_info: SubjectPublicKeyInfoOwned {
+                algorithm: AlgorithmIdentifierOwned { oid: EC_PUBLIC_KEY, parameters: curve },
+                subject_public_key: BitString::from_bytes(key.public_key().as_ref())?,
+            },
+            issuer_unique_id: None,
+            subject_unique_id: None,
+            extensions: Some(extensions),
+        };
+        let signature = self.key.sign(&random, &body.to_der()?).expect(RANDOM);
+        let signature = BitString::from_bytes(signature.as_ref())?;
+        let signed =
+            Certificate { tbs_certificate: body, signature_algorithm: algorithm, signature };
+        Ok(encode_pem("CERTIFICATE", &signed.to_der()?))
     }
 }
 
@@ -98,11 +127,37 @@ fn generate_key() -> (EcdsaKeyPair, String) {
     (key, encode_pem("PRIVATE KEY", document.as_ref()))
 }
 
-fn key_id(key: &EcdsaKeyPair) -> Vec<u8> {
-    ring::digest::digest(&ring::digest::SHA256, key.public_key().as_ref()).as_ref()[..20].to_vec()
+fn key_id(key: &EcdsaKeyPair) -> der::Result<OctetString> {
+    let digest = ring::digest::digest(&ring::digest::SHA256, key.public_key().as_ref());
+    OctetString::new(&digest.as_ref()[..20])
 }
 
-fn common_name(name: &str) -> Vec<u8> {
-    let attribute = sequence(&[oid(&[2, 5, 4, 3]), element(tag::UTF8_STRING, name.as_bytes())]);
-    sequence(&[element(tag::SET, &attribute)])
+fn extension<T: AssociatedOid + Encode>(value: &T, critical: bool) -> Extension {
+    let extn_value = value.to_der().and_then(OctetString::new).expect(ENCODABLE);
+    Extension { extn_id: T::OID, critical, extn_value }
+}
+
+/// `None` for a name that is not ASCII, which no client could ask for.
+fn host_name(host: &str) -> Option<GeneralName> {
+    let name = match host.parse::<IpAddr>() {
+        Ok(IpAddr::V4(address)) => OctetString::new(address.octets()).map(GeneralName::IpAddress),
+        Ok(IpAddr::V6(address)) => OctetString::new(address.octets()).map(GeneralName::IpAddress),
+        Err(_) => Ia5String::new(host).map(GeneralName::DnsName),
+    };
+    name.ok()
+}
+
+fn common_name(name: &str) -> der::Result<RdnSequence> {
+    let value = Any::new(Tag::Utf8String, name.as_bytes())?;
+    let attribute = AttributeTypeAndValue { oid: COMMON_NAME, value };
+    Ok(RdnSequence(vec![RelativeDistinguishedName::try_from(vec![attribute])?]))
+}
+
+/// UTCTime until 2049 and GeneralizedTime afterwards, as RFC 5280 requires.
+fn time(unix_seconds: i64) -> der::Result<Time> {
+    let since = Duration::from_secs(unix_seconds.max(0).cast_unsigned());
+    match UtcTime::from_unix_duration(since) {
+        Ok(time) => Ok(Time::UtcTime(time)),
+        Err(_) => GeneralizedTime::from_unix_duration(since).map(Time::GeneralTime),
+    }
 }

@@ -6,6 +6,7 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -68,18 +69,23 @@ impl Context {
         }
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider));
         let builder = builder.with_protocol_versions(&self.versions).expect("each has a suite");
-        let builder = match self.settings.value("ssl.client.auth") {
-            None | Some("none") => builder.with_no_client_auth(),
-            Some(mode) => {
-                let mut verifier = self.verifier()?;
-                verifier.requires_client_certificate = mode != "requested";
-                builder.with_client_cert_verifier(Arc::new(verifier))
-            }
+        let builder = match self.client_verifier()? {
+            None => builder.with_no_client_auth(),
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
         };
         let mut config = builder.with_cert_resolver(self.keys.clone());
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
+    }
+
+    /// Checks the certificates of clients; `None` if `ssl.client.auth` asks for none.
+    pub fn client_verifier(&self) -> Result<Option<Arc<dyn ClientCertVerifier>>, SettingError> {
+        let mode = self.settings.value("ssl.client.auth");
+        let Some(mode) = mode.filter(|mode| *mode != "none") else { return Ok(None) };
+        let mut verifier = self.verifier()?;
+        verifier.requires_client_certificate = mode != "requested";
+        Ok(Some(Arc::new(verifier)))
     }
 
     /// The configuration for opening connections.
@@ -101,7 +107,8 @@ impl Context {
     fn verifier(&self) -> Result<Verifier, SettingError> {
         let trusted =
             if self.trusted.is_empty() { system_certificates() } else { self.trusted.clone() };
-        Verifier::new(trusted, &self.provider).map_err(|_| {
+        let own_issuers = self.keys.0.iter().flat_map(|key| key.cert.iter().skip(1)).cloned();
+        Verifier::new(trusted, own_issuers.collect(), &self.provider).map_err(|_| {
             SettingError::new(
                 "ssl.truststore.location",
                 "no trusted certificate; set a trust store",

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::signing_key::Keys;
 use crate::store::encode_pem;
-use crate::{Context, Store, StoreError};
+use crate::{Context, KeyEntry, Store, StoreError};
 
 const STORE_BYTES_MAX: u64 = 16 << 20;
 
@@ -29,6 +29,14 @@ const OTHER_KEYS: [&str; 7] = [
     "ssl.cipher.suites",
     "ssl.endpoint.identification.algorithm",
 ];
+/// A key that is not inherited, and the listener's own key that names the same store.
+const REPLACED_BY: [(&str, &str); 5] = [
+    (TRUST_FILES[0], TRUST_TEXTS[0]),
+    (TRUST_TEXTS[0], TRUST_FILES[0]),
+    (KEY_FILES[0], KEY_TEXTS[0]),
+    (KEY_TEXTS[0], KEY_FILES[0]),
+    (KEY_TEXTS[1], KEY_FILES[0]),
+];
 /// Where distributions keep the host's trusted certificates.
 const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -38,7 +46,7 @@ const SYSTEM_BUNDLES: [&str; 4] = [
 ];
 
 /// The decrypted keys and the certificates of the key stores.
-type KeyMaterial = (Vec<PrivateKeyDer<'static>>, Vec<CertificateDer<'static>>);
+type KeyMaterial = (Vec<KeyEntry>, Vec<CertificateDer<'static>>);
 
 /// A configured value with the key that set it, which may have a listener prefix.
 #[derive(Clone, PartialEq, Eq)]
@@ -98,6 +106,31 @@ impl Settings {
         Settings(names.into_iter().filter_map(|name| Some((name, lookup(name)?))).collect())
     }
 
+    /// Collects the settings of a listener. A store of its `own` replaces the `inherited` one, even
+    /// if one is a file and the other is text; other keys are inherited one by one.
+    pub fn inheriting(
+        own: impl Fn(&str) -> Option<Setting>,
+        inherited: impl Fn(&str) -> Option<Setting>,
+    ) -> Settings {
+        let is_own = |name: &str| own(name).is_some_and(|setting| !setting.value.is_empty());
+        let is_replaced =
+            |name: &str| REPLACED_BY.iter().any(|(replaced, by)| *replaced == name && is_own(by));
+        Settings::collect(|name| {
+            own(name).or_else(|| inherited(name).filter(|_| !is_replaced(name)))
+        })
+    }
+
+    /// Fails if a file and a text both name the trust store, as Kafka does.
+    pub fn require_one_trust_store(&self) -> Result<(), SettingError> {
+        match (self.get(TRUST_FILES[0]), self.get(TRUST_TEXTS[0])) {
+            (Some(file), Some(text)) => Err(text.error(format!(
+                "{} is set too; remove one, or put all trusted certificates into one store",
+                file.key
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// The files that [`Self::load`] reads.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         let names = KEY_FILES.iter().chain(&TRUST_FILES);
@@ -114,14 +147,16 @@ impl Settings {
         let pem = |all: &[CertificateDer<'_>]| {
             all.iter().map(|it| encode_pem("CERTIFICATE", it)).collect()
         };
-        let (keys, certificates) = self.key_material()?;
+        let (keys, _) = self.key_material()?;
+        // Only the chains, since PEM cannot say which key another certificate belongs to.
+        let certificates: Vec<_> = self.keys()?.0.iter().flat_map(|key| key.cert.clone()).collect();
         let key_pem = |key: &PrivateKeyDer<'_>| match key {
             PrivateKeyDer::Pkcs1(_) => encode_pem("RSA PRIVATE KEY", key.secret_der()),
             PrivateKeyDer::Sec1(_) => encode_pem("EC PRIVATE KEY", key.secret_der()),
             _ => encode_pem("PRIVATE KEY", key.secret_der()),
         };
         let stores: [(&str, String); 3] = [
-            (KEY_TEXTS[0], keys.iter().map(key_pem).collect()),
+            (KEY_TEXTS[0], keys.iter().map(|entry| key_pem(&entry.key)).collect()),
             (KEY_TEXTS[1], pem(&certificates)),
             (TRUST_TEXTS[0], pem(&self.trusted()?)),
         ];

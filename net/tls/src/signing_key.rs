@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use der::{Malformed, Reader, tag, write};
+use der::asn1::{AnyRef, BitStringRef, OctetStringRef};
+use der::{Decode, Encode, Sequence, SliceReader, Tag, Tagged};
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::ring::sign::any_supported_type;
@@ -10,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::{Certificate, StoreError};
+use crate::{Certificate, KeyEntry, StoreError, signature};
 
 /// Ends a chain whose certificates are cross-signed in a cycle.
 const CHAIN_LENGTH_MAX: usize = 8;
@@ -23,15 +24,14 @@ pub(crate) struct Keys(pub Vec<Arc<CertifiedKey>>);
 
 impl Keys {
     pub fn new(
-        keys: &[PrivateKeyDer<'static>],
+        keys: &[KeyEntry],
         certificates: &[CertificateDer<'static>],
     ) -> Result<Keys, StoreError> {
         if keys.is_empty() {
             return Err(StoreError::NoKey);
         }
-        let parsed = certificates.iter().map(|der| Ok((der, Certificate::parse(der)?)));
-        let parsed = parsed.collect::<Result<Vec<Parsed<'_>>, Malformed>>()?;
-        keys.iter().map(|key| certify(key, &parsed)).collect::<Result<_, _>>().map(Keys)
+        let certify = |entry: &KeyEntry| certify(entry, certificates).map(Arc::new);
+        keys.iter().map(certify).collect::<Result<_, _>>().map(Keys)
     }
 
     fn select(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
@@ -39,20 +39,47 @@ impl Keys {
     }
 }
 
-fn certify(key: &PrivateKeyDer<'_>, all: &[Parsed<'_>]) -> Result<Arc<CertifiedKey>, StoreError> {
+/// The entry's own chain if it has one, and otherwise one that is built from `certificates`.
+fn certify(
+    entry: &KeyEntry,
+    certificates: &[CertificateDer<'static>],
+) -> Result<CertifiedKey, StoreError> {
+    let candidates = entry.chain.get(..1).unwrap_or(certificates);
+    let all = candidates.iter().map(|encoded| Ok((encoded, Certificate::parse(encoded)?)));
+    let all = all.collect::<der::Result<Vec<Parsed<'_>>>>()?;
     if all.is_empty() {
         return Err(StoreError::NoCertificate);
     }
+    let key = &entry.key;
     let completed = || all.iter().find_map(|(_, certificate)| with_public_key(key, certificate));
     let signer = any_supported_type(key).ok().or_else(completed).ok_or(StoreError::KeyType)?;
-    let public = signer.public_key().ok_or(StoreError::KeyType)?;
-    let leaf = all.iter().find(|(_, certificate)| certificate.key_info == &*public);
-    let issuer = |(_, last): &&Parsed<'_>| {
-        all.iter().find(|(_, next)| next.subject == last.issuer && last.subject != last.issuer)
-    };
-    let chain = std::iter::successors(Some(leaf.ok_or(StoreError::KeyMismatch)?), issuer);
-    let chain = chain.take(CHAIN_LENGTH_MAX).map(|(der, _)| (*der).clone()).collect();
-    Ok(Arc::new(CertifiedKey::new(chain, signer)))
+    let public = signer.public_key().ok_or(StoreError::KeyType)?.to_vec();
+    let leaf = all.iter().find(|(_, it)| it.body.key_info.to_der().is_ok_and(|key| key == public));
+    let leaf = leaf.ok_or(StoreError::KeyMismatch)?;
+    if !entry.chain.is_empty() {
+        return Ok(CertifiedKey::new(entry.chain.clone(), signer));
+    }
+    let issuer = |(_, last): &&Parsed<'_>| all.iter().find(|(_, next)| is_issuer(next, last));
+    let chain = std::iter::successors(Some(leaf), issuer).take(CHAIN_LENGTH_MAX);
+    Ok(CertifiedKey::new(chain.map(|(encoded, _)| (*encoded).clone()).collect(), signer))
+}
+
+/// The name is not enough, because a CA keeps it when it gets a new key. It has to do where the
+/// signature cannot be checked here; the peer may support more algorithms.
+fn is_issuer(issuer: &Certificate<'_>, certificate: &Certificate<'_>) -> bool {
+    certificate.names_as_issuer(issuer)
+        && (!issuer.key.is_supported()
+            || !signature::is_supported(certificate.signed.algorithm.value())
+            || certificate.is_signed_by(issuer.key))
+}
+
+/// RFC 5915's `ECPrivateKey`, without the curve.
+#[derive(Sequence)]
+struct EcPrivateKey<'a> {
+    version: u8,
+    secret: OctetStringRef<'a>,
+    #[asn1(context_specific = "1", tag_mode = "EXPLICIT", optional = "true")]
+    point: Option<BitStringRef<'a>>,
 }
 
 /// Java stores an EC key without its public point, which ring requires. This takes the point from a
@@ -61,14 +88,15 @@ fn with_public_key(
     key: &PrivateKeyDer<'_>,
     certificate: &Certificate<'_>,
 ) -> Option<Arc<dyn SigningKey>> {
-    let mut fields = Reader::new(key.secret_der()).sequence().ok()?;
-    fields.integer().ok()?;
-    if fields.optional(tag::SEQUENCE).ok()?.is_some() {
-        fields = Reader::new(fields.octets().ok()?).sequence().ok()?;
-        fields.integer().ok()?;
+    let mut encoded = key.secret_der();
+    // PKCS #8 wraps the key after a version and an algorithm.
+    let mut fields = SliceReader::new(AnyRef::from_der(encoded).ok()?.value()).ok()?;
+    u8::decode(&mut fields).ok()?;
+    if AnyRef::decode(&mut fields).ok()?.tag() == Tag::Sequence {
+        encoded = OctetStringRef::decode(&mut fields).ok()?.as_bytes();
     }
-    let (secret, point) = (write::octets(fields.octets().ok()?), write::bits(certificate.key));
-    let complete = write::sequence(&[write::integer(1), secret, write::field(1, &point)]);
+    let point = Some(BitStringRef::from_bytes(certificate.key.bits).ok()?);
+    let complete = EcPrivateKey { point, ..EcPrivateKey::from_der(encoded).ok()? }.to_der().ok()?;
     any_supported_type(&PrivateKeyDer::Sec1(complete.into())).ok()
 }
 

@@ -94,7 +94,7 @@ fn a_version_1_certificate_is_accepted_only_from_a_trusted_issuer() {
         assert!(handshake(&both, &both, "localhost").unwrap().unwrap().contains("CN=localhost"));
         assert!(handshake(&both, &both, "other").unwrap_err().contains("NotValidForName"));
         let doubting = context(impostor.certificate(), &old, &[REQUIRED]);
-        assert!(handshake(&doubting, &both, "localhost").unwrap_err().contains("UnknownIssuer"));
+        assert!(handshake(&doubting, &both, "localhost").unwrap_err().contains("BadSignature"));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use tls::{Certificate, Store};
+use tls::{Certificate, Setting, Settings, Store};
 
 use crate::handshakes::handshake;
 use crate::{load, path, text};
@@ -50,6 +50,29 @@ fn a_self_signed_ec_key_from_keytool_is_its_own_trust_store() {
     let trust = [("truststore.location", store), ("truststore.password", "store-secret")];
     let both = load(&[("keystore.location", store), STORE_PASSWORD, trust[0], trust[1]]).unwrap();
     assert_eq!(handshake(&both, &both, "localhost"), Ok(None));
+}
+
+#[test]
+fn a_store_of_a_listener_replaces_the_inherited_one_in_either_form() {
+    let authority = tls::Authority::new("other", 0..4_000_000_000);
+    let issued = authority.issue("other", &["localhost"], 0..4_000_000_000);
+    let files =
+        [("ssl.keystore.location", path("plain.p12")), ("ssl.truststore.location", path("ca.pem"))];
+    let texts = [
+        ("ssl.keystore.key", issued.key),
+        ("ssl.keystore.certificate.chain", issued.certificate),
+        ("ssl.truststore.certificates", authority.certificate().to_owned()),
+    ];
+    let find = |all: &[(&str, String)], key: &str| {
+        let (_, value) = all.iter().find(|(name, _)| *name == key)?;
+        Some(Setting { key: key.to_owned(), value: value.clone() })
+    };
+    for (own, inherited) in [(&files[..], &texts[..]), (&texts[..], &files[..])] {
+        let settings = Settings::inheriting(|key| find(own, key), |key| find(inherited, key));
+        assert!(settings == Settings::collect(|key| find(own, key)), "{}", own[0].0);
+        let settings = Settings::inheriting(|_| None, |key| find(inherited, key));
+        assert!(settings == Settings::collect(|key| find(inherited, key)), "{}", own[0].0);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Integration tests of `tls`, with the stores that `stores/make.sh` generates.
 #![allow(clippy::disallowed_methods, reason = "tests read their stores")]
 
+mod chains;
 mod handshakes;
 mod loading;
 

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use runtime::net::TcpStream;
 use runtime::task::{compute, yield_if_needed};
-use rustls::Connection;
+use rustls::{CertificateError, Connection};
 
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
@@ -34,10 +34,40 @@ pub enum HandshakeError {
     Closed,
     #[error("the peer sent plaintext instead of a TLS handshake")]
     Plaintext,
-    #[error("TLS handshake failed: {0}")]
+    #[error("TLS handshake failed: {}", explain(.0))]
     Tls(#[from] rustls::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+/// The error, with the remedy if it is about the peer's certificate.
+fn explain(error: &rustls::Error) -> String {
+    let remedy = match error {
+        rustls::Error::NoCertificatesPresented => {
+            "give it an RSA, ECDSA or Ed25519 key with a certificate of a trusted CA"
+        }
+        rustls::Error::InvalidCertificate(problem) => match problem {
+            CertificateError::Other(reason) => {
+                return format!("invalid peer certificate: {reason}");
+            }
+            CertificateError::UnknownIssuer => {
+                "add its CA to the trust store, or the intermediate CAs to the peer's key store"
+            }
+            CertificateError::BadSignature => {
+                "check that the trust store has the CA's current certificate, and that RSA keys \
+                 have at least 2048 bits"
+            }
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+                "renew the peer's certificate or its CA's"
+            }
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+                "check the clocks of this host and of the CA"
+            }
+            _ => return error.to_string(),
+        },
+        _ => return error.to_string(),
+    };
+    format!("{error}; {remedy}")
 }
 
 pub(crate) struct TlsSession {

@@ -3,9 +3,8 @@
 
 use std::fmt;
 
-use der::write::{self, element, field, integer, sequence};
-use der::{Malformed, Reader, tag};
-
+use super::der::write::{self, element, field, integer, sequence};
+use super::der::{Malformed, Reader, tag};
 use super::encryption::Key;
 
 const KERBEROS_OID: [u64; 7] = [1, 2, 840, 113_554, 1, 2, 2];

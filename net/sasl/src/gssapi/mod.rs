@@ -3,6 +3,7 @@
 //! Accepting a ticket needs only the service's keytab, so the node never contacts a KDC and links
 //! no Kerberos library. As in Kafka, no SASL security layer is offered; TLS protects the traffic.
 
+mod der;
 mod encryption;
 mod keytab;
 mod messages;

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use der::Malformed;
 use ring::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
 
+use super::der::Malformed;
 use super::encryption::Key;
 use super::keytab::Keytab;
 use super::messages::{Authenticator, Principal, Request, Ticket};

@@ -1,6 +1,5 @@
 //! The keys and certificates of a store, independent of its format.
 
-use der::{Malformed, tag};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::password_encryption::decrypt_key;
@@ -32,8 +31,8 @@ pub enum StoreError {
     KeyType,
 }
 
-impl From<Malformed> for StoreError {
-    fn from(_: Malformed) -> StoreError {
+impl From<der::Error> for StoreError {
+    fn from(_: der::Error) -> StoreError {
         StoreError::Malformed
     }
 }
@@ -45,10 +44,18 @@ pub(super) enum StoredKey {
     Encrypted(Vec<u8>),
 }
 
+/// A decrypted private key.
+pub struct KeyEntry {
+    pub(crate) key: PrivateKeyDer<'static>,
+    /// Empty unless the format stores a chain with each key, as JKS does.
+    pub(crate) chain: Vec<CertificateDer<'static>>,
+}
+
 /// The contents of a key store or trust store.
 #[derive(Default)]
 pub struct Store {
-    pub(super) keys: Vec<StoredKey>,
+    /// Each key with its [`KeyEntry::chain`].
+    pub(super) keys: Vec<(StoredKey, Vec<CertificateDer<'static>>)>,
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// The certificates that count when this is a trust store.
     pub(crate) trusted: Vec<CertificateDer<'static>>,
@@ -60,16 +67,17 @@ impl Store {
     pub fn parse(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
         match bytes {
             _ if bytes.starts_with(&jks::MAGIC) => jks::parse(bytes, password),
-            [tag::SEQUENCE, 0x80..=0x84, ..] => pkcs12::parse(bytes, password),
+            // A DER sequence of 128 bytes or more.
+            [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, password),
             _ => pem::parse(bytes),
         }
     }
 
-    pub(super) fn add_certificate(
-        &mut self,
-        der: &[u8],
-        is_trusted: bool,
-    ) -> Result<(), Malformed> {
+    pub(super) fn add_key(&mut self, key: StoredKey) {
+        self.keys.push((key, Vec::new()));
+    }
+
+    pub(super) fn add_certificate(&mut self, der: &[u8], is_trusted: bool) -> der::Result<()> {
         Certificate::parse(der)?;
         self.certificates.push(der.to_vec().into());
         if is_trusted {
@@ -79,12 +87,17 @@ impl Store {
     }
 
     /// The private keys, decrypted with `password` where they are encrypted.
-    pub fn keys(&self, password: Option<&str>) -> Result<Vec<PrivateKeyDer<'static>>, StoreError> {
-        let decrypt = |key: &StoredKey| match key {
-            StoredKey::Plain(key) => Ok(key.clone_key()),
-            StoredKey::Encrypted(info) => decrypt_key(info, password.unwrap_or_default())
-                .map(|key| PrivateKeyDer::Pkcs8(key.into())),
-        };
-        self.keys.iter().map(decrypt).collect()
+    pub fn keys(&self, password: Option<&str>) -> Result<Vec<KeyEntry>, StoreError> {
+        let mut entries = Vec::new();
+        for (stored, chain) in &self.keys {
+            let key = match stored {
+                StoredKey::Plain(key) => key.clone_key(),
+                StoredKey::Encrypted(info) => {
+                    PrivateKeyDer::Pkcs8(decrypt_key(info, password.unwrap_or_default())?.into())
+                }
+            };
+            entries.push(KeyEntry { key, chain: chain.clone() });
+        }
+        Ok(entries)
     }
 }

@@ -27,19 +27,20 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Store, Store
     let mut store = Store::default();
     for _ in 0..input.number(4)? {
         let (kind, _alias, _created) = (input.number(4)?, input.sized(2)?, input.take(8)?);
-        let chain_length = match kind {
-            KEY_ENTRY => {
-                store.keys.push(StoredKey::Encrypted(input.sized(4)?.to_vec()));
-                input.number(4)?
-            }
-            TRUSTED_ENTRY => 1,
+        let (key, chain_length) = match kind {
+            KEY_ENTRY => (Some(StoredKey::Encrypted(input.sized(4)?.to_vec())), input.number(4)?),
+            TRUSTED_ENTRY => (None, 1),
             _ => return Err(StoreError::Malformed),
         };
+        let start = store.certificates.len();
         for position in 0..chain_length {
             if version > 1 {
                 let _certificate_type = input.sized(2)?;
             }
             store.add_certificate(input.sized(4)?, position == 0)?;
+        }
+        if let Some(key) = key {
+            store.keys.push((key, store.certificates[start..].to_vec()));
         }
     }
     Ok(store)

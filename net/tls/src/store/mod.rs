@@ -6,5 +6,5 @@ mod password_encryption;
 mod pem;
 mod pkcs12;
 
-pub use contents::{Store, StoreError};
+pub use contents::{KeyEntry, Store, StoreError};
 pub(crate) use pem::encode as encode_pem;

@@ -5,14 +5,17 @@ use std::num::NonZeroU32;
 
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
-use der::{Reader, tag};
+use der::asn1::{Any, AnyRef, OctetString};
+use der::{Decode, Sequence, Tag, Tagged};
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
+use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pbes2Params, Pkcs12PbeParams};
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA1_OUTPUT_LEN};
 use ring::pbkdf2;
 use sha1::Sha1;
 use sha1::digest::core_api::BlockSizeUser;
 use sha1::digest::{Digest, FixedOutputReset};
 use subtle::ConstantTimeEq;
+use x509_cert::spki::AlgorithmIdentifierOwned;
 
 use super::contents::StoreError;
 
@@ -30,30 +33,38 @@ enum Cipher {
     Rc2,
 }
 
+/// The `pkcs12` crate's type requires the function, which is absent for SHA-1.
+#[derive(Sequence)]
+struct Pbkdf2Params {
+    salt: OctetString,
+    iterations: i64,
+    key_bytes: Option<u16>,
+    function: Option<AlgorithmIdentifierOwned>,
+}
+
 /// Decrypts a PKCS #8 `EncryptedPrivateKeyInfo`.
 pub(super) fn decrypt_key(info: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let mut info = Reader::new(info).sequence()?;
-    decrypt(info.sequence()?, info.octets()?, password)?.ok_or(StoreError::KeyPassword)
+    let info = EncryptedPrivateKeyInfo::from_der(info)?;
+    decrypt(&info.encryption_algorithm, info.encrypted_data.as_bytes(), password)?
+        .ok_or(StoreError::KeyPassword)
 }
 
 /// Decrypts a DER sequence. Returns `None` if the password is wrong.
 pub(super) fn decrypt(
-    mut algorithm: Reader<'_>,
+    algorithm: &AlgorithmIdentifierOwned,
     ciphertext: &[u8],
     password: &str,
 ) -> Result<Option<Vec<u8>>, StoreError> {
-    let mut parameters = algorithm;
-    parameters.any()?;
-    let mut pkcs12 = |cipher, key_bytes| {
-        let mut parameters = parameters.sequence()?;
-        let (salt, rounds) = (parameters.octets()?, iterations(parameters.integer()?)?);
+    let pkcs12 = |cipher, key_bytes| {
+        let scheme: Pkcs12PbeParams = parameters(algorithm)?.decode_as()?;
+        let (salt, rounds) = (scheme.salt.as_bytes(), iterations(scheme.iterations.into())?);
         let key =
             pkcs12_key::<Sha1>(Pkcs12KeyType::EncryptionKey, password, salt, rounds, key_bytes);
         let iv = pkcs12_key::<Sha1>(Pkcs12KeyType::Iv, password, salt, rounds, 8);
         Ok::<_, StoreError>(decrypt_cbc(cipher, &key, &iv, ciphertext))
     };
-    let plaintext = match algorithm.oid()?.as_str() {
-        PBES2 => pbes2(algorithm.sequence()?, ciphertext, password)?,
+    let plaintext = match algorithm.oid.to_string().as_str() {
+        PBES2 => pbes2(&parameters(algorithm)?.decode_as::<Pbes2Params>()?, ciphertext, password)?,
         JKS_PROTECTOR => jks_unprotect(ciphertext, password),
         "1.2.840.113549.1.12.1.3" => pkcs12(Cipher::TripleDes, 24)?,
         "1.2.840.113549.1.12.1.5" => pkcs12(Cipher::Rc2, 16)?,
@@ -61,27 +72,26 @@ pub(super) fn decrypt(
         other => return Err(StoreError::Algorithm(format!("the encryption scheme {other}"))),
     };
     // One wrong password in 256 yields valid padding.
-    Ok(plaintext.filter(|plaintext| {
-        let mut reader = Reader::new(plaintext);
-        reader.sequence().is_ok() && reader.is_empty()
-    }))
+    Ok(plaintext.filter(|bytes| AnyRef::from_der(bytes).is_ok_and(|it| it.tag() == Tag::Sequence)))
+}
+
+fn parameters(algorithm: &AlgorithmIdentifierOwned) -> Result<&Any, StoreError> {
+    algorithm.parameters.as_ref().ok_or(StoreError::Malformed)
 }
 
 fn pbes2(
-    mut parameters: Reader<'_>,
+    Pbes2Params { kdf, encryption }: &Pbes2Params,
     ciphertext: &[u8],
     password: &str,
 ) -> Result<Option<Vec<u8>>, StoreError> {
     let unsupported = |what: &str, oid: &str| StoreError::Algorithm(format!("the {what} {oid}"));
-    let (mut derivation, mut encryption) = (parameters.sequence()?, parameters.sequence()?);
-    match derivation.oid()?.as_str() {
+    match kdf.oid.to_string().as_str() {
         PBKDF2 => {}
         other => return Err(unsupported("key derivation", other)),
     }
-    let mut derivation = derivation.sequence()?;
-    let (salt, rounds) = (derivation.octets()?, iterations(derivation.integer()?)?);
-    let _key_length = derivation.optional(tag::INTEGER)?;
-    let function = derivation.optional(tag::SEQUENCE)?.map(|mut id| id.oid()).transpose()?;
+    let derivation: Pbkdf2Params = parameters(kdf)?.decode_as()?;
+    let (salt, rounds) = (derivation.salt.as_bytes(), iterations(derivation.iterations)?);
+    let function = derivation.function.as_ref().map(|function| function.oid.to_string());
     let function = match function.as_deref() {
         None | Some("1.2.840.113549.2.7") => pbkdf2::PBKDF2_HMAC_SHA1,
         Some("1.2.840.113549.2.9") => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -89,7 +99,7 @@ fn pbes2(
         Some("1.2.840.113549.2.11") => pbkdf2::PBKDF2_HMAC_SHA512,
         Some(other) => return Err(unsupported("hash function", other)),
     };
-    let (cipher, key_bytes) = match encryption.oid()?.as_str() {
+    let (cipher, key_bytes) = match encryption.oid.to_string().as_str() {
         "2.16.840.1.101.3.4.1.2" => (Cipher::Aes, 16),
         "2.16.840.1.101.3.4.1.22" => (Cipher::Aes, 24),
         "2.16.840.1.101.3.4.1.42" => (Cipher::Aes, 32),
@@ -98,7 +108,8 @@ fn pbes2(
     };
     let mut key = vec![0; key_bytes];
     pbkdf2::derive(function, rounds, salt, password.as_bytes(), &mut key);
-    Ok(decrypt_cbc(cipher, &key, encryption.octets()?, ciphertext))
+    let iv: OctetString = parameters(encryption)?.decode_as()?;
+    Ok(decrypt_cbc(cipher, &key, iv.as_bytes(), ciphertext))
 }
 
 fn decrypt_cbc(cipher: Cipher, key: &[u8], iv: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {

@@ -22,12 +22,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Store, StoreError> {
         let der = STANDARD.decode(body).map_err(|_| StoreError::Malformed)?;
         match label {
             "CERTIFICATE" | "TRUSTED CERTIFICATE" => store.add_certificate(&der, true)?,
-            "ENCRYPTED PRIVATE KEY" => store.keys.push(StoredKey::Encrypted(der)),
-            "PRIVATE KEY" => store.keys.push(StoredKey::Plain(PrivateKeyDer::Pkcs8(der.into()))),
-            "RSA PRIVATE KEY" => {
-                store.keys.push(StoredKey::Plain(PrivateKeyDer::Pkcs1(der.into())))
-            }
-            "EC PRIVATE KEY" => store.keys.push(StoredKey::Plain(PrivateKeyDer::Sec1(der.into()))),
+            "ENCRYPTED PRIVATE KEY" => store.add_key(StoredKey::Encrypted(der)),
+            "PRIVATE KEY" => store.add_key(StoredKey::Plain(PrivateKeyDer::Pkcs8(der.into()))),
+            "RSA PRIVATE KEY" => store.add_key(StoredKey::Plain(PrivateKeyDer::Pkcs1(der.into()))),
+            "EC PRIVATE KEY" => store.add_key(StoredKey::Plain(PrivateKeyDer::Sec1(der.into()))),
             _ => {}
         }
     }

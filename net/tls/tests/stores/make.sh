@@ -29,3 +29,4 @@ keytool -importcert -file ca.pem -keystore trust.p12 -storepass store-secret
 keytool -genkeypair -keyalg EC -dname CN=localhost -validity 36500 -keystore keytool-ec.p12 -storepass store-secret
 openssl pkcs12 -export -inkey key.pem -in certificate.pem -keypbe NONE -certpbe NONE -nomac -passout pass: -out plain.p12
 openssl x509 -in certificate.pem -outform DER -out certificate.der
+chains/make.sh

@@ -1,20 +1,11 @@
 //! Reads consecutive DER elements from a slice.
 
-use crate::{tag, time};
+use super::{tag, time};
 
 /// The input is truncated, or is not the expected structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid DER encoding")]
 pub struct Malformed;
-
-/// One tag-length-value element.
-#[derive(Clone, Copy, Debug)]
-pub struct Element<'a> {
-    pub tag: u8,
-    pub content: &'a [u8],
-    /// The element with its tag and length.
-    pub encoded: &'a [u8],
-}
 
 /// A cursor over consecutive elements.
 #[derive(Clone, Copy, Debug)]
@@ -34,11 +25,11 @@ impl<'a> Reader<'a> {
         self.0
     }
 
-    /// The next element, with any tag.
-    pub fn any(&mut self) -> Result<Element<'a>, Malformed> {
-        let [tag, first, rest @ ..] = self.0 else { return Err(Malformed) };
+    /// The content of the next element, which must have this tag.
+    pub fn bytes(&mut self, tag: u8) -> Result<&'a [u8], Malformed> {
+        let [found, first, rest @ ..] = self.0 else { return Err(Malformed) };
         let (length, rest) = match *first {
-            _ if tag & 0x1f == 0x1f => return Err(Malformed),
+            _ if *found != tag => return Err(Malformed),
             0..=0x7f => (usize::from(*first), rest),
             0x81..=0x84 => {
                 let digits = usize::from(first & 0x7f);
@@ -48,19 +39,8 @@ impl<'a> Reader<'a> {
             _ => return Err(Malformed),
         };
         let (content, rest) = rest.split_at_checked(length).ok_or(Malformed)?;
-        let element = Element { tag: *tag, content, encoded: &self.0[..self.0.len() - rest.len()] };
         self.0 = rest;
-        Ok(element)
-    }
-
-    /// The next element, which must have this tag.
-    pub fn element(&mut self, tag: u8) -> Result<Element<'a>, Malformed> {
-        self.any().ok().filter(|element| element.tag == tag).ok_or(Malformed)
-    }
-
-    /// The content of the next element, which must have this tag.
-    pub fn bytes(&mut self, tag: u8) -> Result<&'a [u8], Malformed> {
-        Ok(self.element(tag)?.content)
+        Ok(content)
     }
 
     /// A reader inside the next element, which must have this tag.
@@ -106,36 +86,16 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An OBJECT IDENTIFIER in dotted form.
-    pub fn oid(&mut self) -> Result<String, Malformed> {
-        let content = self.bytes(tag::OID)?;
-        if content.last().is_none_or(|last| last & 0x80 != 0) {
-            return Err(Malformed);
-        }
-        let mut text = String::new();
-        for digits in content.split_inclusive(|byte| byte & 0x80 == 0) {
-            let add =
-                |arc: u128, digit: &u8| Some(arc.checked_mul(128)? | u128::from(digit & 0x7f));
-            let arc = digits.iter().try_fold(0, add).ok_or(Malformed)?;
-            text += &match (text.is_empty(), (arc / 40).min(2)) {
-                (true, top) => format!("{top}.{}", arc - 40 * top),
-                (false, _) => format!(".{arc}"),
-            };
-        }
-        Ok(text)
-    }
-
-    /// A UTCTime or GeneralizedTime, in seconds since the Unix epoch.
+    /// A GeneralizedTime, in seconds since the Unix epoch.
     pub fn time(&mut self) -> Result<i64, Malformed> {
-        let element = self.any()?;
-        time::parse(element.tag, element.content).ok_or(Malformed)
+        time::parse(self.bytes(tag::GENERALIZED_TIME)?).ok_or(Malformed)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::write;
+    use crate::gssapi::der::write;
 
     #[test]
     fn written_values_are_read_back() {
@@ -147,25 +107,22 @@ mod tests {
             assert_eq!(Reader::new(&write::octets(&content)).octets(), Ok(&content[..]));
         }
         for seconds in [0, 951_782_400, 2_524_607_999, 2_524_608_000, 4_107_542_400] {
-            assert_eq!(Reader::new(&write::certificate_time(seconds)).time(), Ok(seconds));
+            assert_eq!(Reader::new(&write::generalized_time(seconds)).time(), Ok(seconds));
         }
     }
 
     #[test]
     fn known_encodings_are_decoded() {
         let rsa = [6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1];
-        assert_eq!(Reader::new(&rsa).oid().as_deref(), Ok("1.2.840.113549.1.1.1"));
         assert_eq!(write::oid(&[1, 2, 840, 113_549, 1, 1, 1]), rsa);
         assert_eq!(Reader::new(b"\x18\x0f20000229000000Z").time(), Ok(951_782_400));
-        assert_eq!(Reader::new(b"\x17\x0d700101000001Z").time(), Ok(1));
     }
 
     #[test]
     fn a_length_beyond_the_input_or_an_indefinite_one_is_malformed() {
-        for bytes in
-            [&[4u8, 2, 0][..], &[4, 0x84, 0xff, 0xff, 0xff, 0xff], &[0x30, 0x80, 0, 0], &[4]]
+        for bytes in [&[4u8, 2, 0][..], &[4, 0x84, 0xff, 0xff, 0xff, 0xff], &[4, 0x80, 0, 0], &[4]]
         {
-            assert!(Reader::new(bytes).any().is_err(), "{bytes:?}");
+            assert!(Reader::new(bytes).octets().is_err(), "{bytes:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Encodes DER elements. Each function returns a complete element.
 
-use crate::{tag, time};
+use super::{tag, time};
 
 pub fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut out = vec![tag];
@@ -29,11 +29,6 @@ pub fn octets(content: &[u8]) -> Vec<u8> {
     element(tag::OCTET_STRING, content)
 }
 
-/// A BIT STRING of whole bytes.
-pub fn bits(content: &[u8]) -> Vec<u8> {
-    element(tag::BIT_STRING, &[&[0], content].concat())
-}
-
 pub fn integer(value: i64) -> Vec<u8> {
     let sign_bits = value.leading_zeros().max(value.leading_ones()) as usize;
     element(tag::INTEGER, &value.to_be_bytes()[(sign_bits - 1) / 8..])
@@ -53,12 +48,4 @@ pub fn oid(arcs: &[u64]) -> Vec<u8> {
 
 pub fn generalized_time(seconds: i64) -> Vec<u8> {
     element(tag::GENERALIZED_TIME, time::format(seconds).as_bytes())
-}
-
-/// UTCTime until 2049 and GeneralizedTime afterwards, as RFC 5280 requires.
-pub fn certificate_time(seconds: i64) -> Vec<u8> {
-    match time::format(seconds) {
-        text if text.as_str() < "2050" => element(tag::UTC_TIME, &text.as_bytes()[2..]),
-        _ => generalized_time(seconds),
-    }
 }

@@ -1,7 +1,5 @@
 //! Converts between Unix time and the `YYYYMMDDHHMMSSZ` text of ASN.1 times.
 
-use crate::tag;
-
 const DAY_SECONDS: i64 = 86_400;
 
 /// Days from 1970-01-01 to the first day of a month.
@@ -13,14 +11,13 @@ fn days_until(year: i64, month: i64) -> i64 {
     (year - 1970) * 365 + leap_days + BEFORE_MONTH[month as usize - 1]
 }
 
-pub(crate) fn parse(tag: u8, text: &[u8]) -> Option<i64> {
+pub(crate) fn parse(text: &[u8]) -> Option<i64> {
     let digits = text.strip_suffix(b"Z").filter(|text| text.iter().all(u8::is_ascii_digit))?;
     let pair = |pair: &[u8]| pair.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
-    let (year, rest) = match (tag, digits.len()) {
-        (tag::UTC_TIME, 12) => (1950 + (pair(&digits[..2]) + 50) % 100, &digits[2..]),
-        (tag::GENERALIZED_TIME, 14) => (pair(&digits[..4]), &digits[4..]),
-        _ => return None,
-    };
+    if digits.len() != 14 {
+        return None;
+    }
+    let (year, rest) = (pair(&digits[..4]), &digits[4..]);
     let [month, day, hour, minute, second] = [0, 2, 4, 6, 8].map(|at| pair(&rest[at..at + 2]));
     let is_valid = (1..=12).contains(&month) && (1..=31).contains(&day);
     (is_valid && hour < 24 && minute < 60 && second <= 60).then(|| {
