@@ -9,6 +9,8 @@ use std::time::{Duration, SystemTime};
 use config::{BrokerValues, SecurityProtocol};
 use sasl::Mechanism;
 use server::LoginLimits;
+use tls::rustls::pki_types::{CertificateDer, UnixTime};
+use tls::rustls::server::danger::ClientCertVerifier;
 use tls::rustls::{ClientConfig, ServerConfig};
 use tls::{Certificate, Context, SettingError, Settings};
 use tracing::{error, info, warn};
@@ -66,6 +68,8 @@ pub(crate) struct Tls {
     pub server: Arc<ServerConfig>,
     /// Only for peers.
     pub client: Option<Arc<ClientConfig>>,
+    /// `None` if the port asks for no client certificate.
+    pub client_verifier: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 /// Everything whose change calls for a reload.
@@ -168,10 +172,11 @@ impl Port {
     fn tls_settings(&self, scope: Scope<'_>) -> Settings {
         // As in Kafka, the node-wide ssl.client.auth is for listeners without another login.
         let has_own_login = self.protocol.sasl || self.role == Role::Http;
-        Settings::collect(|name| match name {
-            "ssl.client.auth" if has_own_login => scope.prefixed(name),
+        let inherited = |name: &str| match name {
+            "ssl.client.auth" if has_own_login => None,
             _ => scope.get(name),
-        })
+        };
+        Settings::inheriting(|name| scope.prefixed(name), inherited)
     }
 
     fn inputs(&self, values: &BrokerValues) -> Inputs {
@@ -228,10 +233,20 @@ impl Port {
 
     fn load_tls(&self, scope: Scope<'_>) -> Result<Tls, SettingError> {
         Scope::reject_custom_class(scope.get("ssl.engine.factory.class"))?;
-        let context = self.tls_settings(scope).load()?;
+        let settings = self.tls_settings(scope);
+        settings.require_one_trust_store()?;
+        let context = settings.load()?;
         let client =
             matches!(self.role, Role::Peers { .. }).then(|| context.client()).transpose()?;
-        Ok(Tls { server: context.server()?, client, context })
+        let client_verifier = context.client_verifier()?;
+        if client_verifier.is_some() && context.trust_store_expiry().is_none() {
+            let listener = &self.listener;
+            warn!(
+                listener,
+                "any CA of this host can issue client certificates; set ssl.truststore.location"
+            );
+        }
+        Ok(Tls { server: context.server()?, client, client_verifier, context })
     }
 }
 
@@ -239,6 +254,22 @@ impl Snapshot {
     fn check_validity(&self, current: Option<&Self>, now: i64) -> Result<(), InvalidCertificate> {
         let current = current.and_then(|it| it.tls.as_ref()).map(|tls| &tls.context);
         self.tls.as_ref().map_or(Ok(()), |tls| validity::check(&tls.context, current, now))
+    }
+
+    pub fn client_verifier(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
+        self.tls.as_ref()?.client_verifier.as_ref()
+    }
+
+    /// The principal name of a client that has proven its key on another port, whose trust store
+    /// may differ from this one's.
+    pub fn chain_name(&self, chain: &[CertificateDer<'_>]) -> Result<String, String> {
+        let (Some(verifier), [leaf, intermediates @ ..]) = (self.client_verifier(), chain) else {
+            return Err("the listener accepts no certificates".to_owned());
+        };
+        verifier
+            .verify_client_cert(leaf, intermediates, UnixTime::now())
+            .map_err(|error| format!("the listener's trust store rejects it: {error}"))?;
+        self.certificate_name(leaf)
     }
 
     /// The principal name of a verified certificate.

@@ -10,6 +10,7 @@ use sasl::client::Credentials;
 use sasl::plain::Users;
 use sasl::{Exchange, Failure, Login, Reason, Step};
 use tls::rustls::ServerConfig;
+use tls::rustls::pki_types::CertificateDer;
 
 use crate::Accounts;
 use crate::endpoint::Endpoint;
@@ -26,8 +27,8 @@ pub enum HttpCredentials {
         password: String,
     },
     Token(String),
-    /// A certificate that the TLS handshake has verified.
-    Certificate(Arc<[u8]>),
+    /// The chain of a certificate whose key the client has proven in the TLS handshake.
+    Certificate(Arc<[CertificateDer<'static>]>),
 }
 
 /// The method of a login, for the audit log, and the login or the reason for its failure.
@@ -55,9 +56,11 @@ impl HttpSecurity {
         self.requires_login
     }
 
-    /// Whether a client certificate names the principal. As in Kafka, it does not with SASL.
+    /// Whether a client certificate names the principal. It does if it would on the listener.
     pub fn accepts_certificates(&self) -> bool {
-        self.listener.as_ref().is_some_and(|listener| !listener.port.protocol.sasl)
+        self.listener.as_ref().is_some_and(|listener| {
+            !listener.port.protocol.sasl && listener.current().client_verifier().is_some()
+        })
     }
 
     /// The wait before a failure is reported.
@@ -78,8 +81,8 @@ impl HttpSecurity {
                 let login = users.verify(user, password).map(|()| Login::of_user(user));
                 return ("PLAIN", login.map_err(|failure| failure.to_string()));
             }
-            (HttpCredentials::Certificate(certificate), _, Some(listener)) => {
-                let name = listener.current().certificate_name(certificate);
+            (HttpCredentials::Certificate(chain), _, Some(listener)) => {
+                let name = listener.current().chain_name(chain);
                 return ("SSL", name.map(|name| Login::of_user(&name)));
             }
             (_, _, Some(listener)) => listener.current(),

@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::Limits;
 
@@ -32,8 +33,8 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
 pub struct Peer {
     /// Where it connects from.
     pub address: SocketAddr,
-    /// The certificate that it has proven in the TLS handshake.
-    pub certificate: Option<Arc<[u8]>>,
+    /// The certificate that it has proven in the TLS handshake, followed by its chain.
+    pub certificate: Option<Arc<[CertificateDer<'static>]>>,
 }
 
 /// A request with its whole body, and its [`Peer`] among the extensions.
@@ -81,7 +82,7 @@ pub(crate) async fn run(
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            peer.certificate = chain.first().map(|certificate| Arc::from(&certificate[..]));
+            peer.certificate = (!chain.is_empty()).then(|| Arc::from(chain));
             serve_requests(stream, peer, handler, limits, last_active).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),

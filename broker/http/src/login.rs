@@ -118,7 +118,10 @@ fn cache_key(credentials: &HttpCredentials, address: IpAddr) -> Vec<u8> {
     let text = match credentials {
         HttpCredentials::Password { user, password } => format!("password {user:?} {password}"),
         HttpCredentials::Token(token) => format!("token {token}"),
-        HttpCredentials::Certificate(der) => format!("certificate {}", STANDARD.encode(der)),
+        HttpCredentials::Certificate(chain) => {
+            let encoded: Vec<String> = chain.iter().map(|der| STANDARD.encode(der)).collect();
+            format!("certificate {}", encoded.join(" "))
+        }
     };
     digest(&SHA256, format!("{address} {text}").as_bytes()).as_ref().to_vec()
 }

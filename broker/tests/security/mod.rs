@@ -8,3 +8,4 @@ mod peers;
 mod reload;
 pub mod site;
 mod tokens;
+mod trust_stores;
