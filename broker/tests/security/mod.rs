@@ -11,3 +11,4 @@ mod reload;
 pub mod site;
 mod token_rights;
 mod tokens;
+mod trust_stores;
