@@ -234,7 +234,9 @@ impl Port {
     fn load_tls(&self, scope: Scope<'_>) -> Result<Tls, SettingError> {
         Scope::reject_custom_class(scope.get("ssl.engine.factory.class"))?;
         let settings = self.tls_settings(scope);
-        settings.require_one_trust_store()?;
+        if let Some([file, text]) = settings.competing_trust_stores() {
+            warn!(file, text, "trusting the certificates of both keys; Kafka allows only one");
+        }
         let context = settings.load()?;
         let client =
             matches!(self.role, Role::Peers { .. }).then(|| context.client()).transpose()?;

@@ -55,9 +55,13 @@ fn a_certificate_that_only_the_http_port_trusts_names_no_principal() {
 }
 
 #[test]
-fn a_file_and_a_text_for_the_same_trust_store_stop_the_start() {
+fn a_file_and_a_text_for_the_same_trust_store_are_both_trusted_with_a_warning() {
     let site = Site::new();
-    let (own, _, _) = partner(&site);
-    let error = site.startup_error("SSL", &[own.trim_start_matches("listener.name.ssl.")]);
-    assert!(error.contains("ssl.truststore.location is set too"), "{error}");
+    let (own, guest, staff) = partner(&site);
+    let (node, log) = site.start("SSL", &[REQUIRED, own.trim_start_matches("listener.name.ssl.")]);
+    log.wait_for("trusting the certificates of both keys");
+    for store in [guest, staff] {
+        let client = site.connect(&node, "SSL", &format!("ssl.keystore.location={store}"));
+        assert!(client.is_ok_and(|mut client| client.topics().is_ok()), "{store}");
+    }
 }

@@ -120,15 +120,9 @@ impl Settings {
         })
     }
 
-    /// Fails if a file and a text both name the trust store, as Kafka does.
-    pub fn require_one_trust_store(&self) -> Result<(), SettingError> {
-        match (self.get(TRUST_FILES[0]), self.get(TRUST_TEXTS[0])) {
-            (Some(file), Some(text)) => Err(text.error(format!(
-                "{} is set too; remove one, or put all trusted certificates into one store",
-                file.key
-            ))),
-            _ => Ok(()),
-        }
+    /// The keys of a file and a text that both name the trust store.
+    pub fn competing_trust_stores(&self) -> Option<[&str; 2]> {
+        Some([self.get(TRUST_FILES[0])?.key.as_str(), self.get(TRUST_TEXTS[0])?.key.as_str()])
     }
 
     /// The files that [`Self::load`] reads.

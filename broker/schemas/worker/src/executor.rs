@@ -83,12 +83,15 @@ fn compile(schema: &Schema, normalize: bool) -> Compiled {
     }
 }
 
+/// The kind and the description of each incompatibility.
+type Findings = Vec<(&'static str, String)>;
+
 fn check(
     reader: &Schema,
     writer: &Schema,
     names: (&str, &str),
     mut budget: Budget,
-) -> Result<(Vec<(&'static str, String)>, Budget), SchemaError> {
+) -> Result<(Findings, Budget), SchemaError> {
     let findings = reader.check_reads(writer, &mut budget)?;
     Ok((findings.iter().map(|it| (it.kind, it.describe(names.0, names.1))).collect(), budget))
 }
