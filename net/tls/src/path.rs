@@ -40,7 +40,6 @@ const SIGNATURE_CHECKS_MAX: usize = 24;
 /// policy is required, which takes policyConstraints; that stays an unsupported critical extension.
 const POLICY_EXTENSIONS: [&[u8]; 3] = [&[0x55, 29, 32], &[0x55, 29, 33], &[0x55, 29, 54]];
 const ANY_PURPOSE: &[u8] = &[0x55, 29, 37, 0];
-const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 /// The signature algorithm of the copies: an ASN.1 NULL, which names no real one.
 const COPY_ALGORITHM: &[u8] = &[5, 0];
 
@@ -110,15 +109,11 @@ impl Authorities {
     }
 }
 
-/// Whether a certificate with `CA:TRUE` may have been issued to a client or a server, as
-/// `openssl req -x509 -CA` does by default. Java lets its holder issue any principal's certificate.
+/// Whether a certificate with `CA:TRUE` may have been issued as a leaf, as `openssl req -x509 -CA`
+/// does by default. Java lets its holder issue any principal's certificate. An extended key usage
+/// that rules out clients proves nothing: the certificate of a web server has one too.
 fn may_be_leaf(certificate: &Certificate<'_>) -> bool {
-    let can_log_in = certificate
-        .purposes
-        .as_ref()
-        .is_none_or(|all| all.contains(&CLIENT_AUTH) || all.contains(&ANY_PURPOSE));
-    let names_a_host = !certificate.alternative_names.is_empty();
-    !certificate.has_authority_extension && (can_log_in || names_a_host)
+    !certificate.has_authority_extension
 }
 
 /// The certificate at `position` of a chain as webpki is to see it. The leaf is at position 0.

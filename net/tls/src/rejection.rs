@@ -18,7 +18,7 @@ pub(crate) enum Problem {
     )]
     NotAnAuthority,
     #[error(
-        "signed another certificate, but may be a client's own, because it has CA:TRUE without \
+        "signed another certificate, but may be a leaf, because it has CA:TRUE without \
          keyUsage=keyCertSign; if it is a CA, add it to the trust store"
     )]
     MayBeLeaf,

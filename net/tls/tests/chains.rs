@@ -100,8 +100,11 @@ fn a_leaf_never_acts_as_an_issuer() {
             assert!(error.contains("is not a CA"), "{name}: {error}");
         }
     }
-    let error = log_in("by-ca-true-only").unwrap_err();
-    assert!(error.contains("CN=ca-true-only") && error.contains("add it to the trust"), "{error}");
+    for issuer in ["ca-true-only", "web-server"] {
+        let error = log_in(&format!("by-{issuer}")).unwrap_err();
+        assert!(error.contains(&format!("CN={issuer}")), "{error}");
+        assert!(error.contains("add it to the trust"), "{error}");
+    }
 }
 
 #[test]

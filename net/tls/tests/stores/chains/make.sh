@@ -56,7 +56,8 @@ leaf server-only p256 "$host extendedKeyUsage=serverAuth"
 leaf unknown-critical p256 "$host 1.2.3.4=critical,ASN1:NULL"
 
 middle issuing p256 "$ca,pathlen:0 $signs certificatePolicies=critical,1.2.3.4"
-middle server-ca p256 "$ca extendedKeyUsage=serverAuth"
+middle server-ca p256 "$ca $signs extendedKeyUsage=serverAuth"
+middle web-server p256 "$ca extendedKeyUsage=serverAuth"
 middle constrained p256 "$ca $signs nameConstraints=critical,permitted;DNS:example.com"
 middle explicit-policy p256 "$ca $signs policyConstraints=critical,requireExplicitPolicy:0"
 middle too-deep issuing "$ca $signs"
@@ -64,7 +65,7 @@ middle ca-false p256 basicConstraints=CA:FALSE
 middle ca-true-only p256 $ca
 middle no-cert-sign p256 "$ca keyUsage=digitalSignature"
 middle version-1 p256 ""
-for name in issuing server-ca constrained explicit-policy too-deep ca-false ca-true-only no-cert-sign version-1; do
+for name in issuing server-ca web-server constrained explicit-policy too-deep ca-false ca-true-only no-cert-sign version-1; do
   leaf "by-$name" $name $host
 done
 leaf version-1-by-issuing issuing ""
