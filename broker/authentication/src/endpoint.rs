@@ -238,6 +238,12 @@ impl Port {
             warn!(file, text, "trusting the certificates of both keys; Kafka allows only one");
         }
         let context = settings.load()?;
+        if let count @ 1.. = context.unusable_trusted_count() {
+            warn!(
+                listener = self.listener,
+                count, "ignoring trusted certificates that are not strict DER; issue them again"
+            );
+        }
         let client =
             matches!(self.role, Role::Peers { .. }).then(|| context.client()).transpose()?;
         let client_verifier = context.client_verifier()?;

@@ -121,6 +121,11 @@ impl Context {
         self.keys.0.iter().filter_map(|key| Certificate::parse(key.cert.first()?).ok())
     }
 
+    /// How many certificates of the trust store have no effect, because they are not strict DER.
+    pub fn unusable_trusted_count(&self) -> usize {
+        self.trusted.iter().filter(|encoded| Certificate::parse(encoded).is_err()).count()
+    }
+
     /// When the first certificate of the key store's chains expires, in Unix seconds.
     pub fn key_store_expiry(&self) -> Option<i64> {
         first_expiry(self.keys.0.iter().flat_map(|key| &key.cert))

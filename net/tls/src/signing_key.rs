@@ -39,29 +39,38 @@ impl Keys {
     }
 }
 
-/// The entry's own chain if it has one, and otherwise one that is built from `certificates`.
+/// The entry's own chain if it has issuers, and otherwise one that is built from `certificates`.
 fn certify(
     entry: &KeyEntry,
     certificates: &[CertificateDer<'static>],
 ) -> Result<CertifiedKey, StoreError> {
-    let candidates = entry.chain.get(..1).unwrap_or(certificates);
-    let all = candidates.iter().map(|encoded| Ok((encoded, Certificate::parse(encoded)?)));
-    let all = all.collect::<der::Result<Vec<Parsed<'_>>>>()?;
-    if all.is_empty() {
+    let all = parse_all(certificates);
+    let own = parse_all(entry.chain.get(..1).unwrap_or_default());
+    let leaves = if entry.chain.is_empty() { &all } else { &own };
+    if leaves.is_empty() {
         return Err(StoreError::NoCertificate);
     }
     let key = &entry.key;
-    let completed = || all.iter().find_map(|(_, certificate)| with_public_key(key, certificate));
+    let completed = || leaves.iter().find_map(|(_, certificate)| with_public_key(key, certificate));
     let signer = any_supported_type(key).ok().or_else(completed).ok_or(StoreError::KeyType)?;
     let public = signer.public_key().ok_or(StoreError::KeyType)?.to_vec();
-    let leaf = all.iter().find(|(_, it)| it.body.key_info.to_der().is_ok_and(|key| key == public));
+    let leaf =
+        leaves.iter().find(|(_, it)| it.body.key_info.to_der().is_ok_and(|key| key == public));
     let leaf = leaf.ok_or(StoreError::KeyMismatch)?;
-    if !entry.chain.is_empty() {
+    if entry.chain.len() > 1 {
         return Ok(CertifiedKey::new(entry.chain.clone(), signer));
     }
     let issuer = |(_, last): &&Parsed<'_>| all.iter().find(|(_, next)| is_issuer(next, last));
     let chain = std::iter::successors(Some(leaf), issuer).take(CHAIN_LENGTH_MAX);
     Ok(CertifiedKey::new(chain.map(|(encoded, _)| (*encoded).clone()).collect(), signer))
+}
+
+/// Skips the certificates that are not strict DER, which a store may hold.
+fn parse_all<'a>(certificates: &'a [CertificateDer<'static>]) -> Vec<Parsed<'a>> {
+    certificates
+        .iter()
+        .filter_map(|encoded| Some((encoded, Certificate::parse(encoded).ok()?)))
+        .collect()
 }
 
 /// The name is not enough, because a CA keeps it when it gets a new key. It has to do where the

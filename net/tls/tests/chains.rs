@@ -1,6 +1,8 @@
 //! Which certificate chains are accepted, and which chain a key store sends, with the certificates
 //! that `stores/chains/make.sh` generates.
 
+use std::path::Path;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tls::rustls::pki_types::{CertificateDer, UnixTime};
@@ -141,17 +143,21 @@ fn jks(trusted: &[u8], chain: &[Vec<u8>]) -> Vec<u8> {
     parts.concat()
 }
 
-#[test]
-fn a_jks_key_entry_sends_its_own_chain_also_when_it_is_inlined() {
-    let (file, client) = (tempfile::NamedTempFile::new().unwrap(), load(&[ROOTS]).unwrap());
-    let settings = Settings::collect(|key| {
+fn key_store(file: &Path) -> Settings {
+    Settings::collect(|key| {
         let value = match key {
-            "ssl.keystore.location" => file.path().display().to_string(),
+            "ssl.keystore.location" => file.display().to_string(),
             "ssl.key.password" => "key-secret".to_owned(),
             _ => return None,
         };
         Some(Setting { key: key.to_owned(), value })
-    });
+    })
+}
+
+#[test]
+fn a_jks_key_entry_sends_its_own_chain_also_when_it_is_inlined() {
+    let (file, client) = (tempfile::NamedTempFile::new().unwrap(), load(&[ROOTS]).unwrap());
+    let settings = key_store(file.path());
     let chain = blocks(&pem("by-issuing"));
     for other in ["issuing-previous-key", "issuing-cross-signed", "plain"] {
         std::fs::write(file.path(), jks(&blocks(&pem(other))[0], &chain)).unwrap();
@@ -159,4 +165,53 @@ fn a_jks_key_entry_sends_its_own_chain_also_when_it_is_inlined() {
         let inlined = settings.inlined().unwrap();
         assert_eq!(blocks(&inlined["ssl.keystore.certificate.chain"]), chain, "{other}");
     }
+}
+
+#[test]
+fn a_jks_key_entry_without_issuers_is_completed_from_the_other_entries() {
+    let (file, chain) = (tempfile::NamedTempFile::new().unwrap(), blocks(&pem("by-issuing")));
+    std::fs::write(file.path(), jks(&chain[1], &chain[..1])).unwrap();
+    let server = key_store(file.path()).load().unwrap();
+    assert_eq!(handshake(&server, &load(&[ROOTS]).unwrap(), "localhost"), Ok(None));
+}
+
+fn block(label: &str, bytes: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(bytes))
+}
+
+#[test]
+fn a_certificate_that_is_not_strict_der_does_not_fail_its_store() {
+    let other = blocks(&pem("ca-true-only")).remove(0);
+    let long_length = [&b"\x30\x83\0"[..], &other[2..]].concat();
+    let mut small_true = other.clone();
+    let at = other.windows(6).position(|bytes| bytes == b"\x55\x1d\x13\x01\x01\xff").unwrap();
+    small_true[at + 5] = 1;
+    let with = |extra: &[u8]| {
+        let extra = block("CERTIFICATE", extra);
+        let (chain, roots) = (extra.clone() + &pem("plain"), extra + &pem("roots"));
+        load(&[
+            KEY,
+            REQUIRED,
+            ("keystore.certificate.chain", &chain),
+            ("truststore.certificates", &roots),
+        ])
+    };
+    for extra in [long_length, small_true] {
+        let both = with(&extra).unwrap();
+        assert_eq!(both.unusable_trusted_count(), 1);
+        assert_eq!(handshake(&both, &both, "localhost"), Ok(Some("CN=localhost".into())));
+    }
+    assert!(with(&other[..100]).is_err());
+}
+
+#[test]
+fn the_trust_settings_of_openssl_are_not_part_of_a_certificate() {
+    let marked = |name: &str| {
+        block("TRUSTED CERTIFICATE", &[blocks(&pem(name)).remove(0), vec![0x30, 0]].concat())
+    };
+    let (chain, root) = (marked("plain"), marked("roots"));
+    let both =
+        load(&[KEY, ("keystore.certificate.chain", &chain), ("truststore.certificates", &root)])
+            .unwrap();
+    assert_eq!(handshake(&both, &both, "localhost"), Ok(None));
 }

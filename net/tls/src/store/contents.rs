@@ -1,5 +1,6 @@
 //! The keys and certificates of a store, independent of its format.
 
+use der::ErrorKind;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::password_encryption::decrypt_key;
@@ -77,8 +78,13 @@ impl Store {
         self.keys.push((key, Vec::new()));
     }
 
+    /// A certificate that is BER but not DER cannot be used, but does not fail the others.
     pub(super) fn add_certificate(&mut self, der: &[u8], is_trusted: bool) -> der::Result<()> {
-        Certificate::parse(der)?;
+        if let Err(error) = Certificate::parse(der)
+            && !matches!(error.kind(), ErrorKind::Noncanonical { .. } | ErrorKind::Length { .. })
+        {
+            return Err(error);
+        }
         self.certificates.push(der.to_vec().into());
         if is_trusted {
             self.trusted.push(der.to_vec().into());

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use der::{Reader, SliceReader};
 use rustls::pki_types::PrivateKeyDer;
 
 use super::contents::{Store, StoreError, StoredKey};
@@ -21,7 +22,11 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Store, StoreError> {
         let body: String = body.split_whitespace().collect();
         let der = STANDARD.decode(body).map_err(|_| StoreError::Malformed)?;
         match label {
-            "CERTIFICATE" | "TRUSTED CERTIFICATE" => store.add_certificate(&der, true)?,
+            "CERTIFICATE" => store.add_certificate(&der, true)?,
+            // OpenSSL's trust settings follow the certificate.
+            "TRUSTED CERTIFICATE" => {
+                store.add_certificate(SliceReader::new(&der)?.tlv_bytes().unwrap_or(&der), true)?;
+            }
             "ENCRYPTED PRIVATE KEY" => store.add_key(StoredKey::Encrypted(der)),
             "PRIVATE KEY" => store.add_key(StoredKey::Plain(PrivateKeyDer::Pkcs8(der.into()))),
             "RSA PRIVATE KEY" => store.add_key(StoredKey::Plain(PrivateKeyDer::Pkcs1(der.into()))),
