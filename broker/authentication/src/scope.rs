@@ -68,7 +68,8 @@ impl Scope<'_> {
     }
 
     /// The login module of `mechanism`: from its own key, else from the JAAS file. Kafka ignores a
-    /// `sasl.jaas.config` without the mechanism's prefix; here it applies if there is no context.
+    /// `sasl.jaas.config` without the mechanism's prefix; here it applies if the file has no
+    /// module for the mechanism.
     pub fn module(&self, mechanism: Mechanism) -> Result<Option<Module>, SettingError> {
         let find = |modules: Vec<Module>| modules.into_iter().find(|it| it.is_for(mechanism));
         let parse = |key: &Setting| jaas::parse_modules(&key.value).map_err(|e| key.error(e));
@@ -80,7 +81,11 @@ impl Scope<'_> {
         let Some((file, modules)) = self.jaas_context()? else {
             return Ok(key.as_ref().map(parse).transpose()?.and_then(find));
         };
-        let expanded = find(modules).map(|module| module.expand(&system_properties())).transpose();
+        let Some(module) = find(modules) else {
+            // Kafka starts with any text in a key that it ignores.
+            return Ok(key.as_ref().and_then(|key| parse(key).ok()).and_then(find));
+        };
+        let expanded = module.expand(&system_properties()).map(Some);
         expanded.map_err(|error| file.file_error(format!("{error}; set it with -D in KAFKA_OPTS")))
     }
 
@@ -93,15 +98,15 @@ impl Scope<'_> {
         Ok(own.or_else(|| contexts.remove("KafkaServer")).map(|modules| (file, modules)))
     }
 
-    /// Logs a `sasl.jaas.config` without a mechanism's prefix that the JAAS file overrides.
+    /// Logs a `sasl.jaas.config` without a mechanism's prefix that the JAAS file may override.
     pub fn warn_about_ignored_jaas_key(&self) {
         if let Some(Setting { key, .. }) = self.get(JAAS_CONFIG).filter(|it| !it.value.is_empty())
             && let Ok(Some(_)) = self.jaas_context()
         {
             tracing::warn!(
                 listener = self.listener,
-                "{key} has no effect beside a JAAS file; give it the prefix \
-                 listener.name.<listener>.<mechanism>"
+                "{key} has no effect beside a JAAS file with a module for the same mechanism; give \
+                 it the prefix listener.name.<listener>.<mechanism>"
             );
         }
     }

@@ -57,3 +57,11 @@ fn a_jaas_file_overrides_a_key_without_the_prefix_of_a_mechanism() {
         assert!(!logs_in(&site, &node, "right-secret"), "{key}");
     }
 }
+
+#[test]
+fn a_key_without_a_prefix_applies_to_a_mechanism_that_the_jaas_file_lacks() {
+    let site = Site::new();
+    let path = site.write("jaas.conf", "KafkaServer { ScramLoginModule required; };");
+    let (node, _log) = site.start(PROTOCOL, &[PLAIN, USERS, &format!("millrace.jaas.file={path}")]);
+    assert!(logs_in(&site, &node, "right-secret"));
+}
