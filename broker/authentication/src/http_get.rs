@@ -23,7 +23,7 @@ pub(crate) fn get(url: &str, tls: &Settings) -> io::Result<Vec<u8>> {
         headers: &[("Accept", "application/json")],
         body: None,
         tls: config.as_deref(),
-        connect_timeout: TIMEOUT,
+        connect_timeout: TIMEOUT / 2,
         timeout: TIMEOUT,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };

@@ -155,6 +155,8 @@ fn configs_modes_references_and_bad_input() {
         ("POST /subjects/x/versions", json!({"schema": "[".repeat(5_000)}), Err(42201)),
         ("POST /subjects/x/versions", json!({"schema": " ".repeat(1_000_001)}), Err(42209)),
         ("POST /subjects/a%0Ab/versions", avro(&[]), Err(42208)),
+        ("POST /subjects/%2E/versions", avro(&[]), Err(42208)),
+        ("POST /subjects/%2E%2E/versions", avro(&[]), Err(42208)),
         ("GET /schemas/ids/abc", NONE, Err(404)),
         ("GET /schemas/ids/99999999999", NONE, Err(404)),
         ("PUT /subjects", NONE, Err(405)),
@@ -163,20 +165,6 @@ fn configs_modes_references_and_bad_input() {
         ("DELETE /subjects/j", NONE, Err(42205)),
     ];
     run(&Rest::of(&node), steps);
-}
-
-#[test]
-fn a_subject_that_url_libraries_would_resolve_is_rejected() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &[]);
-    let rest = Rest::of(&node);
-    rest.register("ordinary", &avro(&[])).unwrap();
-    let (address, body) = (rest.0.address().parse().unwrap(), avro(&[]).to_string());
-    for path in ["/subjects/%2E/versions", "/subjects/%2E%2E/versions"] {
-        let timeout = std::time::Duration::from_secs(60);
-        let (status, text) = testkit::http::post_json(address, path, &body, timeout).unwrap();
-        assert!(status == 422 && text.contains("42208"), "{path}: {text}");
-    }
 }
 
 #[test]

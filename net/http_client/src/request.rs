@@ -5,20 +5,29 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
-use reqwest::redirect::Policy;
-use reqwest::{Client, Method};
-use rustls::{ClientConfig, RootCertStore};
+use http_body_util::BodyExt;
+use hyper::Uri;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 /// An HTTP request and its limits.
 pub struct Request<'a> {
     pub method: &'a str,
-    /// Percent-encoded, with the scheme `http` or `https`.
+    /// Percent-encoded, with the scheme `http` or `https`. The path is sent as it is.
     pub url: &'a str,
     pub headers: &'a [(&'a str, &'a str)],
     pub body: Option<&'a str>,
-    /// For `https`. Without it no server is trusted.
+    /// Required for `https`.
     pub tls: Option<&'a ClientConfig>,
+    /// For each address of the host.
     pub connect_timeout: Duration,
     /// For the whole exchange, so that a trickling server cannot hold the caller.
     pub timeout: Duration,
@@ -39,16 +48,12 @@ impl Request<'_> {
     /// The kind is the socket's, or `InvalidData` for a failed TLS handshake. The message does not
     /// contain the URL, which may hold a secret.
     pub fn send(&self) -> io::Result<Response> {
-        if has_dot_segment(self.url) {
-            let problem = "a URL cannot have `.` or `..` as a segment of its path";
-            return Err(io::Error::new(ErrorKind::InvalidInput, problem));
-        }
         let run = || -> io::Result<Response> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let response = runtime.block_on(self.exchange());
+            let response = runtime.block_on(async { timeout(self.timeout, self.exchange()).await });
             // Dropping the runtime would wait for a name lookup that has timed out.
             runtime.shutdown_background();
-            response
+            response.map_err(|_| io::Error::from(ErrorKind::TimedOut))?
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("http-client".to_owned());
@@ -58,78 +63,91 @@ impl Request<'_> {
     }
 
     async fn exchange(&self) -> io::Result<Response> {
-        let client = Client::builder()
-            .tls_backend_preconfigured(self.tls.cloned().unwrap_or_else(trusting_nobody))
-            .http1_only()
-            .http1_title_case_headers()
-            .no_proxy()
-            .redirect(Policy::none())
-            .user_agent("millrace")
-            .connect_timeout(self.connect_timeout)
-            .timeout(self.timeout)
-            .build()
-            .map_err(root_cause)?;
-        let method = Method::from_bytes(self.method.as_bytes()).map_err(io::Error::other)?;
-        let mut request = client.request(method, self.url);
+        let url: Uri = self.url.parse().map_err(invalid)?;
+        let (tls, default_port) = match (url.scheme_str(), self.tls) {
+            (Some("http"), _) => (None, 80),
+            (Some("https"), Some(config)) => (Some(Arc::new(config.clone())), 443),
+            _ => return Err(invalid("the scheme must be http, or https with TLS settings")),
+        };
+        let (authority, host, port) = match (url.authority(), url.port_u16()) {
+            (Some(it), Some(port)) if !it.as_str().contains('@') => (it, it.host(), port),
+            (Some(it), None) if it.as_str() == it.host() => (it, it.host(), default_port),
+            _ => return Err(invalid("the URL must name a host[:port], without a login")),
+        };
+        let mut request = hyper::Request::builder()
+            .method(self.method)
+            .uri(url.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string))
+            .header(HOST, authority.as_str())
+            .header(USER_AGENT, "millrace");
         for (name, value) in self.headers {
             request = request.header(*name, *value);
         }
-        if let Some(body) = self.body {
-            request = request.body(body.to_owned());
-        }
-        let response = request.send().await.map_err(root_cause)?;
+        let request = request.body(self.body.unwrap_or_default().to_owned()).map_err(invalid)?;
+        let host = host.trim_matches(['[', ']']);
+        let socket = self.connect(host, port).await?;
+        let response = match tls {
+            None => send_over(socket, request).await?,
+            Some(config) => {
+                let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
+                send_over(TlsConnector::from(config).connect(name, socket).await?, request).await?
+            }
+        };
         Ok(Response { status: response.status().as_u16(), body: self.read_body(response).await? })
     }
 
-    async fn read_body(&self, mut response: reqwest::Response) -> io::Result<Vec<u8>> {
+    async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+        let mut failure = io::Error::from(ErrorKind::NotFound);
+        for address in lookup_host((host, port)).await? {
+            match timeout(self.connect_timeout, TcpStream::connect(address)).await {
+                Ok(Ok(socket)) => return socket.set_nodelay(true).map(|()| socket),
+                Ok(Err(error)) => failure = error,
+                Err(_) => failure = ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(failure)
+    }
+
+    async fn read_body(&self, mut response: hyper::Response<Incoming>) -> io::Result<Vec<u8>> {
         let is_framed = response.headers().contains_key(CONTENT_LENGTH)
             || response.headers().contains_key(TRANSFER_ENCODING);
         let (mut body, bytes_max) = (Vec::new(), self.response_bytes_max);
-        loop {
-            match response.chunk().await.map_err(root_cause) {
-                Ok(Some(chunk)) if body.len() + chunk.len() > bytes_max => {
-                    return Err(io::Error::other(format!(
-                        "the response is over {bytes_max} bytes"
-                    )));
-                }
-                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
-                Ok(None) => return Ok(body),
+        while let Some(frame) = response.body_mut().frame().await {
+            let chunk = match frame.map_err(|error| root_cause(&error)) {
+                Ok(frame) => frame.into_data().unwrap_or_default(),
                 // Many servers end such a body by closing the socket, without TLS's close_notify.
-                Err(error) if !is_framed && error.kind() == ErrorKind::UnexpectedEof => {
-                    return Ok(body);
-                }
+                Err(error) if !is_framed && error.kind() == ErrorKind::UnexpectedEof => break,
                 Err(error) => return Err(error),
+            };
+            if body.len() + chunk.len() > bytes_max {
+                return Err(io::Error::other(format!("the response is over {bytes_max} bytes")));
             }
+            body.extend_from_slice(&chunk);
         }
+        Ok(body)
     }
 }
 
-/// reqwest resolves such segments, even encoded ones, so the request would reach another resource.
-fn has_dot_segment(url: &str) -> bool {
-    let path = url.split(['?', '#']).next().unwrap_or_default();
-    let path = path.to_ascii_lowercase().replace("%2e", ".");
-    path.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."))
+async fn send_over(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    request: hyper::Request<String>,
+) -> io::Result<hyper::Response<Incoming>> {
+    let mut builder = http1::Builder::new();
+    builder.title_case_headers(true);
+    let handshake = builder.handshake::<_, String>(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(|error| root_cause(&error))?;
+    // Its errors reach the response, and it ends with the runtime.
+    tokio::spawn(connection);
+    sender.send_request(request).await.map_err(|error| root_cause(&error))
 }
 
-/// Without a configuration reqwest would look for a process-wide provider, even for plain HTTP.
-fn trusting_nobody() -> ClientConfig {
-    #[allow(deprecated, reason = "ring is the one cryptography provider")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring supports them")
-        .with_root_certificates(RootCertStore::empty())
-        .with_no_client_auth()
+fn invalid(problem: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, problem)
 }
 
-/// The innermost error, since reqwest's own message only says that the request failed.
-fn root_cause(error: reqwest::Error) -> io::Error {
-    if error.is_timeout() {
-        return ErrorKind::TimedOut.into();
-    }
-    let error = error.without_url();
-    let mut kind = if error.is_builder() { ErrorKind::InvalidInput } else { ErrorKind::Other };
-    let mut cause: &(dyn Error + 'static) = &error;
+/// The innermost error, since hyper's own message only says that the connection failed.
+fn root_cause(error: &hyper::Error) -> io::Error {
+    let mut kind = ErrorKind::Other;
+    let mut cause: &(dyn Error + 'static) = error;
     loop {
         let inner = match cause.downcast_ref::<io::Error>() {
             // Its `source` would skip the error that it wraps.

@@ -75,25 +75,31 @@ fn a_redirect_is_returned_and_not_followed() {
 #[test]
 fn the_path_and_the_headers_arrive_as_given() {
     let (address, server) = serve("HTTP/1.0 204 No Content\r\n\r\n", |socket| socket);
-    let url = format!("http://{address}/subjects/a%2Fb?permanent=true");
+    let url = format!("http://{address}/./%2E%2e/../a%2Fb?permanent=true");
     let headers = [("Authorization", "Bearer x")];
     Request { method: "DELETE", headers: &headers, ..get(&url) }.send().unwrap();
     let head = server.join().unwrap();
-    assert_eq!(head[0], "DELETE /subjects/a%2Fb?permanent=true HTTP/1.1");
+    assert_eq!(head[0], "DELETE /./%2E%2e/../a%2Fb?permanent=true HTTP/1.1");
     assert!(head.contains(&"Authorization: Bearer x".to_owned()), "{head:?}");
+    assert!(head.contains(&format!("Host: {address}")), "{head:?}");
 }
 
 #[test]
-fn a_silent_server_times_out_and_a_path_that_would_be_rewritten_is_not_sent() {
+fn a_silent_server_times_out() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    for (path, kind) in [
-        ("config/a", ErrorKind::TimedOut),
-        ("config/.", ErrorKind::InvalidInput),
-        ("subjects/%2E%2e/config", ErrorKind::InvalidInput),
-    ] {
-        let url = format!("http://{}/{path}", silent.local_addr().unwrap());
-        let request = Request { timeout: Duration::from_millis(1), ..get(&url) };
-        assert_eq!(request.send().unwrap_err().kind(), kind, "{path}");
+    let url = format!("http://{}/", silent.local_addr().unwrap());
+    let request = Request { timeout: Duration::from_millis(1), ..get(&url) };
+    assert_eq!(request.send().unwrap_err().kind(), ErrorKind::TimedOut);
+}
+
+#[test]
+fn an_unusable_url_is_rejected_without_being_quoted() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    for start in ["http://a:secret@", "https://", "ftp://", ""] {
+        let error = get(&format!("{start}{address}/secret")).send().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidInput, "{start}");
+        assert!(!error.to_string().contains("secret"), "{error}");
     }
 }
 

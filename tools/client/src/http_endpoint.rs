@@ -8,8 +8,7 @@ use sasl::client::Credentials;
 use std::io;
 use std::time::Duration;
 
-/// Includes the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than the schema registry waits for a leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
