@@ -25,6 +25,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use crate::Limits;
 use crate::bodies::{Bodies, BodyError, ConnectionTask};
 use crate::presence::watching;
+use crate::rejected_certificates::log_failed_handshake;
 use crate::socket::Socket;
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
@@ -97,7 +98,7 @@ pub(crate) async fn run(
             peer.certificate = (!chain.is_empty()).then(|| Arc::from(chain));
             serve_requests(stream, &socket, peer, responder, limits, last_active).await;
         }
-        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
+        Ok(Err(error)) => log_failed_handshake(address, &error),
         Err(_) => {}
     }
 }

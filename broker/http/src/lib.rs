@@ -24,6 +24,7 @@ mod metrics;
 mod port;
 mod presence;
 mod readiness;
+mod rejected_certificates;
 mod replica_health;
 mod routes;
 mod server;

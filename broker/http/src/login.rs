@@ -21,7 +21,7 @@ use security::{Identity, Principal, ScramMechanism, audit};
 use crate::broker::AUDITED_LISTENER;
 use crate::header::AUTHORIZATION;
 use crate::workers::blocking_login;
-use crate::{Broker, Caller, Request};
+use crate::{Broker, Caller, Request, rejected_certificates};
 
 /// Bounds how long a user that was removed from a JAAS file can still log in.
 const CACHE_MS_MAX: i64 = 60_000;
@@ -134,6 +134,7 @@ pub(crate) async fn log_in(
 ) -> Result<Caller, LoginError> {
     let image = broker.image().filter(|_| broker.node().is_ready()).ok_or(LoginError::NotReady)?;
     let (shared, accounts) = (Arc::clone(&broker.shared), ImageAccounts(Arc::clone(&image)));
+    let is_certificate = matches!(credentials, HttpCredentials::Certificate(_));
     // Audited on the worker, so that a client cannot hide a failure by disconnecting.
     let verify = move || {
         let (method, login) =
@@ -142,7 +143,11 @@ pub(crate) async fn log_in(
         accounts.audit(AUDITED_LISTENER, peer, method, outcome);
         login
     };
-    let Ok(Login { name, groups, expiry_ms, .. }) = blocking_login(verify).await else {
+    let login = blocking_login(verify).await;
+    if is_certificate && let Err(reason) = &login {
+        rejected_certificates::log(peer, reason);
+    }
+    let Ok(Login { name, groups, expiry_ms, .. }) = login else {
         tokio::time::sleep(broker.shared.logins.security.failure_delay()).await;
         return Err(LoginError::Invalid);
     };

@@ -254,7 +254,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "http_server",
-        &["authentication", "client", "config", "context", "metadata", "runtime", "security"],
+        &[
+            "authentication",
+            "client",
+            "config",
+            "context",
+            "metadata",
+            "runtime",
+            "security",
+            "transport",
+        ],
     ),
     // `cli` has the plans that drain a node and balance a cluster.
     (
