@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use authentication::{Account, Accounts, Credential, Hash, Login, Lookup};
 use context::Sharded;
+use metadata::Image;
 use runtime::task::{Class, blocking};
 use runtime::time::{sleep, wall_clock_ms};
 use security::{
@@ -47,7 +48,10 @@ impl Accounts for ShardAccounts {
             let (token_id, expiry_ms) = (Some(name.to_owned()), Some(token.expiry_ms));
             let groups = match image.security().tokens().roles(name) {
                 Some(roles) => roles.iter().map(|role| role.name().to_owned()).collect(),
-                None if node.config.access.has_claimed_roles => {
+                // With a password the owner can log in without any claimed role.
+                None if node.config.access.has_claimed_roles
+                    && !has_password(&image, &owner.name) =>
+                {
                     vec![Identity::UNKNOWN_ROLES.to_owned()]
                 }
                 None => Vec::new(),
@@ -70,6 +74,11 @@ impl Accounts for ShardAccounts {
         let outcome = outcome.as_ref().map_err(|reason| *reason);
         audit::authentication(&audit::Origin { listener, peer }, method, outcome);
     }
+}
+
+fn has_password(image: &Image, user: &str) -> bool {
+    let mechanisms = [ScramMechanism::Sha256, ScramMechanism::Sha512];
+    mechanisms.into_iter().any(|it| image.security().scram_credential(user, it).is_some())
 }
 
 fn account(stored: ScramCredential, login: Login) -> Account {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use client::Connection;
 use protocol::ErrorCode::{self, TopicAuthorizationFailed};
 use protocol::messages::*;
-use security::{Acl, Operation, Permission, Principal, Resource};
+use security::{Acl, Operation, Permission, Principal, Resource, ScramMechanism};
 use serde_json::json;
 
 use super::oauth::{key_set, login_with};
@@ -74,14 +74,17 @@ fn a_token_is_denied_what_its_owners_claimed_roles_are_denied_also_after_a_resta
         (token(&oauth("carol", "contractors"), "carol"), TopicAuthorizationFailed),
         (token(&admin, "carol"), TopicAuthorizationFailed),
         (token(&oauth("dave", "staff"), "dave"), ErrorCode::None),
+        (token(&admin, "erin"), ErrorCode::None),
     ];
+    let mut client = site.connect(&node, PROTOCOL, &admin).unwrap();
+    client.access().set_password("erin", ScramMechanism::Sha256, "secret", 4096).unwrap();
     let read = Acl { host: "*".into(), ..allow(Operation::Read, Resource::topic("t")) };
     let contractors = Principal::role("contractors");
     let acls = [
         Acl { principal: Principal::user("*"), ..read.clone() },
         Acl { principal: contractors, permission: Permission::Deny, ..read },
     ];
-    site.connect(&node, PROTOCOL, &admin).unwrap().access().create_acls(&acls).unwrap();
+    client.access().create_acls(&acls).unwrap();
     let check = |node: &Node| {
         for (login, expected) in &tokens {
             let mut connection = connect(&site, node, login);
