@@ -35,6 +35,7 @@ fn bad_schemas_are_rejected_with_the_reason() {
         (Protobuf, proto3("import 'default';"), "imports itself"),
         (Protobuf, proto3("message M { reserved 1 to 5, 3; }"), "overlap"),
         (Protobuf, "message M {".repeat(50_000), "nesting depth exceeds the limit of 32"),
+        (Protobuf, "message M { option x = { > ] };".repeat(30_000), "nesting depth exceeds"),
         (Protobuf, format!("option a{} = 1;", " . a".repeat(50_000)), "length of a name"),
     ];
     for (schema_type, text, reason) in cases {

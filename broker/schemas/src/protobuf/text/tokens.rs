@@ -24,7 +24,9 @@ pub(in crate::protobuf) struct Tokens<'a> {
     /// Where `next` starts and ends.
     start: usize,
     end: usize,
-    depth: usize,
+    /// The open braces, square brackets and angle brackets. An option's value may close brackets
+    /// that it has not opened, which must not make room for more braces.
+    depths: [usize; 3],
     repeated_bytes: usize,
 }
 
@@ -32,7 +34,7 @@ impl<'a> Tokens<'a> {
     pub fn new(text: &'a str) -> Result<Tokens<'a>, SchemaError> {
         let text = text.trim_start_matches('\u{feff}');
         let mut tokens =
-            Tokens { text, next: Token::End, start: 0, end: 0, depth: 0, repeated_bytes: 0 };
+            Tokens { text, next: Token::End, start: 0, end: 0, depths: [0; 3], repeated_bytes: 0 };
         tokens.advance()?;
         Ok(tokens)
     }
@@ -148,13 +150,18 @@ impl<'a> Tokens<'a> {
         self.start = self.text.len() - rest.len();
         let (token, length) = read_token(rest).map_err(|reason| self.error(reason))?;
         self.end = self.start + length;
+        let [braces, squares, angles] = &mut self.depths;
         match token {
-            Token::Word("{" | "[" | "<") => self.depth += 1,
-            Token::Word("}" | "]" | ">") => self.depth = self.depth.saturating_sub(1),
+            Token::Word("{") => *braces += 1,
+            Token::Word("[") => *squares += 1,
+            Token::Word("<") => *angles += 1,
+            Token::Word("}") => *braces = braces.saturating_sub(1),
+            Token::Word("]") => *squares = squares.saturating_sub(1),
+            Token::Word(">") => *angles = angles.saturating_sub(1),
             Token::Word(_) => SchemaError::check("the length of a name", length, NAME_BYTES_MAX)?,
             _ => {}
         }
-        SchemaError::check("the nesting depth", self.depth, PROTOBUF_DEPTH_MAX)?;
+        SchemaError::check("the nesting depth", self.depths.iter().sum(), PROTOBUF_DEPTH_MAX)?;
         Ok(std::mem::replace(&mut self.next, token))
     }
 }
