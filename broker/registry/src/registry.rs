@@ -1,10 +1,11 @@
 //! The registry of a node, as its port and the console use it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http_server::{Broker, Caller, Method, Presence, Request, Response, StatusCode};
-use registry_log::{Framed, Guid, Store};
-use schema_worker::{Session, Workers};
+use registry_log::{Framed, Guid, SchemaId, Store, Version};
+use schema_worker::{Payload, Session, Workers};
 
 use crate::call::Call;
 use crate::capacity::Capacity;
@@ -91,14 +92,44 @@ impl Registry {
         record: Framed<'_>,
     ) -> Result<Decoded, ApiError> {
         let call = self.call(caller, presence);
-        let find =
-            |store: &Store| Ok((call.by_id(store, record.id, subject)?.clone(), store.clone()));
-        // A search decodes many records, so a recent state also decides that an id is unknown.
-        let (version, store) =
-            self.0.follower.recent().map_or_else(|| call.find(find), |it| find(&it))?;
+        let (version, store) = find_schema(&call, record.id, subject)?;
         let schema = stored(&store, &version)?;
         let json = call.worker.decode(&schema, record.header_rest, record.payload)?;
         Ok(Decoded { id: version.id, guid: version.guid(), json })
+    }
+
+    /// Like [`Registry::decode`], and much faster for many records. `visit` gets the index and the
+    /// JSON of each one that can be decoded, in any order.
+    ///
+    /// # Errors
+    /// If the worker fails in a way that a retry may not.
+    pub fn decode_all(
+        &self,
+        caller: &Caller,
+        presence: Presence,
+        subject: &str,
+        records: &[Framed<'_>],
+        mut visit: impl FnMut(usize, &str),
+    ) -> Result<(), ApiError> {
+        let call = self.call(caller, presence);
+        let mut by_id: BTreeMap<SchemaId, (Vec<usize>, Vec<Payload<'_>>)> = BTreeMap::new();
+        for (index, record) in records.iter().enumerate() {
+            let (indexes, payloads) = by_id.entry(record.id).or_default();
+            indexes.push(index);
+            payloads.push((record.header_rest, record.payload));
+        }
+        for (id, (indexes, payloads)) in by_id {
+            let Ok((version, store)) = find_schema(&call, id, subject) else { continue };
+            let Ok(schema) = stored(&store, &version) else { continue };
+            let decoded =
+                call.worker.decode_all(&schema, &payloads, |at, json| visit(indexes[at], json));
+            if let Err(error) = decoded
+                && !error.is_permanent()
+            {
+                return Err(error.into());
+            }
+        }
+        Ok(())
     }
 
     /// Converts JSON to the wire format, with the latest version of a subject. Blocks.
@@ -125,4 +156,15 @@ impl Registry {
         let worker = Session::new(&self.0.workers, user, move || presence.has_client());
         Call { registry: &self.0, caller, worker, query: Query::default(), body: &[], recent: None }
     }
+}
+
+/// The schema that a record names, and a state that has its references.
+fn find_schema(
+    call: &Call<'_>,
+    id: SchemaId,
+    subject: &str,
+) -> Result<(Arc<Version>, Store), ApiError> {
+    let find = |store: &Store| Ok((call.by_id(store, id, subject)?.clone(), store.clone()));
+    // A search decodes many records, so a recent state also decides that an id is unknown.
+    call.registry.follower.recent().map_or_else(|| call.find(find), |it| find(&it))
 }

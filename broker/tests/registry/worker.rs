@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::rest::{Rest, avro};
+use super::rest::{Rest, avro, produce};
 use crate::node::console::Console;
 use crate::node::records::create;
 use crate::node::{Node, eventually, memory_peak_kib};
@@ -145,4 +145,38 @@ fn a_job_stops_when_its_client_goes() {
     assert!(response.contains("its client has gone"), "{response}");
     assert_eq!(stat(busy), None);
     console.call(PRODUCE, nested(3, 0));
+}
+
+#[test]
+fn a_search_finds_each_decoded_match_once_beside_a_record_that_exhausts_the_worker() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[BUDGET]);
+    create(&node, "t", 1, &[("retention.ms", "-1")]);
+    let rest = Rest::of(&node);
+    let symbols = json!({"type": "enum", "name": "E", "symbols": ["needle", "h".repeat(1_000)]});
+    let list = json!({"type": "array", "items": symbols});
+    for (id, (subject, schema)) in (1..).zip([("t-value", &symbols), ("lists", &list)]) {
+        assert_eq!(rest.register(subject, &json!({"schema": schema.to_string()})), Ok(id));
+    }
+    let value = |offset: i64| match (offset, offset % 500) {
+        // 8,192 long symbols are more than a worker may return.
+        (4_750, _) => [&[0, 0, 0, 0, 2, 0x80, 0x80, 1][..], &[2; 8_192], &[0]].concat(),
+        (_, 0) => vec![0, 0, 0, 0, 1, 0],
+        (_, 1) => b"a plain needle".to_vec(),
+        (_, 2) => vec![0, 0, 0, 0, 2, 2, 0, 0],
+        (_, 3) => vec![0, 0, 0, 0, 9, 0],
+        (_, 4) => vec![0, 0, 0, 0, 1, 8],
+        _ => vec![0, 0, 0, 0, 1, 2],
+    };
+    let values: Vec<_> = (0..6_000).map(|offset| Some(value(offset))).collect();
+    produce(&mut node.client(), "t", 0, &values).unwrap();
+    let console = Console::at(&node.http_url("console"));
+    let expected: Vec<i64> = (0..6_000).filter(|offset| offset % 500 < 3).collect();
+    for from in ["oldest", "newest"] {
+        let query = json!({"from": from, "limit": 20, "filter": {"text": "needle"}});
+        let found = console.search_all("t", query);
+        let mut offsets: Vec<i64> = found.iter().map(|it| it["offset"].as_i64().unwrap()).collect();
+        offsets.sort_unstable();
+        assert_eq!(offsets, expected, "{from}");
+    }
 }

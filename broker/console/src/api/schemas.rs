@@ -47,10 +47,31 @@ pub fn decode(
     header: Option<&[u8]>,
     bytes: &[u8],
 ) -> Option<Result<Decoded, registry::ApiError>> {
+    let (record, presence) = (framed(header, bytes)?, Presence::of(&call.request));
+    Some(call.console.registry.decode(&call.caller, presence, &subject(call, is_key), record))
+}
+
+/// Passes the index and the JSON of each key or value that can be decoded to `visit`.
+pub fn decode_all(
+    call: &Call<'_>,
+    is_key: bool,
+    records: &[Framed<'_>],
+    visit: impl FnMut(usize, &str),
+) -> Result<()> {
+    let (presence, subject) = (Presence::of(&call.request), subject(call, is_key));
+    let decoded =
+        call.console.registry.decode_all(&call.caller, presence, &subject, records, visit);
+    decoded.map_err(|error| ApiError::Unavailable(error.to_string()))
+}
+
+/// `None` if a key or value names no schema.
+pub fn framed<'a>(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Option<Framed<'a>> {
     // Small integers start with five zeros.
-    let record = Framed::parse(header, bytes).filter(|it| it.id != SchemaId::Number(0))?;
-    let subject = format!("{}-{}", call.name(), if is_key { "key" } else { "value" });
-    Some(call.console.registry.decode(&call.caller, Presence::of(&call.request), &subject, record))
+    Framed::parse(header, bytes).filter(|it| it.id != SchemaId::Number(0))
+}
+
+fn subject(call: &Call<'_>, is_key: bool) -> String {
+    format!("{}-{}", call.name(), if is_key { "key" } else { "value" })
 }
 
 /// Encodes JSON with the latest schema of a subject.

@@ -57,24 +57,22 @@ impl Matcher {
         Ok(Matcher { dfa, parts: filter.parts })
     }
 
-    /// `decode` returns the JSON of the key (`true`) or the value, if it has a schema. That is
-    /// searched too.
-    pub fn matches(
-        &self,
-        record: &ScannedRecord<'_>,
-        decode: impl Fn(bool) -> Option<String>,
-    ) -> bool {
-        let wants = |part| self.parts.is_empty() || self.parts.contains(&part);
-        let in_field = |bytes: &[u8], is_key| {
-            self.dfa.is_match(bytes)
-                || decode(is_key).is_some_and(|it| self.dfa.is_match(it.as_bytes()))
-        };
-        let in_header = |(name, value): (&[u8], Option<&[u8]>)| {
-            self.dfa.is_match(name) || value.is_some_and(|it| self.dfa.is_match(it))
-        };
-        wants(Part::Key) && record.key.is_some_and(|it| in_field(it, true))
-            || wants(Part::Value) && record.value.is_some_and(|it| in_field(it, false))
-            || wants(Part::Headers) && record.headers().any(in_header)
+    pub fn searches(&self, part: Part) -> bool {
+        self.parts.is_empty() || self.parts.contains(&part)
+    }
+
+    pub fn is_match(&self, bytes: &[u8]) -> bool {
+        self.dfa.is_match(bytes)
+    }
+
+    /// Whether the record matches as it is stored, without decoding.
+    pub fn matches(&self, record: &ScannedRecord<'_>) -> bool {
+        let in_field = |bytes: Option<&[u8]>| bytes.is_some_and(|it| self.is_match(it));
+        let in_header =
+            |(name, value): (&[u8], Option<&[u8]>)| self.is_match(name) || in_field(value);
+        self.searches(Part::Key) && in_field(record.key)
+            || self.searches(Part::Value) && in_field(record.value)
+            || self.searches(Part::Headers) && record.headers().any(in_header)
     }
 }
 

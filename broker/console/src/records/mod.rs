@@ -10,6 +10,7 @@ mod produce;
 mod render;
 mod scan;
 mod search;
+mod sieve;
 
 pub use pacer::Pacer;
 pub use produce::produce;

@@ -43,14 +43,31 @@ pub struct Kept {
 
 impl Kept {
     pub fn of(partition: i32, record: &ScannedRecord<'_>) -> Kept {
+        Kept::within(partition, record, FIELD_BYTES_MAX)
+    }
+
+    /// With the whole key and value. It needs [`Kept::cut`] before it goes on a page.
+    pub fn whole(partition: i32, record: &ScannedRecord<'_>) -> Kept {
+        Kept::within(partition, record, usize::MAX)
+    }
+
+    pub fn cut(mut self) -> Kept {
+        for field in self.key.iter_mut().chain(&mut self.value) {
+            field.bytes.truncate(FIELD_BYTES_MAX);
+            field.bytes.shrink_to_fit();
+        }
+        self
+    }
+
+    fn within(partition: i32, record: &ScannedRecord<'_>, field_bytes_max: usize) -> Kept {
         let cut = |bytes| Field::cut(bytes, HEADER_BYTES_MAX);
         let headers = record.headers().take(HEADERS_MAX);
         Kept {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: record.key.map(|bytes| Field::cut(bytes, FIELD_BYTES_MAX)),
-            value: record.value.map(|bytes| Field::cut(bytes, FIELD_BYTES_MAX)),
+            key: record.key.map(|bytes| Field::cut(bytes, field_bytes_max)),
+            value: record.value.map(|bytes| Field::cut(bytes, field_bytes_max)),
             headers: headers.map(|(name, value)| (cut(name), value.map(cut))).collect(),
             header_count: record.headers().count(),
             schema_headers: [true, false]
@@ -58,7 +75,7 @@ impl Kept {
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
         let fields = self.key.iter().chain(&self.value).chain(headers);
         let fields = fields.chain(self.schema_headers.iter().flatten());

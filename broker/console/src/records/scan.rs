@@ -6,10 +6,11 @@
 use std::ops::{ControlFlow, Range};
 use std::time::Instant;
 
-use client::{ScannedRecord, Scanner};
+use client::Scanner;
 
 use super::pacer::Pacer;
 use super::page::{Kept, Page};
+use super::sieve::Sieve;
 use crate::error::Result;
 
 /// A shard serves a fetch of this size without delaying producers noticeably.
@@ -22,8 +23,8 @@ const SPAN_GROWTH_MAX: usize = 8;
 pub struct Scan<'a> {
     pub scanner: Scanner<'a>,
     pub is_newest_first: bool,
-    pub filter: &'a dyn Fn(&ScannedRecord<'_>) -> bool,
-    /// Only searches are paced.
+    /// Only searches have a sieve, and are paced.
+    pub sieve: Option<Sieve<'a>>,
     pub pacer: Option<&'a Pacer>,
     /// No step starts after this.
     pub deadline: Instant,
@@ -87,19 +88,28 @@ impl Scan<'_> {
         range: Range<i64>,
         keep: &mut dyn FnMut(Kept) -> ControlFlow<()>,
     ) -> Result<i64> {
-        let (started, filter) = (Instant::now(), self.filter);
+        let (started, mut stop) = (Instant::now(), Ok(None));
         let scanned = self.scanner.scan(partition, range.clone(), FETCH_BYTES, &mut |record| {
             self.wanted_bytes += record.size;
-            if filter(record) {
-                keep(Kept::of(partition, record))
-            } else {
+            let Some(sieve) = &mut self.sieve else { return keep(Kept::of(partition, record)) };
+            sieve.add(partition, record);
+            if sieve.is_full() {
+                stop = sieve.drain(keep);
+            }
+            if matches!(stop, Ok(None)) {
                 ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             }
         })?;
+        let stop = match (stop?, &mut self.sieve) {
+            (None, Some(sieve)) => sieve.drain(keep)?,
+            (stop, _) => stop,
+        };
         self.bytes += scanned.bytes;
         if let Some(pacer) = self.pacer {
             pacer.charge(scanned.bytes, started);
         }
-        Ok(scanned.next_offset)
+        Ok(stop.unwrap_or(scanned.next_offset))
     }
 }

@@ -5,14 +5,11 @@
 //!
 //! Invariant: a partition leaves the cursor only when it has been read, never for lack of a leader.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use client::{Isolation, ScannedRecord, Scanner, Start};
-use http_server::StatusCode;
-use registry_log::Framed;
+use client::{Isolation, Scanner, Start};
 use security::{Operation, Resource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -22,7 +19,7 @@ use super::pacer::at_low_priority;
 use super::page::Page;
 use super::render;
 use super::scan::Scan;
-use crate::api::schemas;
+use super::sieve::Sieve;
 use crate::call::Call;
 use crate::error::{ApiError, Result};
 
@@ -104,26 +101,10 @@ fn read(call: &Call<'_>, body: &Body, matcher: Option<&Matcher>) -> Result<Value
     let remaining =
         |pending: &[Pending]| pending.iter().map(|it| it.range.end - it.range.start).sum::<i64>();
     let (before, unavailable) = (remaining(&pending), scanner.unavailable().to_vec());
-    let worker_failure = OnceCell::new();
-    let decode = |record: &ScannedRecord<'_>, is_key: bool| {
-        let bytes = if is_key { record.key } else { record.value }?;
-        let header = Framed::header(is_key, record.headers());
-        match schemas::decode(call, is_key, header, bytes)? {
-            Ok(decoded) => Some(decoded.json),
-            Err(error) => {
-                if error.status() == StatusCode::SERVICE_UNAVAILABLE {
-                    let _ = worker_failure.set(error.to_string());
-                }
-                None
-            }
-        }
-    };
     let mut scan = Scan {
         scanner,
         is_newest_first: body.from == Origin::Newest,
-        filter: &|record: &ScannedRecord<'_>| {
-            matcher.is_none_or(|it| it.matches(record, |is_key| decode(record, is_key)))
-        },
+        sieve: matcher.map(|matcher| Sieve::new(call, matcher)),
         pacer: matcher.map(|_| &call.console.searches),
         deadline: Instant::now()
             + if matcher.is_some() { SEARCH_TIME_MAX } else { BROWSE_TIME_MAX },
@@ -134,10 +115,6 @@ fn read(call: &Call<'_>, body: &Body, matcher: Option<&Matcher>) -> Result<Value
         Some(_) => visit_in_turn(&mut scan, &mut pending, limit)?,
         None => merge_all(&mut scan, &mut pending, limit)?,
     };
-    // The cursor must not pass a record that may match.
-    if let Some(reason) = worker_failure.get() {
-        return Err(ApiError::Unavailable(reason.clone()));
-    }
     pending.retain(|it| !it.range.is_empty());
     let unread =
         pending.iter().map(|it| Remaining(it.partition, it.range.start, it.range.end, it.span));

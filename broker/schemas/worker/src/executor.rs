@@ -7,7 +7,10 @@ use schemas::{Budget, Dependency, IndexMatch, Schema, SchemaError};
 use serde::Serialize;
 
 use crate::error::Rejection;
-use crate::messages::{Compiled, Job, Key, Request, Source, to_frame};
+use crate::messages::{Compiled, Job, Key, Payload, Request, Source, to_frame};
+
+/// A job decodes no further record once it has this much JSON.
+const DECODED_BYTES_MAX: usize = 1 << 20;
 
 /// The parsed schemas of a worker. The node decides which ones it keeps.
 #[derive(Default)]
@@ -29,7 +32,7 @@ impl Executor {
         let schemas: Result<Vec<&Schema>, &Rejection> =
             request.schemas.iter().map(|(key, _)| self.cache[key].as_ref()).collect();
         match schemas {
-            Ok(schemas) => run(request.job, &schemas),
+            Ok(schemas) => run(&request.job, &schemas),
             Err(rejection) => to_frame(&Err::<(), _>(rejection)),
         }
     }
@@ -49,9 +52,9 @@ fn load(source: &Source<'_>) -> Result<Schema, Rejection> {
     })
 }
 
-fn run(job: Job<'_>, schemas: &[&Schema]) -> Vec<u8> {
+fn run(job: &Job<'_>, schemas: &[&Schema]) -> Vec<u8> {
     let first = || schemas[0];
-    match job {
+    match *job {
         Job::Compile { normalize } => success(compile(first(), normalize)),
         Job::Validate => outcome(first().validate()),
         Job::Fingerprints => success([false, true].map(|form| fingerprint(first(), form))),
@@ -71,6 +74,7 @@ fn run(job: Job<'_>, schemas: &[&Schema]) -> Vec<u8> {
         Job::Decode { header_rest, payload } => {
             outcome(first().decode_payload(header_rest, payload))
         }
+        Job::DecodeAll { ref records } => success(decode_leading(first(), records)),
         Job::Encode { id, json } => outcome(first().encode(id, None, json)),
     }
 }
@@ -94,6 +98,20 @@ fn check(
 ) -> Result<(Findings, Budget), SchemaError> {
     let findings = reader.check_reads(writer, &mut budget)?;
     Ok((findings.iter().map(|it| (it.kind, it.describe(names.0, names.1))).collect(), budget))
+}
+
+/// The JSON of the first records, and `None` for each of them that does not match the schema.
+fn decode_leading(schema: &Schema, records: &[Payload<'_>]) -> Vec<Option<String>> {
+    let (mut texts, mut bytes) = (Vec::new(), 0);
+    for &(header_rest, payload) in records {
+        let json = schema.decode_payload(header_rest, payload).ok();
+        bytes += json.as_ref().map_or(0, String::len);
+        texts.push(json);
+        if bytes >= DECODED_BYTES_MAX {
+            break;
+        }
+    }
+    texts
 }
 
 /// The same in every worker of a node.

@@ -24,6 +24,6 @@ mod workers;
 
 pub use child::{COMMAND, run};
 pub use error::{Rejection, WorkerError};
-pub use messages::{Compiled, Source};
+pub use messages::{Compiled, Payload, Source};
 pub use session::Session;
 pub use workers::Workers;

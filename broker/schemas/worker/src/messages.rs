@@ -13,6 +13,9 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 /// Names a [`Source`] in a worker's cache.
 pub(crate) type Key = u64;
 
+/// A key or value without its schema id, after the rest of the header that had the id, if any.
+pub type Payload<'a> = (Option<&'a [u8]>, &'a [u8]);
+
 /// Everything that is needed to parse a schema.
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub struct Source<'a> {
@@ -44,7 +47,7 @@ pub struct Compiled {
 }
 
 /// An operation on the schemas of a request; [`Session`](crate::Session) describes each.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Job<'a> {
     Compile { normalize: bool },
     Validate,
@@ -55,6 +58,7 @@ pub(crate) enum Job<'a> {
     Serialized,
     Resolved,
     Decode { header_rest: Option<&'a [u8]>, payload: &'a [u8] },
+    DecodeAll { records: Vec<Payload<'a>> },
     Encode { id: i32, json: &'a str },
 }
 

@@ -46,7 +46,12 @@ impl<'a> Task<'a> {
         let schemas = self.schemas.iter().map(|&(key, source)| {
             (key, is_missing(key, source.text_bytes()).then(|| source.clone()))
         });
-        Request { evicts, schemas: schemas.collect(), job: self.job, cpu_seconds: self.cpu_seconds }
+        Request {
+            evicts,
+            schemas: schemas.collect(),
+            job: self.job.clone(),
+            cpu_seconds: self.cpu_seconds,
+        }
     }
 }
 

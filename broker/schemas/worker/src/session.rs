@@ -6,7 +6,7 @@ use schemas::{Budget, IndexMatch};
 use serde::de::DeserializeOwned;
 
 use crate::error::{Rejection, WorkerError};
-use crate::messages::{Compiled, Job, Source};
+use crate::messages::{Compiled, Job, Payload, Source};
 use crate::process::Task;
 use crate::workers::Workers;
 
@@ -102,6 +102,46 @@ impl<'a> Session<'a> {
         payload: &[u8],
     ) -> Result<String, WorkerError> {
         self.run(&[schema], Job::Decode { header_rest, payload }, payload.len())
+    }
+
+    /// Like [`Session::decode`], with few jobs for many records. `visit` gets the index and the
+    /// JSON of each record that matches the schema and is within the limits.
+    pub fn decode_all(
+        &self,
+        schema: &Source<'_>,
+        records: &[Payload<'_>],
+        mut visit: impl FnMut(usize, &str),
+    ) -> Result<(), WorkerError> {
+        let (mut done, mut count_max) = (0, records.len());
+        while done < records.len() {
+            match self.decode_leading(schema, &records[done..records.len().min(done + count_max)]) {
+                Ok(texts) => {
+                    for text in texts {
+                        if let Some(json) = text {
+                            visit(done, &json);
+                        }
+                        done += 1;
+                    }
+                }
+                Err(error) if !error.is_permanent() => return Err(error),
+                Err(_) if count_max == 1 => done += 1,
+                Err(_) => {
+                    // Unless the schema alone fails, one record must not hide the others.
+                    self.decode_leading(schema, &[])?;
+                    count_max = 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn decode_leading(
+        &self,
+        schema: &Source<'_>,
+        records: &[Payload<'_>],
+    ) -> Result<Vec<Option<String>>, WorkerError> {
+        let bytes = records.iter().map(|(_, payload)| payload.len()).sum();
+        self.run(&[schema], Job::DecodeAll { records: records.to_vec() }, bytes)
     }
 
     /// Converts JSON to the wire format.
