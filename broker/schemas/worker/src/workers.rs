@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::error::WorkerError;
 use crate::executor::Executor;
@@ -59,7 +60,7 @@ impl Workers {
             return read_frame(&mut &frame[..], usize::MAX).map_err(WorkerError::unavailable);
         };
         let mut worker = self.acquire(user, task)?;
-        let was_running = worker.is_some();
+        let (was_running, started) = (worker.is_some(), Instant::now());
         let mut response = attempt(&mut worker, worker_bytes, task);
         // Earlier jobs may have used up its memory, or it was killed while idle.
         if was_running
@@ -68,6 +69,7 @@ impl Workers {
             response = attempt(&mut worker, worker_bytes, task);
         }
         let mut state = self.lock();
+        state.queue.finish(user, started, Instant::now());
         let place = if worker.is_some() { state.idle.len() } else { 0 };
         state.idle.insert(place, worker);
         self.changed.notify_all();
@@ -82,7 +84,7 @@ impl Workers {
                 state.queue.leave(ticket);
                 break Err(abandoned);
             }
-            if state.queue.is_next(ticket)
+            if state.queue.is_next(ticket, Instant::now())
                 && let Some(worker) = state.idle.pop()
             {
                 state.queue.start(ticket);
