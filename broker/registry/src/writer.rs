@@ -1,8 +1,10 @@
 //! Commits changes: catch up, plan, append conditionally, and start over if another node was first.
 //!
 //! A node plans one change at a time. Its requests would otherwise only invalidate each other.
+//! Every change waits for the running plan, so a plan must not use the schema worker.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use client::ErrorCode;
@@ -22,12 +24,29 @@ pub(crate) struct Writer {
     follower: Arc<Follower>,
     topic: Mutex<SchemasTopic>,
     state_bytes_max: usize,
+    /// The locks of the subjects that have a registration in progress.
+    subjects: Mutex<BTreeMap<String, Weak<Mutex<()>>>>,
 }
 
 impl Writer {
     pub(crate) fn new(broker: &Broker, follower: &Arc<Follower>, state_bytes_max: usize) -> Writer {
-        let topic = Mutex::new(SchemasTopic::new(broker));
-        Writer { broker: broker.clone(), follower: follower.clone(), topic, state_bytes_max }
+        let (topic, subjects) = (Mutex::new(SchemasTopic::new(broker)), Mutex::default());
+        Writer {
+            broker: broker.clone(),
+            follower: follower.clone(),
+            topic,
+            state_bytes_max,
+            subjects,
+        }
+    }
+
+    /// Keeps this node's registrations for one subject from invalidating each other's checks.
+    pub(crate) fn subject_lock(&self, subject: &str) -> Arc<Mutex<()>> {
+        let mut subjects = self.subjects.lock().unwrap_or_else(PoisonError::into_inner);
+        subjects.retain(|_, lock| lock.strong_count() > 0);
+        let lock = subjects.get(subject).and_then(Weak::upgrade).unwrap_or_default();
+        subjects.insert(subject.to_owned(), Arc::downgrade(&lock));
+        lock
     }
 
     /// Carries out the change that `plan` derives from the latest state.

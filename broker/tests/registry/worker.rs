@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::rest::{Rest, avro, produce};
+use super::rest::{Rest, avro, produce, store_records};
 use crate::node::console::Console;
 use crate::node::records::create;
 use crate::node::{Node, eventually, memory_peak_kib};
@@ -59,6 +59,25 @@ fn start_with_slow_schema(data: &Path) -> (Node, Console) {
 fn nested(depth: usize, padding: usize) -> Value {
     let json = "[".repeat(depth) + &"]".repeat(depth) + &" ".repeat(padding);
     json!({"value": {"schema": {"subject": "slow", "json": json}}})
+}
+
+/// Sends a request to the console, and does not wait for the response.
+fn send(node: &Node, line: &str, body: &Value) -> TcpStream {
+    let (head, body) = ("Host: localhost\r\nContent-Type: application/json", body.to_string());
+    let request =
+        format!("{line} HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let mut socket =
+        TcpStream::connect(node.http_url("console").trim_start_matches("http://")).unwrap();
+    socket.write_all(request.as_bytes()).unwrap();
+    socket
+}
+
+/// Ends a request that is still in progress.
+fn abandon(mut socket: TcpStream) {
+    socket.shutdown(Shutdown::Write).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    assert!(response.contains("its client has gone"), "{response}");
 }
 
 #[test]
@@ -130,21 +149,37 @@ fn a_job_stops_when_its_client_goes() {
     let data = tempfile::tempdir().unwrap();
     let (node, console) = start_with_slow_schema(data.path());
     let ticks = cpu_ticks(worker(&node).unwrap());
-    let body = nested(60, 900_000).to_string();
-    let head = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length:";
-    let request = format!("{PRODUCE} HTTP/1.1\r\n{head} {}\r\n\r\n{body}", body.len());
-    let mut socket =
-        TcpStream::connect(node.http_url("console").trim_start_matches("http://")).unwrap();
-    socket.write_all(request.as_bytes()).unwrap();
+    let socket = send(&node, PRODUCE, &nested(60, 900_000));
     let busy = busy_worker(&node, None, ticks);
     // A stopped worker never reaches its CPU limit, and the client can still read after this.
     signal(busy, Signal::STOP);
-    socket.shutdown(Shutdown::Write).unwrap();
-    let mut response = String::new();
-    socket.read_to_string(&mut response).unwrap();
-    assert!(response.contains("its client has gone"), "{response}");
+    abandon(socket);
     assert_eq!(stat(busy), None);
     console.call(PRODUCE, nested(3, 0));
+}
+
+#[test]
+fn a_slow_compatibility_check_does_not_hold_up_other_changes() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    // Only the check parses versions that are of another type than the new one.
+    let messages: String = (0..20_000).map(|number| format!("message M{number}{{}}")).collect();
+    let record = |version: i32| {
+        let key = json!({"keytype": "SCHEMA", "subject": "s", "version": version, "magic": 1});
+        let value = json!({
+            "subject": "s", "version": version, "id": version, "schemaType": "PROTOBUF",
+            "schema": format!("package p{version}; {messages}")
+        });
+        (key.to_string().into_bytes(), Some(value.to_string().into_bytes()))
+    };
+    store_records(&node, (1..=20).map(record));
+    let (rest, level) = (Rest::of(&node), json!({"compatibility": "BACKWARD_TRANSITIVE"}));
+    rest.call("PUT /config/s", &level).unwrap();
+    let socket = send(&node, "POST /api/registry/subjects/s/versions", &avro(&["a"]));
+    signal(busy_worker(&node, None, 0), Signal::STOP);
+    let changed = rest.call("PUT /config/other", &level);
+    abandon(socket);
+    assert_eq!(changed, Ok(level));
 }
 
 #[test]
@@ -160,7 +195,7 @@ fn a_search_finds_each_decoded_match_once_beside_a_record_that_exhausts_the_work
     }
     let value = |offset: i64| match (offset, offset % 500) {
         // 8,192 long symbols are more than a worker may return.
-        (4_750, _) => [&[0, 0, 0, 0, 2, 0x80, 0x80, 1][..], &[2; 8_192], &[0]].concat(),
+        (4_750, _) => [&[0u8, 0, 0, 0, 2, 0x80, 0x80, 1][..], &[2; 8_192], &[0]].concat(),
         (_, 0) => vec![0, 0, 0, 0, 1, 0],
         (_, 1) => b"a plain needle".to_vec(),
         (_, 2) => vec![0, 0, 0, 0, 2, 2, 0, 0],

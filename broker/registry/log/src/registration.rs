@@ -52,6 +52,24 @@ impl Registration {
             (mode, _) => Ok(mode),
         }
     }
+
+    /// Whether checks of the request against `checked` hold for `later` too. They depend on the
+    /// subject's versions, config and mode, on the references, and on the holder of the id.
+    pub fn is_unaffected(&self, checked: &Store, later: &Store) -> bool {
+        let (subject, context) = (self.subject.as_str(), Context::of(&self.subject));
+        let inputs = |store: &Store| {
+            let references =
+                self.definition.references.iter().filter_map(|it| {
+                    store.version(&it.target(context), Some(it.version), true).ok()
+                });
+            let holder = self.id.and_then(|id| store.with_id(context, id).next());
+            // Every change to a version replaces it.
+            let versions: Vec<*const Version> =
+                store.versions(subject).chain(references).chain(holder).map(Arc::as_ptr).collect();
+            (versions, store.settings(Some(subject)), Mode::of(store, Some(subject)))
+        };
+        inputs(checked) == inputs(later)
+    }
 }
 
 /// Anyone who may register could evade a read-only default context by naming a new one. So that

@@ -240,3 +240,28 @@ fn metadata_and_rules_are_the_same_as_javas_print_of_them() {
         assert_eq!(definition(&fields).is_contract_of(&stored), expected, "{fields}");
     }
 }
+
+#[test]
+fn the_checks_of_a_registration_outlast_only_unrelated_changes() {
+    let is_unaffected = |change: fn(&mut Log)| {
+        let mut log = Log::default();
+        log.register(schema("target", "x")).unwrap();
+        log.register(schema("s", "z")).unwrap();
+        let checked = log.store.clone();
+        change(&mut log);
+        Registration { id: Some(3), ..referring("s", "target") }.is_unaffected(&checked, &log.store)
+    };
+    assert!(is_unaffected(|log| assert!(log.register(schema("other", "x")).is_ok())));
+    let related: [fn(&mut Log); 6] = [
+        |log| assert!(log.register(schema("s", "x")).is_ok()),
+        |log| assert!(log.delete("s", false).is_ok()),
+        |log| assert!(log.delete("target", false).is_ok()),
+        |log| assert_eq!(log.register(schema("other", "takes the id")), Ok((3, 1))),
+        |log| log.store.apply(Entry::Mode { subject: None, value: Some("READONLY".into()) }),
+        |log| {
+            let value = Some(Settings::from_iter([(Level::FIELD.to_owned(), "FULL".into())]));
+            log.store.apply(Entry::Config { subject: None, value });
+        },
+    ];
+    assert_eq!(related.map(is_unaffected), [false; 6]);
+}

@@ -1,8 +1,9 @@
 //! The requests that carry a schema: registration, lookup and compatibility check.
 
-use std::sync::Arc;
+use std::ops::ControlFlow;
+use std::sync::{Arc, PoisonError};
 
-use registry_log::{Change, Mode, RegistryError, Store, Version};
+use registry_log::{Change, Mode, Registration, RegistryError, Store, Version};
 use security::Operation::{Describe, Write};
 use serde_json::{Value, json};
 
@@ -20,7 +21,7 @@ pub(super) fn register(call: &Call<'_>, name: &str) -> Result<View, ApiError> {
     let version = match known {
         Some(known) => known,
         None => {
-            let new = call.registry.writer.commit(|store| plan(call, store, name, &body))?;
+            let new = add(call, name, &body)?;
             let Version { subject, version, id, .. } = &*new;
             call.audit(format_args!(
                 "registered version {version} of subject {subject} with id {id}"
@@ -70,17 +71,44 @@ fn find_or_validate(
     }
 }
 
-fn plan(
+/// Checks the schema before it takes the writer, so that a slow check delays only its own subject.
+/// If a change in between affects the checks, they are repeated until the worker's deadline.
+fn add(call: &Call<'_>, name: &str, body: &Submission) -> Result<Arc<Version>, ApiError> {
+    let lock = call.registry.writer.subject_lock(name);
+    let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        let checked = call.latest()?;
+        let registration = match prepare(call, &checked, name, body)? {
+            ControlFlow::Break(known) => return Ok(known),
+            ControlFlow::Continue(registration) => registration,
+        };
+        let added = call.registry.writer.commit(|store| {
+            if call.subject(store, name, Write)? != registration.subject
+                || !registration.is_unaffected(&checked, store)
+            {
+                return Ok(Change { entries: Vec::new(), response: None });
+            }
+            let Change { entries, response } = registry_log::register(store, &registration)?;
+            Ok(Change { entries, response: Some(response) })
+        })?;
+        if let Some(added) = added {
+            return Ok(added);
+        }
+    }
+}
+
+/// The complete and compatible registration, or the version that already satisfies it.
+fn prepare(
     call: &Call<'_>,
     store: &Store,
     name: &str,
     body: &Submission,
-) -> Result<Change<Arc<Version>>, ApiError> {
+) -> Result<ControlFlow<Arc<Version>, Registration>, ApiError> {
     let subject = &call.subject(store, name, Write)?;
     let mut candidate =
         Candidate::new(call, store, subject, &body.or_latest_schema(store, subject))?;
     if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it))? {
-        return Ok(Change { entries: Vec::new(), response: known.clone() });
+        return Ok(ControlFlow::Break(known.clone()));
     }
     let mode = candidate.registration.check_mode(store)?;
     candidate.complete(mode)?;
@@ -90,7 +118,7 @@ fn plan(
             return Err(ApiError::Incompatible { subject: subject.to_owned(), reasons });
         }
     }
-    Ok(registry_log::register(store, &candidate.registration)?)
+    Ok(ControlFlow::Continue(candidate.registration))
 }
 
 pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<View, ApiError> {
