@@ -3,7 +3,7 @@
 //! A transition costs one step for each NFA state in its source and in its target. The size limits
 //! of `regex-automata` do not bound that sum, because many transitions can lead to one large state.
 //! The library does not report the size of a state, so it is derived from the growth of the cache,
-//! where an NFA state takes at least one byte. The cache is never cleared.
+//! where an NFA state takes at least one byte. The library never clears the cache.
 
 use std::collections::BTreeMap;
 
@@ -47,6 +47,19 @@ impl LazyDfa {
         let dfa = dfa.map_err(PatternError::too_complex)?;
         let cache = dfa.create_cache();
         Ok(LazyDfa { dfa, cache, sizes: BTreeMap::new(), steps_left: steps_max })
+    }
+
+    /// Allows further work.
+    pub fn add_steps(&mut self, steps: usize) {
+        self.steps_left += steps;
+    }
+
+    /// Drops all states if they fill most of the cache. Building them again counts again.
+    pub fn make_room(&mut self) {
+        if self.cache.memory_usage() > self.dfa.get_config().get_cache_capacity() / 4 * 3 {
+            self.cache = self.dfa.create_cache();
+            self.sizes.clear();
+        }
     }
 
     /// Whether a match begins at the start of `input` and ends at its end.

@@ -10,13 +10,20 @@ use crate::lazy_dfa::{LazyDfa, compile_nfa};
 use crate::parse::{Flags, parse_re2};
 
 const NFA_BYTES_MAX: usize = 1 << 20;
-/// The memory and the work for all names together.
 const DFA_BYTES_MAX: usize = 8 << 20;
-const STEPS_MAX: usize = 8_000_000;
+/// The work for all names together. It grows with them, or a subscription that has worked would
+/// become invalid as topics are created.
+const STEPS_MIN: usize = 8_000_000;
+const STEPS_PER_NAME_BYTE: usize = 256;
+const STEPS_MAX: usize = 128_000_000;
 
 /// Matches whole topic names.
 #[derive(Debug)]
-pub struct TopicRegex(LazyDfa);
+pub struct TopicRegex {
+    dfa: LazyDfa,
+    /// The work that has been allowed so far.
+    steps: usize,
+}
 
 impl TopicRegex {
     /// Compiles a pattern in RE2 syntax.
@@ -25,12 +32,16 @@ impl TopicRegex {
         let parse = |unicode| parse_re2(pattern, Flags { unicode, case_insensitive: false });
         let hir = parse(false).or_else(|_| parse(true))?;
         let nfa = compile_nfa(&Hir::concat(vec![hir, Hir::look(Look::End)]), NFA_BYTES_MAX)?;
-        LazyDfa::new(nfa, DFA_BYTES_MAX, STEPS_MAX).map(TopicRegex)
+        Ok(TopicRegex { dfa: LazyDfa::new(nfa, DFA_BYTES_MAX, STEPS_MIN)?, steps: STEPS_MIN })
     }
 
-    /// Whether `name` matches. Fails once the names so far have needed too large an automaton.
+    /// Whether `name` matches. Fails once the names so far have needed too much work.
     pub fn is_match(&mut self, name: &str) -> Result<bool, PatternError> {
-        self.0.is_whole_match(name.as_bytes())
+        let steps = (STEPS_PER_NAME_BYTE * name.len()).min(STEPS_MAX - self.steps);
+        self.steps += steps;
+        self.dfa.add_steps(steps);
+        self.dfa.make_room();
+        self.dfa.is_whole_match(name.as_bytes())
     }
 }
 
@@ -62,12 +73,25 @@ mod tests {
         assert!(is_match("(a|b)*a(a|b){100}", &name));
     }
 
+    /// Names of about 128 characters, each `a` or `0`, that share few states.
+    fn scattered_names() -> impl Iterator<Item = String> {
+        let name = |seed: u128| format!("{:b}", seed.wrapping_mul(u128::MAX / 1_000_003));
+        (1..2_000).map(move |seed| name(seed).replace('1', "a"))
+    }
+
     #[test]
     fn the_work_for_all_names_together_is_bounded() {
-        let mut regex = TopicRegex::compile("(?:.*a.{200}){20}").unwrap();
-        let name = |seed: u128| format!("{:b}", seed.wrapping_mul(u128::MAX / 1_000_003));
-        let mut names = (1..2_000).map(|seed| name(seed).replace('1', "a"));
-        assert!(names.any(|name| regex.is_match(&name).is_err()));
+        let branches: Vec<String> = (150..190).map(|count| format!(".*a.{{{count}}}b")).collect();
+        let mut regex = TopicRegex::compile(&branches.join("|")).unwrap();
+        assert!(scattered_names().any(|name| regex.is_match(&name).is_err()));
+    }
+
+    #[test]
+    fn a_moderate_expression_does_not_fail_as_the_names_grow_in_number() {
+        let mut regex = TopicRegex::compile(".*a.{60}").unwrap();
+        for name in scattered_names() {
+            assert_eq!(regex.is_match(&name).unwrap(), name.as_bytes()[name.len() - 61] == b'a');
+        }
     }
 
     #[test]

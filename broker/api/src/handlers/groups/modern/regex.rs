@@ -16,19 +16,20 @@ pub(super) async fn resolve(
     query: RegexTopics,
 ) -> Result<RegexTopics, Failure> {
     let RegexTopics { regex, version, topics: names } = query;
-    let pattern = regex.clone();
-    // One job, so that a shard holds one automaton at a time.
-    let matching = task::compute(move || matching(&pattern, names)).await.map_err(|reason| {
-        let message = format!("SubscribedTopicRegex `{regex}` is invalid: {reason}.");
-        Failure::new(ErrorCode::InvalidRegularExpression, message)
-    })?;
-    let mut topics = Vec::new();
-    for name in matching {
+    // Hidden topics must neither use up the pattern's work nor be revealed by its error.
+    let mut visible = Vec::new();
+    for name in names {
         if ctx.allows(Operation::Describe, Resource::topic(&name)) {
-            topics.push(name);
+            visible.push(name);
         }
         task::yield_if_needed().await;
     }
+    let pattern = regex.clone();
+    // One job, so that a shard holds one automaton at a time.
+    let topics = task::compute(move || matching(&pattern, visible)).await.map_err(|reason| {
+        let message = format!("SubscribedTopicRegex `{regex}` is invalid: {reason}.");
+        Failure::new(ErrorCode::InvalidRegularExpression, message)
+    })?;
     Ok(RegexTopics { regex, version, topics })
 }
 
