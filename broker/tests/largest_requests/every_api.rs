@@ -73,8 +73,8 @@ fn prepared() -> (Node, tempfile::TempDir) {
     (node, data)
 }
 
-fn send_all(node: &Node, names: Names, is_sent: impl Fn(ApiKey) -> bool) {
-    let mut ranges: Vec<_> = SUPPORTED.iter().filter(|range| is_sent(range.api)).collect();
+fn send_all(node: &Node, names: Names) {
+    let mut ranges: Vec<_> = SUPPORTED.iter().collect();
     ranges.sort_by_key(|range| range.api == ApiKey::DeleteTopics);
     for range in ranges {
         let layout = Layout::of(range.api as i16, range.max);
@@ -90,7 +90,7 @@ fn send_all(node: &Node, names: Names, is_sent: impl Fn(ApiKey) -> bool) {
 #[test]
 fn the_largest_requests_for_distinct_unknown_names_stay_within_the_budget() {
     let (node, _data) = prepared();
-    send_all(&node, Names::Distinct, |_| true);
+    send_all(&node, Names::Distinct);
 }
 
 #[test]
@@ -98,8 +98,7 @@ fn the_largest_requests_that_repeat_one_partition_stay_within_the_budget() {
     let (node, _data) = prepared();
     let topics = node.connect().call(&MetadataRequest::default().with_topics(None)).unwrap().topics;
     let topic_id = topics.iter().find(|it| it.name == Some(name(NAME))).unwrap().topic_id;
-    // Each marker for a partition that exists is a commit of its own, which takes time, not memory.
-    send_all(&node, Names::Repeated { topic_id }, |api| api != ApiKey::WriteTxnMarkers);
+    send_all(&node, Names::Repeated { topic_id });
 }
 
 #[test]

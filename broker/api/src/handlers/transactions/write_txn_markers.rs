@@ -14,9 +14,13 @@ use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::txn_markers_request::transaction_version;
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext, Resource};
+use crate::request_context::{Authorized, Operation, Partition, RequestContext, Resource};
 
-/// Handles a WriteTxnMarkers request. Its markers are written one after the other.
+/// Markers are collected up to this number before they are written. With a commit for each, one
+/// request could take minutes.
+const MARKERS_PER_WRITE: usize = 1_000;
+
+/// Handles a WriteTxnMarkers request. Each partition gets its markers in the order of the request.
 pub async fn handle(
     ctx: RequestContext,
     request: WriteTxnMarkersRequest,
@@ -30,10 +34,21 @@ pub async fn handle(
         Ok(_) if !ctx.has_transactions() => Err(ErrorCode::UnsupportedVersion),
         Ok(_) => Ok(operation),
     };
-    let mut results = Vec::with_capacity(request.markers.len());
+    let (mut rejections, mut pending, mut written) = (Vec::new(), Vec::new(), Vec::new());
     for (index, marker) in request.markers.iter().enumerate() {
         let bumps_epoch = transaction_version(&request, index) >= Protocol::EpochBump as i8;
-        let mut codes = write(&ctx, permitted, marker, bumps_epoch).await.into_iter();
+        rejections.extend(plan(&ctx, permitted, marker, bumps_epoch, &mut pending));
+        if pending.len() >= MARKERS_PER_WRITE {
+            written.extend(ctx.write_markers(std::mem::take(&mut pending)).await);
+        }
+        runtime::task::yield_if_needed().await;
+    }
+    written.extend(ctx.write_markers(pending).await);
+    let mut written =
+        written.into_iter().map(|it| it.map_or_else(|error| error.code(), |()| ErrorCode::None));
+    let mut codes = rejections.into_iter().filter_map(|it| it.or_else(|| written.next()));
+    let mut results = Vec::with_capacity(request.markers.len());
+    for marker in &request.markers {
         let topics = marker.topics.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().zip(&mut codes).map(|(index, code)| {
                 WritableTxnMarkerPartitionResult::default()
@@ -52,13 +67,15 @@ pub async fn handle(
     WriteTxnMarkersResponse::default().with_markers(results)
 }
 
-/// Returns an error code per partition. `permitted` is the client's operation on the cluster.
-async fn write(
+/// Adds a marker's valid partitions to `markers`, and returns the error of each partition, if any.
+/// `permitted` is the client's operation on the cluster.
+fn plan(
     ctx: &RequestContext,
     permitted: Result<Operation, ErrorCode>,
     request: &WritableTxnMarker,
     bumps_epoch: bool,
-) -> Vec<ErrorCode> {
+    markers: &mut Vec<(Authorized<Partition>, Marker)>,
+) -> Vec<Option<ErrorCode>> {
     let marker = Marker {
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
         is_commit: request.transaction_result,
@@ -66,7 +83,7 @@ async fn write(
         bumps_epoch,
     };
     let view = permitted.map(|operation| ctx.metadata().or_on_cluster(operation));
-    let (mut rejections, mut markers, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut rejections, mut seen) = (Vec::new(), BTreeSet::new());
     for topic in &request.topics {
         let found = view.as_ref().map_err(|code| *code).and_then(|view| {
             view.topic(Operation::Write, &topic.name).map_err(|error| error.code())
@@ -85,7 +102,5 @@ async fn write(
             rejections.push(added.err());
         }
     }
-    let written = ctx.write_markers(markers).await.into_iter();
-    let mut written = written.map(|it| it.map_or_else(|error| error.code(), |()| ErrorCode::None));
-    rejections.into_iter().filter_map(|rejection| rejection.or_else(|| written.next())).collect()
+    rejections
 }
