@@ -4,6 +4,9 @@
 //! oldest among those of similar size. Waiting for memory instead would let stalled connections
 //! block every login until their deadline.
 //!
+//! An ordinary login is not charged: the limit on connections bounds those. Otherwise clients that
+//! reconnect together would close each other, for as long as they keep retrying.
+//!
 //! Invariant: the charges add up to at most `bytes_max`, or there is only one.
 
 use std::{
@@ -19,8 +22,10 @@ use crate::{
     deadlines::ConnectionDeadlines,
 };
 
-/// Sizes are compared in steps of this. Every ordinary login is within the first step, so one that
-/// has made progress is not closed before an older one that is silent.
+/// A connection that holds no more than this is neither charged nor closed.
+const UNCHARGED_BYTES_MAX: usize = 4 << 10;
+/// Sizes are compared in steps of this. A usual Kerberos ticket is within the first step, so a login
+/// that has made progress is not closed before an older one that is silent.
 const SIZE_STEP_BYTES: usize = 64 << 10;
 
 /// The order in which connections are closed.
@@ -76,6 +81,7 @@ impl PendingLogin {
 
     /// Sets the charge to `bytes`, and closes as many other connections as that takes.
     pub fn charge(&self, bytes: usize, deadlines: &Rc<ConnectionDeadlines>) {
+        let bytes = if bytes > UNCHARGED_BYTES_MAX { bytes } else { 0 };
         let before = self.bytes.replace(bytes);
         if before != bytes {
             self.all.remove(rank(self.id, before));
@@ -116,6 +122,7 @@ mod tests {
             }
             assert_eq!(closed_by(3, 30_000), [2]);
             assert_eq!(closed_by(3, 175_000), [0]);
+            assert!(closed_by(0, UNCHARGED_BYTES_MAX).is_empty());
             assert_eq!(closed_by(3, 500_000), [1]);
             assert_eq!(counters.login_bytes.get(), 500_000);
             drop(logins);

@@ -56,7 +56,8 @@ impl Stream {
         }
     }
 
-    /// An upper estimate of the memory of the TLS session, while it is being established.
+    /// An upper estimate of what the TLS session holds beyond the memory of an ordinary one, while
+    /// it is being established.
     pub fn tls_bytes(&self) -> usize {
         self.tls.as_ref().map_or(0, |tls| tls.held_bytes())
     }

@@ -19,8 +19,8 @@ const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
 /// Plaintext that is encrypted for one write.
 const WRITE_BYTES_MAX: usize = 128 << 10;
-/// The memory of a session that has received nothing: its state and its first buffers.
-const SESSION_BYTES: usize = 12 << 10;
+/// The input of an ordinary handshake. Its memory is part of the fixed cost of a TLS connection.
+const ORDINARY_INPUT_BYTES: usize = 4 << 10;
 /// rustls keeps at most a hello and a certificate message, each of up to 64 KiB.
 const KEPT_INPUT_BYTES_MAX: usize = 128 << 10;
 /// The content types that can start a handshake.
@@ -95,7 +95,7 @@ impl TlsSession {
 
     /// rustls does not report its memory. It may keep its input twice, as received and as parsed.
     pub fn held_bytes(&self) -> usize {
-        SESSION_BYTES + 2 * self.input_bytes.get()
+        2 * self.input_bytes.get().saturating_sub(ORDINARY_INPUT_BYTES)
     }
 
     fn count_input(&self, bytes: usize) {

@@ -378,3 +378,21 @@ fn stalled_logins_share_a_limit_and_make_room_for_one_that_completes() {
         }
     });
 }
+
+#[test]
+fn ordinary_logins_do_not_close_each_other_however_many_are_in_progress() {
+    block_on(async {
+        let (fixture, users) = open(|users, options| {
+            (users.tls, options.login_bytes_max) = (Some(stores()), 16 << 10);
+        });
+        let mut clients = Vec::new();
+        for _ in 0..10 {
+            let mut client = fixture.client().await;
+            client.start_tls(users.tls.as_ref().unwrap().client().unwrap()).await;
+            clients.push(client);
+        }
+        for client in &mut clients {
+            assert_eq!(log_in(client, "\0ada\0right").await, ErrorCode::None);
+        }
+    });
+}
