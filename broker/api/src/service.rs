@@ -13,7 +13,6 @@ use server::{
     ConnectionInfo, MovingConnection, Pipelining, Reply, Request, RunningServer, Server, Service,
 };
 
-use crate::fetch::response_budget::unsent_delay;
 use crate::request_context::{RequestContext, is_token_expired};
 use crate::shard::ApiShard;
 use crate::{connection_moves, rejections, table, unsupported};
@@ -109,12 +108,6 @@ impl Service for KafkaService {
             peer = %ctx.connection.peer,
             "received a request"
         );
-        // A small request for these may get a large response without taking a listing's slot.
-        if matches!(table::APIS[row].key, ApiKey::Metadata | ApiKey::DescribeConfigs)
-            && let Some(delay) = unsent_delay(&self.shard)
-        {
-            delay.await;
-        }
         let api = table::APIS[row].name;
         let reply = match ctx.meter() {
             None => named(api, pin!(table::dispatch(row, ctx, body, permit))).await,

@@ -23,7 +23,7 @@ const PARTITIONS_MAX: usize = 20_000;
 const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// Whether the node sends a whole response, and does not close the connection instead.
-fn is_served(node: &Node, api: ApiKey, version: i16, body: &[u8]) -> bool {
+pub fn is_served(address: &str, api: ApiKey, version: i16, body: &[u8]) -> bool {
     let mut header = Vec::<u8>::new();
     header.put_i16(api as i16);
     header.put_i16(version);
@@ -31,7 +31,7 @@ fn is_served(node: &Node, api: ApiKey, version: i16, body: &[u8]) -> bool {
     header.put_nullable_string(false, None);
     header.put_no_tags(protocol::api::is_flexible(api as i16, version));
     let length = (header.len() + body.len()) as u32;
-    let mut stream = TcpStream::connect(&node.address).expect("the node accepts");
+    let mut stream = TcpStream::connect(address).expect("the node accepts");
     stream.set_read_timeout(Some(Duration::from_secs(300))).expect("a timeout");
     stream.write_all(&[&length.to_be_bytes()[..], &header, body].concat()).expect("the node reads");
     let mut length = [0; 4];
@@ -81,7 +81,10 @@ fn send_all(node: &Node, names: Names) {
         for array in 0..layout.arrays {
             let request = format!("{:?} with a long array {array}", range.api);
             let body = largest(range, &layout, array, names);
-            assert!(is_served(node, range.api, range.max, &body), "no response to {request}");
+            assert!(
+                is_served(&node.address, range.api, range.max, &body),
+                "no response to {request}"
+            );
             assert_within_budget(node, BUDGET_MIB, &request);
         }
     }
@@ -107,8 +110,9 @@ fn one_element_more_than_the_budget_allows_closes_the_connection() {
     let (api, version) = (ApiKey::DescribeProducers, 0);
     let layout = Layout::of(api as i16, version);
     // The topic is an element too.
-    let served = [ELEMENTS_MAX - 1, ELEMENTS_MAX]
-        .map(|count| is_served(&node, api, version, &layout.body(1, count, Names::Distinct)));
+    let served = [ELEMENTS_MAX - 1, ELEMENTS_MAX].map(|count| {
+        is_served(&node.address, api, version, &layout.body(1, count, Names::Distinct))
+    });
     assert_eq!(served, [true, false]);
 }
 

@@ -1,17 +1,21 @@
 //! Requests whose responses repeat stored state.
 
-use protocol::ErrorCode;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::{
-    DescribeConfigsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest,
+    DescribeConfigsRequest, FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest,
     OffsetFetchRequest,
 };
+use protocol::{ApiKey, ErrorCode, RequestHeader};
 
-use super::{assert_within_budget, start};
+use super::{assert_within_budget, start, start_with};
 use crate::node::eventually;
 use crate::node::records::create;
 use crate::node::requests::{BROKER, TOPIC, known, name, text};
@@ -49,7 +53,7 @@ fn several_clients_describe_the_configs_of_10_000_topics_within_the_budget() {
 fn a_describe_configs_response_ends_with_errors_at_an_eighth_of_the_budget() {
     let (node, _data) = start(BUDGET_MIB, 1);
     let mut connection = node.connect();
-    let metadata = protocol::messages::MetadataRequest::default();
+    let metadata = MetadataRequest::default();
     let id = connection.call(&metadata).unwrap().brokers[0].node_id.0;
     let request = describe(BROKER, &id.to_string(), 2_000).with_include_documentation(true);
     let results = connection.call(&request).unwrap().results;
@@ -89,4 +93,29 @@ fn repeating_a_partition_does_not_multiply_its_offset_metadata_beyond_the_budget
     });
     assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidRequest]);
     assert_within_budget(&node, BUDGET_MIB, "OffsetFetch");
+}
+
+#[test]
+fn unread_listings_do_not_delay_the_metadata_of_a_topic() {
+    let (node, _data) = start_with(64, 1, &["millrace.frame.timeout.ms=3600000"]);
+    let topic = "a-name-that-is-known";
+    create(&node, topic, 1, &[]);
+    let api_key = ApiKey::DescribeConfigs as i16;
+    let header = RequestHeader { api_key, api_version: 4, correlation_id: 0, client_id: None };
+    let request = describe(TOPIC, topic, 3_000).with_include_documentation(true);
+    let frame = protocol::encode_request(&header, &request).unwrap();
+    // Two responses of 8 MiB exceed one and a half times the share.
+    let unread = [(); 2].map(|()| {
+        let (mut stream, mut length) = (TcpStream::connect(&node.address).unwrap(), [0; 4]);
+        stream.write_all(&frame).unwrap();
+        stream.read_exact(&mut length).unwrap();
+        (stream, u64::from(u32::from_be_bytes(length)))
+    });
+    let named = MetadataRequestTopic::default().with_name(Some(name(topic)));
+    let metadata = MetadataRequest::default().with_topics(Some(vec![named]));
+    assert_eq!(node.connect().call(&metadata).unwrap().topics[0].error_code, 0);
+    for (stream, length) in unread {
+        assert!(length > 8 << 20, "{length}");
+        assert_eq!(io::copy(&mut stream.take(length), &mut io::sink()).unwrap(), length);
+    }
 }

@@ -1,5 +1,6 @@
 //! The largest and most expansive legal requests, against a node with a small memory budget.
 
+mod access_state;
 mod bodies;
 mod every_api;
 mod listings;
@@ -9,6 +10,10 @@ use tempfile::TempDir;
 use crate::node::{Node, memory_peak_kib};
 
 fn start(budget_mib: u64, shards: usize) -> (Node, TempDir) {
+    start_with(budget_mib, shards, &[])
+}
+
+fn start_with(budget_mib: u64, shards: usize, more: &[&str]) -> (Node, TempDir) {
     let data = tempfile::tempdir().expect("a directory");
     let budget = format!("millrace.memory.bytes={}", budget_mib << 20);
     let settings = [
@@ -17,7 +22,7 @@ fn start(budget_mib: u64, shards: usize) -> (Node, TempDir) {
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=2",
     ];
-    (Node::start(data.path(), shards, &settings), data)
+    (Node::start(data.path(), shards, &[&settings[..], more].concat()), data)
 }
 
 fn assert_within_budget(node: &Node, budget_mib: u64, after: &str) {

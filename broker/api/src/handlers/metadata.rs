@@ -62,7 +62,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     {
         response.cluster_authorized_operations = ctx.cluster_operations();
     }
-    let (count, topics) = topics.finish();
+    let (count, topics) = topics.finish().await;
     match frame_with_topics(&ctx.header, &response, count, topics) {
         Ok(frame) => ctx.throttled(Reply::segments(frame), response.throttle_time_ms),
         Err(error) => encoding_failed(&error),

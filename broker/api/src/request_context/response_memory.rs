@@ -40,9 +40,14 @@ impl RequestContext {
             }
             None => permit.grow(results),
         }
-        if class.waits_for_unsent_responses()
-            && let Some(delay) = unsent_delay(&self.shard)
-        {
+        if class.waits_for_unsent_responses() {
+            self.wait_for_unsent_responses().await;
+        }
+    }
+
+    /// Waits while the shard's unsent responses leave no room for a large one.
+    pub async fn wait_for_unsent_responses(&self) {
+        if let Some(delay) = unsent_delay(&self.shard) {
             delay.await;
         }
     }
@@ -53,9 +58,7 @@ impl RequestContext {
         let permits = self.response_permits.as_ref().expect("the request was decoded");
         if !permits.is_listing.replace(true) {
             permits.listing.set(Some(self.shard.response_memory.listing_slot(self.row).await));
-            if let Some(delay) = unsent_delay(&self.shard) {
-                delay.await;
-            }
+            self.wait_for_unsent_responses().await;
         }
     }
 }

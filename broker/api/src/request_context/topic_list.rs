@@ -1,7 +1,8 @@
 //! The topics of one Metadata response, as bytes.
 //!
 //! Large topics and the list of all topics come from the shard's cache (`metadata_cache.rs`), and
-//! are attached without a copy. Access is checked for each request, topic by topic.
+//! are attached without a copy. Access is checked for each request, topic by topic. A list that
+//! needs much memory of its own takes a listing's slot, and a short one never waits.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -18,6 +19,7 @@ use super::topic::TopicRef;
 use super::{AuthorizedTopic, MetadataView, PartitionState, RequestContext, Routing};
 use crate::metadata_cache::{EncodedTopic, EncodedTopics, Key};
 use crate::rejections::Rejections;
+use crate::response_memory::CHARGED_BYTES_MIN;
 
 /// LISTENER_NOT_FOUND is known from this version on.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
@@ -34,6 +36,8 @@ pub struct TopicList<'a> {
     segments: Vec<Bytes>,
     /// The bytes after `segments`.
     out: Vec<u8>,
+    /// The bytes in `segments` that are not shared with the cache.
+    copied_bytes: usize,
     count: usize,
     /// Each error code in the list, with the first topic that has it.
     errors: Vec<(ErrorCode, String)>,
@@ -49,6 +53,7 @@ impl<'a> TopicList<'a> {
             with_operations,
             segments: Vec::new(),
             out: Vec::new(),
+            copied_bytes: 0,
             count: 0,
             errors: Vec::new(),
         }
@@ -57,6 +62,8 @@ impl<'a> TopicList<'a> {
     /// Adds every topic that the client may describe. Returns the view that they are from.
     pub async fn push_all(&mut self) -> MetadataView<'a> {
         let (ctx, encoder, usual) = (self.ctx, self.encoder, self.operations(OperationSet::ALL));
+        // A request that waited later on would keep the list of an old image in memory.
+        ctx.wait_for_unsent_responses().await;
         // Requests that waited together share one result, even if the image keeps changing.
         let version_min = ctx.shard.image().version;
         let encode = async || {
@@ -80,6 +87,7 @@ impl<'a> TopicList<'a> {
         let mut run = 0..0;
         for (topic, &EncodedTopic { end, error }) in all.image.topics().zip(&all.topics) {
             yield_if_slice_used().await;
+            self.reserve_if_large().await;
             let permitted = self.ctx.permitted(&all.image, Resource::topic(&topic.name));
             if !permitted.contains(Operation::Describe) {
                 self.attach(&all.bytes, std::mem::replace(&mut run, end..end));
@@ -113,6 +121,13 @@ impl<'a> TopicList<'a> {
             cached.topics[0].error
         };
         self.end_topic(Some(&topic.name), error);
+        self.reserve_if_large().await;
+    }
+
+    async fn reserve_if_large(&self) {
+        if self.copied_bytes + self.out.len() > CHARGED_BYTES_MIN {
+            self.ctx.reserve_listing().await;
+        }
     }
 
     /// Adds a topic that cannot be described.
@@ -128,13 +143,17 @@ impl<'a> TopicList<'a> {
         self.end_topic(name, error);
     }
 
-    /// Reports the errors in the list. Returns the number of topics, and their bytes.
-    pub fn finish(mut self) -> (usize, Vec<Bytes>) {
+    /// Reports the errors in the list. Returns the number of topics, and their bytes once the shard
+    /// has room to send them.
+    pub async fn finish(mut self) -> (usize, Vec<Bytes>) {
         let mut rejections = Rejections::of(self.ctx);
         for (error, name) in &self.errors {
             rejections.note(*error, || (name.clone(), String::new()));
         }
         self.segments.push(self.out.into());
+        if self.segments.iter().map(Bytes::len).sum::<usize>() > CHARGED_BYTES_MIN {
+            self.ctx.wait_for_unsent_responses().await;
+        }
         (self.count, self.segments)
     }
 
@@ -179,6 +198,7 @@ impl<'a> TopicList<'a> {
             return self.out.extend_from_slice(&bytes[range]);
         }
         if !self.out.is_empty() {
+            self.copied_bytes += self.out.len();
             self.segments.push(std::mem::take(&mut self.out).into());
         }
         self.segments.push(bytes.slice(range));

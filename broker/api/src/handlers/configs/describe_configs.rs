@@ -35,7 +35,9 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         Ok(request) => request,
         Err(reply) => return reply,
     };
-    if !matches!(&request.resources[..], [only] if resource::is_known(only.resource_type)) {
+    if matches!(&request.resources[..], [only] if resource::is_known(only.resource_type)) {
+        ctx.wait_for_unsent_responses().await;
+    } else {
         ctx.reserve_listing().await;
     }
     if let Some(response) = describe_extension(&ctx, &request).await {

@@ -1,0 +1,54 @@
+//! Responses that grow with the state of access control, or that ACLs make different for each user.
+
+use protocol::ApiKey;
+use protocol::messages::CreateTopicsRequest;
+use protocol::messages::create_topics_request::CreatableTopic;
+use security::{Acl, Operation, PatternType, Permission, Principal, ResourceType};
+
+use super::every_api::is_served;
+use super::{assert_within_budget, start_with};
+use crate::node::requests::name;
+
+const AUTHORIZER: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
+
+fn may_describe(user: &str, prefix: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic,
+        pattern_type: PatternType::Prefixed,
+        resource_name: prefix.to_owned(),
+        principal: Principal::user(user),
+        host: "*".to_owned(),
+        operation: Operation::Describe,
+        permission: Permission::Allow,
+    }
+}
+
+#[test]
+fn many_clients_get_their_own_copies_of_all_topics_within_the_budget() {
+    const BUDGET_MIB: u64 = 128;
+    let (node, _data) = start_with(BUDGET_MIB, 1, &AUTHORIZER);
+    for batch in 0..8 {
+        let topics = (0..250).map(|index| {
+            CreatableTopic::default()
+                .with_name(name(&format!("t{batch}{index:0230}")))
+                .with_num_partitions(1)
+                .with_replication_factor(1)
+        });
+        let request = CreateTopicsRequest::default().with_topics(topics.collect());
+        let created = node.connect().call(&request).unwrap().topics;
+        assert!(created.iter().all(|topic| topic.error_code == 0));
+    }
+    node.client().access().create_acls(&[may_describe("ANONYMOUS", "t")]).unwrap();
+    // All topics, with this user's operations on each.
+    let body = [0xff, 0xff, 0xff, 0xff, 0, 0, 1];
+    let address = &node.address;
+    std::thread::scope(|scope| {
+        for _ in 0..300 {
+            scope.spawn(|| assert!(is_served(address, ApiKey::Metadata, 8, &body)));
+        }
+    });
+    assert_within_budget(&node, BUDGET_MIB, "Metadata");
+}
