@@ -3,7 +3,7 @@
 use protocol::ApiKey;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
-use security::{Acl, Operation, PatternType, Permission, Principal, ResourceType};
+use security::{Acl, AclFilter, Operation, PatternType, Permission, Principal, ResourceType};
 
 use super::every_api::is_served;
 use super::{assert_within_budget, start_with};
@@ -51,4 +51,20 @@ fn many_clients_get_their_own_copies_of_all_topics_within_the_budget() {
         }
     });
     assert_within_budget(&node, BUDGET_MIB, "Metadata");
+}
+
+#[test]
+fn a_listing_of_acls_beyond_an_eighth_of_the_budget_is_rejected_and_a_smaller_one_is_complete() {
+    let (node, _data) = start_with(64, 1, &AUTHORIZER);
+    let mut client = node.client();
+    let short: Vec<_> = (0..10_500).map(|user| may_describe(&format!("{user:020}"), "a")).collect();
+    let long: Vec<_> =
+        (0..8_500).map(|topic| may_describe("u", &format!("{topic:01000}"))).collect();
+    for acls in short.chunks(500).chain(long.chunks(500)) {
+        client.access().create_acls(acls).unwrap();
+    }
+    let error = client.access().acls(&AclFilter::default()).unwrap_err().to_string();
+    assert!(error.contains("exceeds 8388608 bytes"), "{error}");
+    let one_pattern = AclFilter { resource_name: Some("a".to_owned()), ..AclFilter::default() };
+    assert_eq!(client.access().acls(&one_pattern).unwrap(), short);
 }

@@ -149,6 +149,12 @@ impl Acls {
     /// The ACLs that `filter` selects, grouped by pattern.
     pub fn matching(&self, filter: &AclFilter) -> Vec<Acl> {
         let mut found = Vec::new();
+        self.visit_matching(filter, |acl| found.push(acl));
+        found
+    }
+
+    /// Like [`Acls::matching`], without holding all of them in memory.
+    pub fn visit_matching(&self, filter: &AclFilter, mut visit: impl FnMut(Acl)) {
         for (&(resource_type, pattern_type), patterns) in &self.patterns {
             if filter.resource_type.is_some_and(|wanted| wanted != resource_type)
                 || matches!(filter.pattern, PatternFilter::Exact(wanted) if wanted != pattern_type)
@@ -160,15 +166,17 @@ impl Acls {
                     Some(principal) => rules.of_principal(principal),
                     None => &rules.0,
                 };
-                found.extend(rules.iter().filter(|rule| rule.passes(filter)).map(|rule| Acl {
-                    resource_type,
-                    pattern_type,
-                    resource_name: name.to_string(),
-                    principal: rule.principal.clone(),
-                    host: rule.host.to_string(),
-                    operation: rule.operation,
-                    permission: rule.permission,
-                }));
+                for rule in rules.iter().filter(|rule| rule.passes(filter)) {
+                    visit(Acl {
+                        resource_type,
+                        pattern_type,
+                        resource_name: name.to_string(),
+                        principal: rule.principal.clone(),
+                        host: rule.host.to_string(),
+                        operation: rule.operation,
+                        permission: rule.permission,
+                    });
+                }
             };
             match (filter.resource_name.as_deref(), filter.pattern, pattern_type) {
                 (None, ..) => patterns.iter().for_each(collect),
@@ -181,7 +189,6 @@ impl Acls {
                 (Some(name), ..) => patterns.get_key_value(name).into_iter().for_each(&mut collect),
             }
         }
-        found
     }
 
     /// The rules of every pattern that applies to `resource`.

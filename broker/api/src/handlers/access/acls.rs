@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::create_acls_response::AclCreationResult;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -14,14 +15,17 @@ use protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse,
 };
-use protocol::{ErrorCode, StrBytes};
-use runtime::task::{collect_sliced, compute};
+use protocol::{ApiKey, ErrorCode, StrBytes};
+use runtime::task::collect_sliced;
 use security::{
-    Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, Principal, ResourceType,
-    SecurityImage, SecurityRecord,
+    Acl, AclFilter, Acls, Operation, PatternFilter, PatternType, Permission, Principal,
+    ResourceType, SecurityImage, SecurityRecord,
 };
+use server::{MemoryPermit, Reply};
 
+use super::listing::{Listing, list};
 use super::outcome::{ApiError, Outcome, fields, invalid, too_many, wire};
+use crate::codec;
 use crate::request_context::{
     Authorized, Cluster, CommitError, RequestContext, SECURITY_RECORDS_MAX,
 };
@@ -30,6 +34,8 @@ use crate::request_context::{
 const ACLS_MAX: usize = 200_000;
 /// Maximum filters without a resource name in one DeleteAcls request; each visits every pattern.
 const SCANS_MAX: usize = 100;
+/// A pattern with more ACLs is listed in several parts, because each part is built as structs.
+const ACLS_PER_RESULT_MAX: usize = 10_000;
 
 fn authorize(ctx: &RequestContext, operation: Operation) -> Outcome<Authorized<Cluster<'_>>> {
     let cluster = ctx.cluster(operation)?;
@@ -40,7 +46,11 @@ fn authorize(ctx: &RequestContext, operation: Operation) -> Outcome<Authorized<C
 }
 
 /// Handles a DescribeAcls request.
-pub async fn describe(ctx: RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub async fn describe(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    let request: DescribeAclsRequest = match codec::decode(&mut ctx, body, &mut permit).await {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
     let requested = DeleteAclsFilter::default()
         .with_resource_type_filter(request.resource_type_filter)
         .with_resource_name_filter(request.resource_name_filter)
@@ -50,36 +60,51 @@ pub async fn describe(ctx: RequestContext, request: DescribeAclsRequest) -> Desc
         .with_operation(request.operation)
         .with_permission_type(request.permission_type);
     let image = authorize(&ctx, Operation::Describe).map(|cluster| cluster.image());
-    compute(move || {
-        described(image.and_then(|it| Ok(it.security().acls().matching(&filter(&requested)?))))
-    })
-    .await
+    let listed = list(&ctx, ApiKey::DescribeAcls, move |listing| {
+        let image = image?;
+        write_matching(listing, image.security().acls(), &filter(&requested)?)
+    });
+    let (code, message) = match listed.await {
+        Ok(reply) => return reply,
+        failed => fields(&failed),
+    };
+    let failed = DescribeAclsResponse::default().with_error_code(code).with_error_message(message);
+    codec::respond::<DescribeAclsRequest>(&ctx, "", failed, |it| Some(&mut it.throttle_time_ms))
+        .await
 }
 
-fn described(found: Outcome<Vec<Acl>>) -> DescribeAclsResponse {
-    let (code, message) = fields(&found);
+fn write_matching(listing: &mut Listing, acls: &Acls, filter: &AclFilter) -> Outcome {
     let pattern = |acl: &Acl| (acl.resource_type, acl.pattern_type);
-    let found = found.unwrap_or_default();
-    let by_pattern =
-        found.chunk_by(|a, b| pattern(a) == pattern(b) && a.resource_name == b.resource_name);
-    let resources = by_pattern.map(|acls| {
-        let description = |acl: &Acl| {
-            AclDescription::default()
-                .with_principal(wire(acl.principal.as_str()))
-                .with_host(wire(&acl.host))
-                .with_operation(acl.operation.code())
-                .with_permission_type(acl.permission.code())
-        };
-        DescribeAclsResource::default()
-            .with_resource_type(acls[0].resource_type.code())
-            .with_resource_name(wire(&acls[0].resource_name))
-            .with_pattern_type(acls[0].pattern_type.code())
-            .with_acls(acls.iter().map(description).collect())
+    let (mut part, mut written): (Vec<Acl>, Outcome) = (Vec::new(), Ok(()));
+    acls.visit_matching(filter, |acl| {
+        let is_other =
+            |it: &Acl| pattern(it) != pattern(&acl) || it.resource_name != acl.resource_name;
+        if part.len() == ACLS_PER_RESULT_MAX || part.last().is_some_and(is_other) {
+            if written.is_ok() {
+                written = listing.push(&described(&part));
+            }
+            part.clear();
+        }
+        part.push(acl);
     });
-    DescribeAclsResponse::default()
-        .with_error_code(code)
-        .with_error_message(message.or(Some(StrBytes::default())))
-        .with_resources(resources.collect())
+    written?;
+    if part.is_empty() { Ok(()) } else { listing.push(&described(&part)) }
+}
+
+/// `acls` is not empty, and has one pattern.
+fn described(acls: &[Acl]) -> DescribeAclsResource {
+    let description = |acl: &Acl| {
+        AclDescription::default()
+            .with_principal(wire(acl.principal.as_str()))
+            .with_host(wire(&acl.host))
+            .with_operation(acl.operation.code())
+            .with_permission_type(acl.permission.code())
+    };
+    DescribeAclsResource::default()
+        .with_resource_type(acls[0].resource_type.code())
+        .with_resource_name(wire(&acls[0].resource_name))
+        .with_pattern_type(acls[0].pattern_type.code())
+        .with_acls(acls.iter().map(description).collect())
 }
 
 /// Handles a CreateAcls request. Creating an ACL that exists succeeds.
@@ -163,8 +188,13 @@ fn decide_deletions(
     let (mut deleted, mut matched) = (BTreeSet::new(), 0);
     let outcomes = filters.into_iter().map(|filter| {
         check_count(matched)?;
-        let found = image.acls().matching(&filter?);
-        matched += found.len();
+        let mut found = Vec::new();
+        image.acls().visit_matching(&filter?, |acl| {
+            matched += 1;
+            if matched <= SECURITY_RECORDS_MAX {
+                found.push(acl);
+            }
+        });
         check_count(matched)?;
         deleted.extend(found.iter().cloned());
         Ok(found)

@@ -9,4 +9,5 @@ pub mod roles;
 pub mod scram;
 pub mod tokens;
 
+mod listing;
 pub(super) mod outcome;

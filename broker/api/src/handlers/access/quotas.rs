@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use protocol::messages::alter_client_quotas_request::OpData;
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::{
@@ -12,11 +13,14 @@ use protocol::messages::{
     DescribeClientQuotasResponse, alter_client_quotas_response as altered,
     describe_client_quotas_response as described,
 };
-use protocol::{ErrorCode, StrBytes};
-use runtime::task::{compute, yield_if_slice_used};
+use protocol::{ApiKey, ErrorCode, StrBytes};
+use runtime::task::yield_if_slice_used;
 use security::{Operation, QuotaEntity, QuotaKind, SecurityImage, SecurityRecord};
+use server::{MemoryPermit, Reply};
 
+use super::listing::list;
 use super::outcome::{ApiError, Outcome, fields, invalid, too_many, wire};
+use crate::codec::{decode, respond};
 use crate::request_context::RequestContext;
 
 /// Maximum number of limits in a cluster.
@@ -30,18 +34,19 @@ const MATCH_ANY: i8 = 2;
 type Filter<'a> = BTreeMap<&'a str, Option<Option<&'a str>>>;
 
 /// Handles a DescribeClientQuotas request.
-pub async fn describe(
-    ctx: RequestContext,
-    request: DescribeClientQuotasRequest,
-) -> DescribeClientQuotasResponse {
+pub async fn describe(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    let request: DescribeClientQuotasRequest = match decode(&mut ctx, body, &mut permit).await {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
     let cluster = ctx.cluster(Operation::DescribeConfigs).map_err(ApiError::from);
     let image = cluster.map(|cluster| cluster.image());
-    let entries = compute(move || {
+    let listed = list(&ctx, ApiKey::DescribeClientQuotas, move |listing| {
         let image = image?;
         let filter = filter(&request.components)?;
         let quotas = image.security().quotas().iter();
         let entries = quotas.filter(|(entity, _)| matches(&filter, request.strict, entity));
-        let entries = entries.map(|(entity, limits)| {
+        for (entity, limits) in entries {
             let components = entity.components().map(|(kind, name)| {
                 let component = described::EntityData::default().with_entity_type(wire(kind));
                 component.with_entity_name(name.map(wire))
@@ -50,16 +55,20 @@ pub async fn describe(
                 described::ValueData::default().with_key(wire(kind.key())).with_value(limit.get())
             });
             let entry = described::EntryData::default().with_entity(components.collect());
-            entry.with_values(values.collect())
-        });
-        Ok(entries.collect())
+            listing.push(&entry.with_values(values.collect()))?;
+        }
+        Ok(())
     });
-    let entries: Outcome<Vec<_>> = entries.await;
-    let (code, message) = fields(&entries);
-    DescribeClientQuotasResponse::default()
+    let (code, message) = match listed.await {
+        Ok(reply) => return reply,
+        failed => fields(&failed),
+    };
+    let failed = DescribeClientQuotasResponse::default()
         .with_error_code(code)
-        .with_error_message(message.or(Some(StrBytes::default())))
-        .with_entries(entries.ok())
+        .with_error_message(message)
+        .with_entries(None);
+    respond::<DescribeClientQuotasRequest>(&ctx, "", failed, |it| Some(&mut it.throttle_time_ms))
+        .await
 }
 
 fn filter(components: &[ComponentData]) -> Outcome<Filter<'_>> {

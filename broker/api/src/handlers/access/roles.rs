@@ -16,13 +16,16 @@ use protocol::messages::incremental_alter_configs_response::AlterConfigsResource
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use security::{Operation, Principal, Roles, SecurityImage, SecurityRecord};
 
-use super::outcome::{Outcome, fields, invalid, too_many, wire};
+use super::listing::check_size;
+use super::outcome::{ApiError, Outcome, fields, invalid, too_many, wire};
 use crate::request_context::RequestContext;
 
 /// Maximum pairs of role and member in a cluster.
 const MEMBERSHIPS_MAX: usize = 200_000;
 /// Maximum roles of one member, each of which costs time in every access check.
 const ROLES_PER_MEMBER_MAX: usize = 100;
+/// The memory of one member in a response, without its name.
+const LISTED_MEMBER_BYTES: usize = 192;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -37,17 +40,22 @@ pub fn describe(
             .with_resource_name(wire(role))
     };
     let name: &str = &requested.resource_name;
+    let failed = |error: ApiError| {
+        let (code, message) = fields::<()>(&Err(error));
+        let failed = result(name).with_error_code(code).with_error_message(message);
+        DescribeConfigsResponse::default().with_results(vec![failed])
+    };
     let image = match ctx.cluster(Operation::Describe) {
         Ok(cluster) => cluster.image(),
-        Err(denied) => {
-            let (code, message) = fields::<()>(&Err(denied.into()));
-            let denied = result(name).with_error_code(code).with_error_message(message);
-            return DescribeConfigsResponse::default().with_results(vec![denied]);
-        }
+        Err(denied) => return failed(denied.into()),
     };
-    let mut roles: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    let (mut roles, mut bytes) = (BTreeMap::<&str, Vec<_>>::new(), 0);
     for (role, member) in image.security().roles().iter() {
         if name.is_empty() || role.name() == name {
+            bytes += LISTED_MEMBER_BYTES + member.as_str().len();
+            if let Err(error) = check_size(bytes, ctx.memory().listing_bytes_max()) {
+                return failed(error);
+            }
             let entry = DescribeConfigsResourceResult::default().with_name(wire(member.as_str()));
             roles.entry(role.name()).or_default().push(entry);
         }

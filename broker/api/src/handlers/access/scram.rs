@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -15,49 +16,66 @@ use protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use protocol::{ErrorCode, StrBytes};
+use protocol::{ApiKey, ErrorCode, StrBytes};
 use runtime::task::compute;
 use security::{
     NAME_BYTES_MAX, Operation, ScramCredential, ScramMechanism, SecurityImage, SecurityRecord,
 };
+use server::{MemoryPermit, Reply};
 
+use super::listing::list;
 use super::outcome::{ApiError, Outcome, fields, too_many, wire};
+use crate::codec::{decode, respond};
 use crate::request_context::{CommitError, RequestContext, SECURITY_RECORDS_MAX};
 
 /// Maximum number of users with SCRAM credentials in a cluster.
 const USERS_MAX: usize = 100_000;
 
 /// Handles a DescribeUserScramCredentials request. No users means all users.
-pub async fn describe(
-    ctx: RequestContext,
-    request: DescribeUserScramCredentialsRequest,
-) -> DescribeUserScramCredentialsResponse {
-    let requested = request.users.unwrap_or_default();
-    let response = DescribeUserScramCredentialsResponse::default();
-    let image = match ctx.cluster(Operation::Describe) {
-        Ok(cluster) => cluster.image(),
-        Err(denied) => {
-            let denied = Err(denied.into());
-            let (code, message) = fields(&denied);
-            let results = requested.iter().map(|_| described("", denied.clone()));
-            let response = response.with_error_code(code).with_error_message(message);
-            return response.with_results(results.collect());
-        }
+pub async fn describe(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    type Request = DescribeUserScramCredentialsRequest;
+    let requested = match decode::<Request>(&mut ctx, body, &mut permit).await {
+        Ok(request) => request.users.unwrap_or_default(),
+        Err(reply) => return reply,
     };
-    let results = compute(move || describe_users(image.security(), &requested)).await;
-    response.with_results(results)
+    let response = match ctx.cluster(Operation::Describe).map(|cluster| cluster.image()) {
+        Ok(image) if requested.is_empty() => {
+            let listed = list(&ctx, ApiKey::DescribeUserScramCredentials, move |listing| {
+                for user in image.security().scram_users() {
+                    listing.push(&described(user, credentials(image.security(), user)))?;
+                }
+                Ok(())
+            });
+            match listed.await {
+                Ok(reply) => return reply,
+                Err(error) => failed(error, &[]),
+            }
+        }
+        Ok(image) => {
+            let results = compute(move || describe_users(image.security(), &requested)).await;
+            DescribeUserScramCredentialsResponse::default().with_results(results)
+        }
+        Err(denied) => failed(denied.into(), &requested),
+    };
+    respond::<Request>(&ctx, "", response, |it| Some(&mut it.throttle_time_ms)).await
 }
 
-/// Describes the requested users, or all if there are none.
+fn failed(error: ApiError, requested: &[UserName]) -> DescribeUserScramCredentialsResponse {
+    let failed = Err(error);
+    let (code, message) = fields(&failed);
+    let results = requested.iter().map(|_| described("", failed.clone()));
+    DescribeUserScramCredentialsResponse::default()
+        .with_error_code(code)
+        .with_error_message(message)
+        .with_results(results.collect())
+}
+
 fn describe_users(
     image: &SecurityImage,
     requested: &[UserName],
 ) -> Vec<DescribeUserScramCredentialsResult> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     requested.iter().for_each(|user| *times.entry(&user.name).or_default() += 1);
-    if requested.is_empty() {
-        times.extend(image.scram_users().map(|user| (user, 1)));
-    }
     let results = times.into_iter().map(|(user, times)| match times {
         1 => described(user, credentials(image, user)),
         _ => {

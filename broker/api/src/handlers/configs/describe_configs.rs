@@ -7,13 +7,13 @@ use bytes::Bytes;
 use config::{ConfigEntry, ConfigSource, GroupOverrides};
 use context::{LogLevels, MemoryShare};
 use metadata::{ConfigResource, Image};
-use protocol::describe_configs_response::ResultsWriter;
+use protocol::listing_response::ResultsWriter;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use protocol::{EncodeError, ErrorCode, StrBytes};
+use protocol::{ApiKey, EncodeError, ErrorCode, StrBytes};
 use runtime::task::yield_if_slice_used;
 use security::Roles;
 use server::{MemoryPermit, Reply};
@@ -101,7 +101,8 @@ async fn write_results(
             ),
         }
     }
-    let (mut writer, mut rejections) = (ResultsWriter::new(ctx.version()), Rejections::of(ctx));
+    let mut writer = ResultsWriter::new(ApiKey::DescribeConfigs, ctx.version());
+    let mut rejections = Rejections::of(ctx);
     let mut counted = ctx.memory().reserve(MemoryShare::Listings, 0);
     let mut write = |result: DescribeConfigsResult| -> Result<usize, EncodeError> {
         writer.push(&result)?;
