@@ -123,6 +123,11 @@ impl MemoryBudget {
         (self.per_shard_bytes() / 8).clamp(8 * MIB, 256 * MIB)
     }
 
+    /// The memory of the cluster's delegation tokens, of which each node holds one copy.
+    pub fn tokens_bytes_max(&self) -> usize {
+        (self.bytes(MemoryShare::ClientState) / 2).max(4 * MIB)
+    }
+
     /// The bytes that a shard's client connections may hold before their login.
     pub fn login_bytes_max(&self) -> usize {
         (self.shard_bytes(MemoryShare::Connections) / 2).max(2 * MIB)

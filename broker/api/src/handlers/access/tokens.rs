@@ -28,6 +28,11 @@ use crate::request_context::{Authorized, RequestContext, TokenStore};
 /// Maximum tokens in a cluster, and of one requester. Every authenticated user can create them.
 const TOKENS_MAX: usize = 50_000;
 const REQUESTER_TOKENS_MAX: usize = 5_000;
+/// One requester may fill this fraction of the memory for tokens.
+const REQUESTER_BYTES_DIVISOR: usize = 10;
+/// The memory of a token without its principals, and of a principal without its name.
+const TOKEN_BYTES: usize = 1024;
+const PRINCIPAL_BYTES: usize = 64;
 /// Maximum total length of a token's renewers.
 const RENEWERS_BYTES_MAX: usize = 2048;
 /// Maximum total length of the roles that are stored with a token.
@@ -108,17 +113,32 @@ async fn issue(
     token.expiry_ms = token.expiry_ms_max.min(now_ms.saturating_add(config.token_renewal_ms));
     let mut records = vec![SecurityRecord::SetToken(Box::new(token.clone()))];
     records.extend(roles_record(ctx, &token));
-    let requester = requester.clone();
-    let created = store.change(move |tokens| {
-        let own = tokens.iter().filter(|it| it.requester == requester).count();
-        match tokens.iter().len() < TOKENS_MAX && own < REQUESTER_TOKENS_MAX {
-            true => (records, Ok(())),
-            false => (Vec::new(), Err(ErrorCode::PolicyViolation)),
-        }
+    let (new, bytes_max) = (token.clone(), ctx.memory().tokens_bytes_max());
+    let created = store.change(move |tokens| match has_room(tokens, &new, bytes_max) {
+        true => (records, Ok(())),
+        false => (Vec::new(), Err(ErrorCode::PolicyViolation)),
     });
     created.await.map_err(|error| error.code())??;
     let secret = token.secret(key);
     Ok((token, secret))
+}
+
+/// Whether `tokens` and `new` are within the limits on their number and their memory.
+fn has_room(tokens: &Tokens, new: &DelegationToken, bytes_max: usize) -> bool {
+    let (mut total_bytes, mut own_bytes, mut own) = (0, 0, 0);
+    for token in tokens.iter().chain([new]) {
+        let principals = token.principals().chain(tokens.roles(&token.id).unwrap_or_default());
+        let principals: usize = principals.map(|it| PRINCIPAL_BYTES + it.as_str().len()).sum();
+        total_bytes += TOKEN_BYTES + principals;
+        if token.requester == new.requester {
+            own_bytes += TOKEN_BYTES + principals;
+            own += 1;
+        }
+    }
+    tokens.iter().len() < TOKENS_MAX
+        && own <= REQUESTER_TOKENS_MAX
+        && total_bytes <= bytes_max
+        && own_bytes <= bytes_max / REQUESTER_BYTES_DIVISOR
 }
 
 /// The record of the owner's claimed roles, if they are known and can be stored. Without it, the
@@ -259,5 +279,24 @@ mod tests {
         assert_eq!(decide(&secret, "owner", 200, 101), Err(ErrorCode::DelegationTokenExpired));
         assert_eq!(decide(&secret, "other", -1, 0), Err(ErrorCode::DelegationTokenOwnerMismatch));
         assert_eq!(decide(b"guess", "owner", 1, 0), Err(ErrorCode::DelegationTokenNotFound));
+    }
+
+    #[test]
+    fn tokens_with_many_renewers_fill_a_tenth_of_the_memory_for_each_requester() {
+        let mut token = DelegationToken::new([7; 16], b"key", Principal::user("owner"), 0);
+        token.renewers = vec![Principal::user(""); 400];
+        let (mut image, mut created) = (SecurityImage::default(), [0; 12]);
+        for (user, attempt) in (0..12).flat_map(|user| (0..9).map(move |it| (user, it))) {
+            token.id = format!("{user}-{attempt}");
+            token.requester = Principal::user(&user.to_string());
+            if has_room(image.tokens(), &token, 1 << 20) {
+                image.apply(&SecurityRecord::SetToken(Box::new(token.clone())));
+                created[user] += 1;
+            }
+        }
+        assert_eq!((created[0], created[11]), (3, 3));
+        token.requester = Principal::user("another");
+        assert!(!has_room(image.tokens(), &token, 1 << 20));
+        assert!(has_room(image.tokens(), &token, 2 << 20));
     }
 }
