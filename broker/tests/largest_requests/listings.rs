@@ -102,7 +102,7 @@ fn unread_listings_do_not_delay_the_metadata_of_a_topic() {
     create(&node, topic, 1, &[]);
     let api_key = ApiKey::DescribeConfigs as i16;
     let header = RequestHeader { api_key, api_version: 4, correlation_id: 0, client_id: None };
-    let request = describe(TOPIC, topic, 3_000).with_include_documentation(true);
+    let request = describe(TOPIC, topic, 6_000).with_include_documentation(true);
     let frame = protocol::encode_request(&header, &request).unwrap();
     // Two responses of 8 MiB exceed one and a half times the share.
     let unread = [(); 2].map(|()| {
