@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::Limits;
 
 /// Bodies up to this size are bounded by the number of connections, and never wait.
-const SMALL_BYTES_MAX: usize = 16 << 10;
+pub(crate) const SMALL_BYTES_MAX: usize = 16 << 10;
 /// While others need its memory, a client has this long, plus a second for each MiB that it has
 /// sent, or that its response has.
 const CONTENDED_TIME_MIN: Duration = Duration::from_secs(1);

@@ -23,7 +23,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::Limits;
-use crate::bodies::{Bodies, BodyError, ConnectionTask};
+use crate::bodies::{Bodies, BodyError, ConnectionTask, SMALL_BYTES_MAX};
 use crate::presence::watching;
 use crate::socket::Socket;
 
@@ -64,8 +64,19 @@ pub trait Handler: Send + 'static {
     }
 }
 
-/// When a connection was accepted or its last request head arrived.
-pub(crate) type LastActive = Rc<Cell<Instant>>;
+/// What decides the deadline of a connection, and whether it makes room for a new one.
+pub(crate) struct Activity {
+    /// When it was accepted or its last request head arrived.
+    pub(crate) since: Cell<Instant>,
+    /// False once its last request has a response that fits into the socket's buffer.
+    pub(crate) awaits_response: Cell<bool>,
+}
+
+impl Activity {
+    pub(crate) fn new() -> Activity {
+        Activity { since: Cell::new(Instant::now()), awaits_response: Cell::new(true) }
+    }
+}
 
 /// What serves the requests of one connection.
 pub(crate) struct Responder<H> {
@@ -79,7 +90,7 @@ pub(crate) async fn run(
     stream: TcpStream,
     responder: &Responder<impl Handler>,
     limits: Limits,
-    last_active: LastActive,
+    activity: &Activity,
 ) {
     let Ok(mut address) = stream.peer_addr() else { return };
     address.set_ip(address.ip().to_canonical());
@@ -88,14 +99,14 @@ pub(crate) async fn run(
     let stream = socket.clone();
     let mut peer = Peer { address, certificate: None };
     let Some(config) = responder.handler.tls() else {
-        return serve_requests(stream, &socket, peer, responder, limits, last_active).await;
+        return serve_requests(stream, &socket, peer, responder, limits, activity).await;
     };
-    let deadline = last_active.get() + limits.connection_timeout;
+    let deadline = activity.since.get() + limits.connection_timeout;
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             peer.certificate = (!chain.is_empty()).then(|| Arc::from(chain));
-            serve_requests(stream, &socket, peer, responder, limits, last_active).await;
+            serve_requests(stream, &socket, peer, responder, limits, activity).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
         Err(_) => {}
@@ -108,27 +119,32 @@ async fn serve_requests(
     peer: Peer,
     responder: &Responder<impl Handler>,
     limits: Limits,
-    last_active: LastActive,
+    activity: &Activity,
 ) {
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
-        last_active.set(Instant::now());
+        activity.since.set(Instant::now());
+        activity.awaits_response.set(true);
         let response = watching(socket, move |presence| {
             request.extensions_mut().insert(presence);
             respond(request, responder, limits)
         });
-        async move { Ok::<_, Infallible>(response.await.map(Full::new)) }
+        async move {
+            let response: Response = response.await;
+            activity.awaits_response.set(response.body().len() > SMALL_BYTES_MAX);
+            Ok::<_, Infallible>(response.map(Full::new))
+        }
     });
     let mut builder = http1::Builder::new();
     // Some probes shut down their sending side as soon as the request is out.
     builder.half_close(true).max_buf_size(limits.head_bytes_max).header_read_timeout(None);
     let mut connection = builder.serve_connection(TokioIo::new(stream), service);
     loop {
-        let since = last_active.get();
+        let since = activity.since.get();
         match timeout_at(since + limits.connection_timeout, &mut connection).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => return tracing::debug!(%error, "HTTP connection failed"),
-            Err(_) if last_active.get() == since => return,
+            Err(_) if activity.since.get() == since => return,
             Err(_) => {}
         }
     }

@@ -1,20 +1,23 @@
 //! The side thread and its accept loop.
 
-use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::bodies::{Bodies, ConnectionTask};
-use crate::connection::{self, LastActive, Responder};
+use crate::connection::{self, Activity, Responder};
 use crate::{Handler, Limits, workers};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// How often a new connection that waits checks for room.
+const ROOM_INTERVAL: Duration = Duration::from_millis(5);
+
+type Open = Vec<(Rc<Activity>, JoinHandle<()>)>;
 
 /// Serves `listener` on a new thread until the process exits.
 ///
@@ -41,7 +44,7 @@ pub fn serve(
 async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Handler) {
     workers::set_limit(limits.workers_max);
     let (handler, bodies) = (Rc::new(handler), Rc::new(Bodies::new(&limits)));
-    let mut open: Vec<(LastActive, JoinHandle<()>)> = Vec::new();
+    let mut open = Open::new();
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -51,22 +54,36 @@ async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Ha
                 continue;
             }
         };
-        open.retain(|(_, task)| !task.is_finished());
-        if open.len() >= limits.connections_max
-            && let Some(idlest) = (0..open.len()).min_by_key(|at| open[*at].0.get())
-        {
-            open.remove(idlest).1.abort();
+        while !make_room(&mut open, &limits) {
+            sleep(ROOM_INTERVAL).await;
         }
-        let last_active = Rc::new(Cell::new(Instant::now()));
-        let (handler, active) = (handler.clone(), last_active.clone());
+        let activity = Rc::new(Activity::new());
+        let (handler, active) = (handler.clone(), activity.clone());
         let own_task = ConnectionTask::default();
         let responder = Responder { handler, bodies: bodies.clone(), task: own_task.clone() };
         let task =
-            spawn_local(async move { connection::run(stream, &responder, limits, active).await });
+            spawn_local(async move { connection::run(stream, &responder, limits, &active).await });
         own_task.get_or_init(|| task.abort_handle());
-        open.push((last_active, task));
+        open.push((activity, task));
         // Requests that queued up while the process was paused are served before further accepts
         // can evict their connections.
         yield_now().await;
     }
+}
+
+/// Closes a connection if there is no room for another, an idle one by preference. Returns false if
+/// all are too new for that: clients that connect together would otherwise close each other.
+fn make_room(open: &mut Open, limits: &Limits) -> bool {
+    open.retain(|(_, task)| !task.is_finished());
+    let rank = |at: &usize| (open[*at].0.awaits_response.get(), open[*at].0.since.get());
+    if open.len() >= limits.connections_max
+        && let Some(idlest) = (0..open.len()).min_by_key(rank)
+    {
+        let (awaits_response, since) = rank(&idlest);
+        if awaits_response && since.elapsed() < limits.eviction_delay {
+            return false;
+        }
+        open.remove(idlest).1.abort();
+    }
+    true
 }

@@ -74,6 +74,19 @@ fn idle_connections_make_room_for_a_new_one() {
 }
 
 #[test]
+fn a_new_connection_waits_for_requests_in_progress_and_then_replaces_an_idle_one() {
+    let eviction_delay = Duration::from_secs(3600);
+    let address = start(Limits { connections_max: 2, eviction_delay, ..Limits::default() });
+    let (mut oldest, mut newer) = (send(address, "GET /"), send(address, "GET /"));
+    let waiting = send(address, "GET /waiting HTTP/1.0\r\n\r\n");
+    newer.write_all(b"newer HTTP/1.1\r\nHost: h\r\n\r\n").unwrap();
+    assert!(until_closed(newer).ends_with("/newer 0"));
+    assert!(until_closed(waiting).ends_with("/waiting 0"));
+    oldest.write_all(b"oldest HTTP/1.0\r\n\r\n").unwrap();
+    assert!(until_closed(oldest).ends_with("/oldest 0"));
+}
+
+#[test]
 fn a_request_that_never_completes_is_closed() {
     let address =
         start(Limits { connection_timeout: Duration::from_millis(20), ..Limits::default() });

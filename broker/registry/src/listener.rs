@@ -29,6 +29,7 @@ impl Registry {
         let admission = Admission::new(self.0.broker.node().memory.total_bytes(), WORKERS_MAX);
         let limits = Limits {
             connections_max: 256,
+            eviction_delay: Duration::from_secs(2),
             // The largest schema, as a JSON string.
             body_bytes_max: 2 << 20,
             connection_timeout: Duration::from_secs(60),
