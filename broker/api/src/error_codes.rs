@@ -58,7 +58,7 @@ impl KafkaCode for CommitError {
             CommitError::Controller(error) => error.code(),
             CommitError::Throttled => ErrorCode::ThrottlingQuotaExceeded,
             CommitError::FormatVersion => ErrorCode::UnsupportedVersion,
-            CommitError::TooLarge => ErrorCode::PolicyViolation,
+            CommitError::TooLarge | CommitError::AccessStateFull => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -75,6 +75,9 @@ impl fmt::Display for SecurityRecord {
     }
 }
 
+/// The memory of an ACL, role membership, SCRAM credential or quota value, without its names.
+const ENTRY_BYTES: usize = 512;
+
 /// A user's credentials, in the order of [`ScramMechanism::ALL`]; at least one is set.
 type Credentials = [Option<ScramCredential>; 2];
 
@@ -87,6 +90,7 @@ pub struct SecurityImage {
     had_scram_credentials: bool,
     tokens: Tokens,
     quotas: Quotas,
+    bytes: usize,
 }
 
 impl SecurityImage {
@@ -142,8 +146,49 @@ impl SecurityImage {
         self.tokens.get(token_id)?.login(mechanism, secret_key, now_ms)
     }
 
+    /// The estimated memory of everything but the tokens, which have a limit of their own.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How [`SecurityImage::bytes`] changes if `record` is applied.
+    pub fn growth(&self, record: &SecurityRecord) -> isize {
+        let entry = |name_bytes: usize| (ENTRY_BYTES + name_bytes) as isize;
+        let change = |was_stored: bool, is_stored: bool, name_bytes: usize| {
+            (isize::from(is_stored) - isize::from(was_stored)) * entry(name_bytes)
+        };
+        let of_acl = |acl: &Acl, is_stored: bool| {
+            let names = acl.resource_name.len() + acl.principal.as_str().len() + acl.host.len();
+            change(self.acls.contains(acl), is_stored, names)
+        };
+        let of_member = |role: &Principal, member: &Principal, is_stored: bool| {
+            let names = role.as_str().len() + member.as_str().len();
+            change(self.roles.of(member).contains(role), is_stored, names)
+        };
+        match record {
+            SecurityRecord::CreateAcl(acl) => of_acl(acl, true),
+            SecurityRecord::DeleteAcl(acl) => of_acl(acl, false),
+            SecurityRecord::AddRoleMember { role, member } => of_member(role, member, true),
+            SecurityRecord::RemoveRoleMember { role, member } => of_member(role, member, false),
+            SecurityRecord::SetScramCredential { user, mechanism, credential } => {
+                let bytes = |it: &ScramCredential| entry(user.len() + it.salt.len());
+                let before = self.scram_credential(user, *mechanism);
+                credential.as_ref().map_or(0, bytes) - before.map_or(0, bytes)
+            }
+            SecurityRecord::SetQuota { entity, kind, value } => {
+                let names = entity.components().filter_map(|(_, name)| name).map(str::len).sum();
+                change(self.quotas.get(entity, *kind).is_some(), value.is_some(), names)
+            }
+            SecurityRecord::SetToken(_)
+            | SecurityRecord::SetTokenRoles { .. }
+            | SecurityRecord::RemoveToken { .. }
+            | SecurityRecord::HadScramCredentials => 0,
+        }
+    }
+
     /// Applies one committed record.
     pub fn apply(&mut self, record: &SecurityRecord) {
+        self.bytes = self.bytes.saturating_add_signed(self.growth(record));
         match record {
             SecurityRecord::CreateAcl(acl) => self.acls.insert(acl),
             SecurityRecord::DeleteAcl(acl) => self.acls.remove(acl),
@@ -170,8 +215,15 @@ impl SecurityImage {
     /// The records that recreate this state; none for the initial state.
     pub fn to_records(&self) -> Vec<SecurityRecord> {
         // Without `..`, so that a new field cannot be left out of the snapshot.
-        let SecurityImage { acls, roles, scram_users, had_scram_credentials, tokens, quotas } =
-            self;
+        let SecurityImage {
+            acls,
+            roles,
+            scram_users,
+            had_scram_credentials,
+            tokens,
+            quotas,
+            bytes: _,
+        } = self;
         let acls = acls.matching(&AclFilter::default());
         let mut records: Vec<_> = acls.into_iter().map(SecurityRecord::CreateAcl).collect();
         records.extend(roles.iter().map(|(role, member)| SecurityRecord::AddRoleMember {

@@ -79,3 +79,29 @@ fn a_snapshot_recreates_the_image_and_remembers_deleted_credentials() {
     let restored = replay(&image.to_records());
     assert!(restored.had_scram_credentials() && restored.scram_users().len() == 0);
 }
+
+#[test]
+fn each_entry_counts_once_with_its_names_until_it_is_removed() {
+    let records: Vec<_> = golden().into_iter().map(|(record, _)| record).collect();
+    let mut image = replay(records.iter().chain(&records));
+    assert_eq!(image.bytes(), 4 * 512 + 8 + 12 + 2 + 1);
+    assert_eq!(replay(&image.to_records()).bytes(), image.bytes());
+    let SecurityRecord::SetQuota { entity, kind, .. } =
+        set("user=u client-id", "consumer_byte_rate", 2.0)
+    else {
+        panic!("not a quota");
+    };
+    for removal in [
+        SecurityRecord::DeleteAcl(acl("Allow User:a * Write Prefixed t")),
+        SecurityRecord::RemoveRoleMember {
+            role: Principal::role("r"),
+            member: Principal::user("a"),
+        },
+        credential(None),
+        SecurityRecord::SetQuota { entity, kind, value: None },
+    ] {
+        assert!(image.growth(&removal) < -512, "{removal}");
+        image.apply(&removal);
+    }
+    assert_eq!(image.bytes(), 0);
+}

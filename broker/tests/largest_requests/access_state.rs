@@ -7,6 +7,7 @@ use security::{Acl, AclFilter, Operation, PatternType, Permission, Principal, Re
 
 use super::every_api::is_served;
 use super::{assert_within_budget, start_with};
+use crate::node::Node;
 use crate::node::requests::name;
 
 const AUTHORIZER: [&str; 2] = [
@@ -54,8 +55,8 @@ fn many_clients_get_their_own_copies_of_all_topics_within_the_budget() {
 }
 
 #[test]
-fn a_listing_of_acls_beyond_an_eighth_of_the_budget_is_rejected_and_a_smaller_one_is_complete() {
-    let (node, _data) = start_with(64, 1, &AUTHORIZER);
+fn acls_and_their_listings_are_limited_to_an_eighth_of_the_budget() {
+    let (node, data) = start_with(160, 1, &AUTHORIZER);
     let mut client = node.client();
     let short: Vec<_> = (0..10_500).map(|user| may_describe(&format!("{user:020}"), "a")).collect();
     let long: Vec<_> =
@@ -63,6 +64,18 @@ fn a_listing_of_acls_beyond_an_eighth_of_the_budget_is_rejected_and_a_smaller_on
     for acls in short.chunks(500).chain(long.chunks(500)) {
         client.access().create_acls(acls).unwrap();
     }
+    let more: Vec<_> =
+        long[..2_000].iter().map(|it| may_describe("v", &it.resource_name)).collect();
+    let error = client.access().create_acls(&more).unwrap_err().to_string();
+    assert!(error.contains("have used up their memory"), "{error}");
+    assert!(node.stop().success());
+
+    let node = Node::start(
+        data.path(),
+        1,
+        &["millrace.memory.bytes=67108864", AUTHORIZER[0], AUTHORIZER[1]],
+    );
+    let mut client = node.client();
     let error = client.access().acls(&AclFilter::default()).unwrap_err().to_string();
     assert!(error.contains("exceeds 8388608 bytes"), "{error}");
     let one_pattern = AclFilter { resource_name: Some("a".to_owned()), ..AclFilter::default() };

@@ -35,6 +35,12 @@ pub enum CommitError {
     /// It has too many records.
     #[error("One request may make at most {SECURITY_RECORDS_MAX} changes.")]
     TooLarge,
+    /// It would take the state of access control beyond its part of the memory budget.
+    #[error(
+        "ACLs, roles, SCRAM users and quotas have used up their memory; delete some, or raise \
+         millrace.memory.bytes."
+    )]
+    AccessStateFull,
 }
 
 impl RequestContext {
@@ -74,14 +80,20 @@ impl RequestContext {
         &self,
         decide: impl FnOnce(&SecurityImage) -> (Vec<SecurityRecord>, T) + Send + 'static,
     ) -> Result<T, CommitError> {
-        let change = |image: &Image| {
-            let (records, response) = decide(image.security());
+        let bytes_max = self.memory().access_state_bytes_max();
+        let change = move |image: &Image| {
+            let security = image.security();
+            let (records, response) = decide(security);
+            let growth: isize = records.iter().map(|record| security.growth(record)).sum();
             let rejected = |error| Change { records: Vec::new(), response: Err(error) };
             match records.len() {
                 1.. if image.format_version() < FormatVersion::V3 => {
                     rejected(CommitError::FormatVersion)
                 }
                 count if count > SECURITY_RECORDS_MAX => rejected(CommitError::TooLarge),
+                _ if growth > 0 && security.bytes().saturating_add_signed(growth) > bytes_max => {
+                    rejected(CommitError::AccessStateFull)
+                }
                 _ => {
                     let records = records.into_iter().map(MetadataRecord::Security).collect();
                     Change { records, response: Ok(response) }

@@ -123,6 +123,11 @@ impl MemoryBudget {
         (self.per_shard_bytes() / 8).clamp(8 * MIB, 256 * MIB)
     }
 
+    /// The memory of the cluster's ACLs, roles, SCRAM credentials and quotas.
+    pub fn access_state_bytes_max(&self) -> usize {
+        (self.total_bytes() / 8).max(8 * MIB)
+    }
+
     /// The memory of the cluster's delegation tokens, of which each node holds one copy.
     pub fn tokens_bytes_max(&self) -> usize {
         (self.bytes(MemoryShare::ClientState) / 2).max(4 * MIB)
