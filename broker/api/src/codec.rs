@@ -103,21 +103,28 @@ pub async fn decode<R: ApiRequest + Send + 'static>(
         permit.grow(received.min(bytes_max) * (DECODED_RATIO_MAX - 1));
     }
     let elements_max = ctx.memory().request_elements_max();
-    let decode = move || -> Result<(usize, usize, R), String> {
+    let decode = move || -> Result<(usize, usize, usize, R), String> {
         let checked = guard::check_within(R::API as i16, version, body, elements_max);
-        let guard::Checked { body, elements } = checked.map_err(|e| e.to_string())?;
+        let guard::Checked { body, elements, reserved_bytes } =
+            checked.map_err(|e| e.to_string())?;
         if body.len() > bytes_max {
             let bytes = body.len();
             return Err(format!("it has {bytes} bytes; millrace.memory.bytes allows {bytes_max}"));
         }
-        Ok((body.len(), elements, R::decode_body(body, version).map_err(|e| e.to_string())?))
+        let kept = body.len();
+        let request = R::decode_body(body, version).map_err(|e| e.to_string())?;
+        Ok((kept, elements, reserved_bytes, request))
     };
     let decoded = if received > INLINE_BYTES_MAX { compute(decode).await } else { decode() };
-    let (kept, elements, request) =
+    let (kept, elements, reserved_bytes, request) =
         decoded.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
     if kept < received {
         ctx.header.detach();
         permit.shrink(if kept > INLINE_BYTES_MAX { kept * DECODED_RATIO_MAX } else { kept });
+    }
+    let usual_bytes = kept * DECODED_RATIO_MAX + guard::RESERVED_BASE_MAX;
+    if reserved_bytes > usual_bytes {
+        permit.grow(reserved_bytes - usual_bytes);
     }
     ctx.reserve_results(elements, kept, permit).await;
     Ok(request)

@@ -250,6 +250,7 @@ fn a_quota_caps_a_share_fetch_and_leaves_nothing_for_new_connections() {
         assert_eq!(produce(&mut node.connect(), "t", 0..1, &records), [0]);
     }
     let mut second = Consumer::new(node.connect(), "b");
+    second.request.max_wait_ms = 20_000;
     let entity = QuotaEntity::from_components([("user", Some("ANONYMOUS"))]).unwrap();
     let quota = [("consumer_byte_rate", Some(1.0))];
     node.client().access().alter_quotas(&entity, &quota).unwrap();
@@ -261,6 +262,7 @@ fn a_quota_caps_a_share_fetch_and_leaves_nothing_for_new_connections() {
     };
     assert_eq!(bytes_and_throttle(second.call()), (records.len(), true));
     let mut third = Consumer::new(node.connect(), "c");
+    third.request.max_wait_ms = 1_000;
     assert_eq!(bytes_and_throttle(third.call()), (0, true));
     assert_eq!(first.acknowledge(&[(0, 19, ACCEPT)]), ErrorCode::None);
 }

@@ -305,7 +305,7 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
 fn bounded(api: ApiKey, version: i16, body: &[u8]) -> Result<(), TestCaseError> {
     let shared = Bytes::copy_from_slice(body);
     let ((), bytes) = peak(|| decode_any(api, version, shared));
-    let limit = body.len() * guard::RESERVED_PER_BYTE_MAX + guard::RESERVED_BASE_MAX;
+    let limit = body.len() * guard::reserved_per_byte_max(api as i16) + guard::RESERVED_BASE_MAX;
     prop_assert!(bytes <= limit, "{api:?} {version}: {bytes} bytes for {}", body.len());
     Ok(())
 }

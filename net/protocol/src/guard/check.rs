@@ -3,12 +3,14 @@
 use bytes::Bytes;
 
 use super::schema::Schema;
-use super::walker::Walker;
+use super::walker::{Limits, Walker};
 use crate::ApiKey;
 use crate::wire::WireError;
 
-/// Bytes that decoding may allocate per byte of the body.
+/// Bytes that decoding may allocate per byte of the body, for most APIs.
 pub const RESERVED_PER_BYTE_MAX: usize = 8;
+/// A resource of DescribeConfigs takes 88 bytes in memory, and five on the wire if its name is short.
+const RESERVED_PER_BYTE_OF_CONFIGS_MAX: usize = 18;
 /// Bytes that decoding may allocate in addition, regardless of the body's size.
 pub const RESERVED_BASE_MAX: usize = 64 * 1024;
 /// Maximum total number of array elements in a body. A response has more bytes per element than its
@@ -35,6 +37,14 @@ pub enum GuardError {
     TooManyElements { max: usize },
 }
 
+/// Bytes that decoding may allocate per byte of a body of this API.
+pub fn reserved_per_byte_max(api_key: i16) -> usize {
+    match ApiKey::try_from(api_key) {
+        Ok(ApiKey::DescribeConfigs) => RESERVED_PER_BYTE_OF_CONFIGS_MAX,
+        _ => RESERVED_PER_BYTE_MAX,
+    }
+}
+
 /// Returns the body if it is safe to decode, unchanged or in canonical form, without trailing
 /// bytes.
 ///
@@ -50,6 +60,8 @@ pub struct Checked {
     pub body: Bytes,
     /// The total number of its array elements.
     pub elements: usize,
+    /// The most memory that decoding it allocates.
+    pub reserved_bytes: usize,
 }
 
 /// Like [`check`], with a limit on array elements that may be lower than the guard's own.
@@ -65,13 +77,14 @@ pub fn check_within(
         Ok(ApiKey::DescribeGroups | ApiKey::DeleteGroups) => GROUPS_MAX,
         _ => ELEMENTS_MAX,
     });
-    let outcome = Walker::new(&body, elements_max).walk(schema)?;
+    let limits = Limits { elements_max, reserved_per_byte_max: reserved_per_byte_max(api_key) };
+    let outcome = Walker::new(&body, limits).walk(schema)?;
     let body = if !outcome.canonical {
-        Walker::rewriting(&body, elements_max).walk(schema)?.rewritten.into()
+        Walker::rewriting(&body, limits).walk(schema)?.rewritten.into()
     } else if body.len() - outcome.bytes > IGNORED_BYTES_KEPT {
         Bytes::copy_from_slice(&body[..outcome.bytes])
     } else {
         body.slice(..outcome.bytes)
     };
-    Ok(Checked { body, elements: outcome.elements })
+    Ok(Checked { body, elements: outcome.elements, reserved_bytes: outcome.reserved })
 }

@@ -21,7 +21,7 @@ mod walker;
 
 pub use check::{
     Checked, ELEMENTS_MAX, GROUPS_MAX, GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX, check,
-    check_within,
+    check_within, reserved_per_byte_max,
 };
 pub use responses::{check_response, response_versions};
 pub use schema::request_schema;

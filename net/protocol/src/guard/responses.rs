@@ -6,8 +6,9 @@
 use bytes::Bytes;
 
 use super::GuardError;
+use super::RESERVED_PER_BYTE_MAX;
 use super::schema::Schema;
-use super::walker::Walker;
+use super::walker::{Limits, Walker};
 
 #[rustfmt::skip]
 const RESPONSES: &[(i16, i16, i16, &str)] = &[
@@ -47,10 +48,11 @@ pub fn response_versions(api_key: i16) -> impl Iterator<Item = i16> {
 pub fn check_response(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, GuardError> {
     let row = RESPONSES.iter().find(|row| row.0 == api_key && (row.1..=row.2).contains(&version));
     let schema = Schema(row.ok_or(GuardError::UnknownSchema { api_key, version })?.3.as_bytes());
-    if Walker::new(&body, usize::MAX).walk(schema)?.canonical {
+    let limits = Limits { elements_max: usize::MAX, reserved_per_byte_max: RESERVED_PER_BYTE_MAX };
+    if Walker::new(&body, limits).walk(schema)?.canonical {
         return Ok(body);
     }
-    Ok(Walker::rewriting(&body, usize::MAX).walk(schema)?.rewritten.into())
+    Ok(Walker::rewriting(&body, limits).walk(schema)?.rewritten.into())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! writes the canonical form.
 
 use super::schema::Schema;
-use super::{GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX};
+use super::{GuardError, RESERVED_BASE_MAX};
 use crate::wire::{Reader, WireError, WriteWire};
 
 /// Fixed cost of any decode: the body's shared ownership and an error message.
@@ -10,13 +10,19 @@ const DECODER_BYTES: usize = 512;
 /// How much longer than the body its canonical form can be, if no string is repaired.
 const REWRITE_BYTES_MORE: usize = 16;
 
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub elements_max: usize,
+    pub reserved_per_byte_max: usize,
+}
+
 pub(super) struct Walker<'a> {
     body: &'a [u8],
     reader: Reader<'a>,
     reserved: usize,
     /// Total elements of all arrays so far.
     elements: usize,
-    elements_max: usize,
+    limits: Limits,
     /// True while everything read so far is in canonical form.
     canonical: bool,
     out: Option<Vec<u8>>,
@@ -28,26 +34,28 @@ pub(super) struct Outcome {
     pub bytes: usize,
     /// Total elements of all arrays.
     pub elements: usize,
+    /// The most memory that decoding allocates.
+    pub reserved: usize,
     /// The canonical form; empty unless requested.
     pub rewritten: Vec<u8>,
 }
 
 impl<'a> Walker<'a> {
-    pub fn new(body: &'a [u8], elements_max: usize) -> Self {
+    pub fn new(body: &'a [u8], limits: Limits) -> Self {
         Self {
             body,
             reader: Reader::new(body),
             reserved: DECODER_BYTES,
             elements: 0,
-            elements_max,
+            limits,
             canonical: true,
             out: None,
         }
     }
 
-    pub fn rewriting(body: &'a [u8], elements_max: usize) -> Self {
+    pub fn rewriting(body: &'a [u8], limits: Limits) -> Self {
         let out = Some(Vec::with_capacity(body.len() + REWRITE_BYTES_MORE));
-        Self { out, ..Self::new(body, elements_max) }
+        Self { out, ..Self::new(body, limits) }
     }
 
     pub fn walk(mut self, schema: Schema) -> Result<Outcome, GuardError> {
@@ -57,7 +65,8 @@ impl<'a> Walker<'a> {
             self.reserve(self.body.len() + REWRITE_BYTES_MORE)?;
         }
         let (canonical, bytes, elements) = (self.canonical, self.reader.position(), self.elements);
-        Ok(Outcome { canonical, bytes, elements, rewritten: self.out.unwrap_or_default() })
+        let (reserved, rewritten) = (self.reserved, self.out.unwrap_or_default());
+        Ok(Outcome { canonical, bytes, elements, reserved, rewritten })
     }
 
     fn fields(&mut self, mut schema: Schema) -> Result<(), GuardError> {
@@ -164,8 +173,8 @@ impl<'a> Walker<'a> {
             return self.null(at, nullable, if compact { &[0] } else { &[0xff; 4] });
         };
         self.elements = self.elements.saturating_add(count);
-        if self.elements > self.elements_max {
-            return Err(GuardError::TooManyElements { max: self.elements_max });
+        if self.elements > self.limits.elements_max {
+            return Err(GuardError::TooManyElements { max: self.limits.elements_max });
         }
         self.reserve(count.saturating_mul(element_size))?;
         if let Some(out) = &mut self.out {
@@ -180,7 +189,7 @@ impl<'a> Walker<'a> {
     fn reserve(&mut self, bytes: usize) -> Result<(), GuardError> {
         self.reserved = self.reserved.saturating_add(bytes);
         let body = self.body.len();
-        if self.reserved > body * RESERVED_PER_BYTE_MAX + RESERVED_BASE_MAX {
+        if self.reserved > body * self.limits.reserved_per_byte_max + RESERVED_BASE_MAX {
             return Err(GuardError::TooMuchMemory { body, reserved: self.reserved });
         }
         Ok(())

@@ -130,7 +130,12 @@ fn undoing_and_snapshots_both_give_the_state_at_any_earlier_offset() {
         undone.release_undo(end as i64);
         let restored = ProducerStates::restore(&undone.snapshot(end as i64), 0).unwrap();
         undone.forget_from(end as i64);
-        assert_eq!(restored.get(1), expected.get(1), "snapshot at {end}");
+        let mut stored = expected.get(1).cloned();
+        if let Some(txn) = stored.as_mut().and_then(|it| it.txn.as_mut()) {
+            // The markers before a snapshot are committed, so their position is not stored.
+            txn.marker_end = 0;
+        }
+        assert_eq!(restored.get(1), stored.as_ref(), "snapshot at {end}");
         assert_eq!(undone.get(1), expected.get(1), "undone to {end}");
     }
 }
