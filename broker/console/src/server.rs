@@ -20,7 +20,8 @@ use crate::{assets, routes};
 
 const LIMITS: Limits = Limits {
     connections_max: 128,
-    eviction_delay: Duration::from_secs(2),
+    handling_eviction_delay: Duration::from_secs(2),
+    transfer_eviction_delay: Duration::from_millis(100),
     head_bytes_max: 16 << 10,
     body_bytes_max: 4 << 20,
     bodies_bytes_max: 64 << 20,

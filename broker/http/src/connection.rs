@@ -69,13 +69,23 @@ pub trait Handler: Send + 'static {
 pub(crate) struct Activity {
     /// When it was accepted or its last request head arrived.
     pub(crate) since: Cell<Instant>,
-    /// False once its last request has a response that fits into the socket's buffer.
-    pub(crate) awaits_response: Cell<bool>,
+    pub(crate) stage: Cell<Stage>,
+}
+
+/// The stage of a connection's last request. Connections in earlier variants are closed first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// The response fits into the socket's buffer.
+    Idle,
+    /// The client is to send its request, or to read a large response.
+    Transferring,
+    /// The handler has the whole request.
+    Handling,
 }
 
 impl Activity {
     pub(crate) fn new() -> Activity {
-        Activity { since: Cell::new(Instant::now()), awaits_response: Cell::new(true) }
+        Activity { since: Cell::new(Instant::now()), stage: Cell::new(Stage::Transferring) }
     }
 }
 
@@ -125,14 +135,15 @@ async fn serve_requests(
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         activity.since.set(Instant::now());
-        activity.awaits_response.set(true);
+        activity.stage.set(Stage::Transferring);
         let response = watching(socket, move |presence| {
             request.extensions_mut().insert(presence);
-            respond(request, responder, limits)
+            respond(request, responder, limits, activity)
         });
         async move {
             let response: Response = response.await;
-            activity.awaits_response.set(response.body().len() > SMALL_BYTES_MAX);
+            let is_large = response.body().len() > SMALL_BYTES_MAX;
+            activity.stage.set(if is_large { Stage::Transferring } else { Stage::Idle });
             Ok::<_, Infallible>(response.map(Full::new))
         }
     });
@@ -155,11 +166,13 @@ async fn respond(
     request: hyper::Request<Incoming>,
     responder: &Responder<impl Handler>,
     limits: Limits,
+    activity: &Activity,
 ) -> Response {
     let Responder { handler, bodies, task } = responder;
     let (head, mut body) = request.into_parts();
     match bodies.read(&mut body).await {
         Ok((body, _permit)) => {
+            activity.stage.set(Stage::Handling);
             let (head, body) = handler.respond(Request::from_parts(head, body)).await.into_parts();
             let busy = "too many large responses are unsent; try again";
             match bodies.track(body, task) {

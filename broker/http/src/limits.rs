@@ -10,9 +10,12 @@ pub struct Limits {
     /// Open connections. One more closes the connection that has been idle longest, so that idle
     /// clients cannot lock out a health probe.
     pub connections_max: usize,
-    /// A connection that awaits a response is not closed for a new one until this long after it was
-    /// accepted or its request head arrived. New connections wait in the meantime.
-    pub eviction_delay: Duration,
+    /// A connection whose request is being handled is not closed for a new one until this long after
+    /// its request head arrived. New connections wait in the meantime.
+    pub handling_eviction_delay: Duration,
+    /// Likewise for one that is sending a request or reading a response. Silent clients delay each
+    /// `connections_max` new connections by this much, so keep it short.
+    pub transfer_eviction_delay: Duration,
     /// Request line and headers; a larger head gets status 431. At least 8 KiB.
     pub head_bytes_max: usize,
     /// A larger body gets status 413.
@@ -42,7 +45,8 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             connections_max: 32,
-            eviction_delay: Duration::ZERO,
+            handling_eviction_delay: Duration::ZERO,
+            transfer_eviction_delay: Duration::ZERO,
             head_bytes_max: 16 << 10,
             body_bytes_max: 64 << 10,
             bodies_bytes_max: 64 << 20,

@@ -9,7 +9,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use tokio::time::sleep;
 
 use crate::bodies::{Bodies, ConnectionTask};
-use crate::connection::{self, Activity, Responder};
+use crate::connection::{self, Activity, Responder, Stage};
 use crate::{Handler, Limits, workers};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
@@ -75,15 +75,16 @@ async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Ha
 /// all are too new for that: clients that connect together would otherwise close each other.
 fn make_room(open: &mut Open, limits: &Limits) -> bool {
     open.retain(|(_, task)| !task.is_finished());
-    let rank = |at: &usize| (open[*at].0.awaits_response.get(), open[*at].0.since.get());
-    if open.len() >= limits.connections_max
-        && let Some(idlest) = (0..open.len()).min_by_key(rank)
-    {
-        let (awaits_response, since) = rank(&idlest);
-        if awaits_response && since.elapsed() < limits.eviction_delay {
-            return false;
-        }
-        open.remove(idlest).1.abort();
+    if open.len() < limits.connections_max {
+        return true;
     }
+    let ranks = open.iter().enumerate().map(|(at, (it, _))| (it.stage.get(), it.since.get(), at));
+    let closable = ranks.filter(|(stage, since, _)| match stage {
+        Stage::Idle => true,
+        Stage::Transferring => since.elapsed() >= limits.transfer_eviction_delay,
+        Stage::Handling => since.elapsed() >= limits.handling_eviction_delay,
+    });
+    let Some((_, _, at)) = closable.min() else { return false };
+    open.remove(at).1.abort();
     true
 }

@@ -75,8 +75,9 @@ fn idle_connections_make_room_for_a_new_one() {
 
 #[test]
 fn a_new_connection_waits_for_requests_in_progress_and_then_replaces_an_idle_one() {
-    let eviction_delay = Duration::from_secs(3600);
-    let address = start(Limits { connections_max: 2, eviction_delay, ..Limits::default() });
+    let transfer_eviction_delay = Duration::from_secs(3600);
+    let address =
+        start(Limits { connections_max: 2, transfer_eviction_delay, ..Limits::default() });
     let (mut oldest, mut newer) = (send(address, "GET /"), send(address, "GET /"));
     let waiting = send(address, "GET /waiting HTTP/1.0\r\n\r\n");
     newer.write_all(b"newer HTTP/1.1\r\nHost: h\r\n\r\n").unwrap();
@@ -84,6 +85,16 @@ fn a_new_connection_waits_for_requests_in_progress_and_then_replaces_an_idle_one
     assert!(until_closed(waiting).ends_with("/waiting 0"));
     oldest.write_all(b"oldest HTTP/1.0\r\n\r\n").unwrap();
     assert!(until_closed(oldest).ends_with("/oldest 0"));
+}
+
+#[test]
+fn silent_connections_do_not_get_the_delay_of_a_request_that_is_being_handled() {
+    let handling_eviction_delay = Duration::from_secs(3600);
+    let address =
+        start(Limits { connections_max: 2, handling_eviction_delay, ..Limits::default() });
+    let without_body = "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n";
+    let _silent = ["", without_body, without_body, ""].map(|request| send(address, request));
+    assert_serves(address);
 }
 
 #[test]

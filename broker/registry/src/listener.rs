@@ -29,7 +29,8 @@ impl Registry {
         let admission = Admission::new(self.0.broker.node().memory.total_bytes(), WORKERS_MAX);
         let limits = Limits {
             connections_max: 256,
-            eviction_delay: Duration::from_secs(2),
+            handling_eviction_delay: Duration::from_secs(2),
+            transfer_eviction_delay: Duration::from_millis(100),
             // The largest schema, as a JSON string.
             body_bytes_max: 2 << 20,
             connection_timeout: Duration::from_secs(60),
