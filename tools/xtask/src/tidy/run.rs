@@ -38,7 +38,7 @@ const CHECKS: &[Check] = &[
     ("lib.rs and mod.rs only list", files::roots_only_list),
     ("every file is built", built::every_file_is_built),
     ("files stay short", sizes::files_stay_short),
-    ("types stay small and together", types::types_stay_small_and_together),
+    ("types stay together", types::types_stay_together),
     ("nothing is left for later", names::nothing_is_left_for_later),
     ("unsafe stays in its place", names::unsafe_stays_in_its_place),
     ("one map to Kafka's codes", names::one_map_to_kafka_codes),

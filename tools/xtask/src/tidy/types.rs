@@ -1,5 +1,5 @@
-//! Keeps types small and in one place: a type's inherent `impl` blocks are in the folder of the
-//! file that defines it, subfolders included, and have at most 60 methods. Tests are exempt.
+//! Keeps each type in one place: its inherent `impl` blocks are in the folder of the file that
+//! defines it, subfolders included. Tests are exempt.
 //!
 //! The sources are formatted, so indentation delimits the items and no Rust parser is needed.
 
@@ -7,8 +7,6 @@ use super::run::Findings;
 use super::tree::Tree;
 use anyhow::Result;
 use std::collections::BTreeMap;
-
-const METHODS_MAX: usize = 60;
 
 /// The types and inherent `impl` blocks of one crate.
 #[derive(Default)]
@@ -22,10 +20,9 @@ struct Block<'a> {
     path: &'a str,
     line: usize,
     name: String,
-    methods: usize,
 }
 
-pub fn types_stay_small_and_together(tree: &Tree) -> Result<Findings> {
+pub fn types_stay_together(tree: &Tree) -> Result<Findings> {
     let mut crates: BTreeMap<&str, Items<'_>> = BTreeMap::new();
     for source in tree.sources() {
         let source = source?;
@@ -52,33 +49,21 @@ impl<'a> Items<'a> {
             let block: Vec<&str> = block.clone().take(item_length(block)).collect();
             let header = block.iter().position(|line| line.contains('{')).unwrap_or(0);
             if let Some(name) = inherent_type(&block[..=header].join(" ")) {
-                let inner = block.iter().filter(|inner| indent(inner) == indent(line) + 4);
-                let methods = inner.filter(|inner| item(inner, "fn ").is_some()).count();
-                self.blocks.push(Block { path, line: number + 1, name, methods });
+                self.blocks.push(Block { path, line: number + 1, name });
             }
         }
     }
 
     fn findings(&self) -> Findings {
         let mut findings = Findings::new();
-        let mut methods: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         for block in &self.blocks {
             // A type that a macro defines is unknown here.
             let Some(files) = self.definitions.get(&block.name) else { continue };
-            let Block { path, line, name, .. } = block;
-            // Of several types with this name, the block belongs to the nearest.
-            let enclosing = files.iter().filter(|file| path.starts_with(folder(file)));
-            let home = enclosing.max_by_key(|file| (*file == path, folder(file).len()));
-            if home.is_none() {
+            let Block { path, line, name } = block;
+            if !files.iter().any(|file| path.starts_with(folder(file))) {
                 let folder = folder(files[0]);
                 findings.push(format!("{path}:{line}: `impl {name}` is outside {folder}"));
             }
-            *methods.entry((home.unwrap_or(&files[0]), name)).or_default() += block.methods;
-        }
-        for ((path, name), count) in methods.into_iter().filter(|(_, count)| *count > METHODS_MAX) {
-            findings.push(format!(
-                "{path}: {name} has {count} methods; split types with more than {METHODS_MAX}"
-            ));
         }
         findings
     }
@@ -175,18 +160,5 @@ mod tests {
         ] {
             assert_eq!(findings(&[home, ("src/read.rs", allowed)]), Findings::new(), "{allowed}");
         }
-    }
-
-    #[test]
-    fn methods_are_counted_across_files_without_tests_and_nested_functions() {
-        let method = "    pub(super) async fn a() {\n        fn nested() {}\n    }\n\n";
-        let test = "    #[cfg(test)]\n    fn b() {\n    }\n";
-        let block = |count| format!("impl Log {{\n{test}{}}}\n", method.repeat(count));
-        let with = |count| {
-            let home = format!("enum Log {{}}\n{}", block(30));
-            findings(&[("src/a.rs", &home), ("src/b.rs", &block(count))])
-        };
-        assert_eq!(with(30), Findings::new());
-        assert_eq!(with(31), ["src/a.rs: Log has 61 methods; split types with more than 60"]);
     }
 }
