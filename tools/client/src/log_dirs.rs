@@ -73,10 +73,13 @@ impl<'a> LogDirs<'a> {
 
     /// What the online directories of a node hold besides replicas; `None` if its release cannot tell.
     pub fn contents(&mut self, node: i32) -> Result<Option<Vec<DirContent>>, ClientError> {
-        let response = retry(|| self.client.node(node)?.call(&contents_request()))?;
-        let what = || format!("read the log directories of node {node}");
-        ClientError::check(what, response.error_code, None)?;
-        Ok(contents(&response))
+        // The listing fails between the loss of a drive and the node's next check of it.
+        retry(|| {
+            let response = self.client.node(node)?.call(&contents_request())?;
+            let what = || format!("read the log directories of node {node}");
+            ClientError::check(what, response.error_code, None)?;
+            Ok(contents(&response))
+        })
     }
 
     /// Deletes a stray directory that [`LogDirs::contents`] has listed.
