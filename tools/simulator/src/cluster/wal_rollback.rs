@@ -62,6 +62,8 @@ async fn roll_back(cluster: &Rc<Cluster>) -> Result<(), String> {
     // A clean stop flushes, and so truncates.
     stop_all(cluster).await;
     faults::heal(cluster).await;
+    // A stray that begins with replayed records is confirmed only once the partition reaches its end.
+    write(cluster, "last", newer.len() as u64).await;
     while let Some(value) = newer.iter().find(|it| !cluster.nodes.iter().any(|n| keeps(n, it))) {
         cluster.last_missing.replace(format!("no confirmed stray has the record {value}"));
         sleep(POLL_INTERVAL).await;
