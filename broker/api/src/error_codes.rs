@@ -3,9 +3,8 @@
 //! Exhaustive matches only: a new variant does not compile until it has a code here.
 
 use cluster::{ChangeError, UnregisterError, VoterChangeError};
-use coordinator::GroupError;
 use coordinator_runtime::MarkerError;
-use coordinator_transaction::TransactionError;
+use group_coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
 use remote_catalog::CustodyError;
@@ -14,6 +13,7 @@ use security::ResourceType;
 use share::ShareGroupError;
 use share_coordinator::AcknowledgeError;
 use telemetry::TelemetryError;
+use transaction_coordinator::TransactionError;
 
 use crate::fetch::SessionError;
 use crate::request_context::{CommitError, Denied, TopicError};

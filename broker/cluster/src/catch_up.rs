@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::Sharded;
+use local_store::log::BATCH_OFFSETS_MAX;
 use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use raft_group::{RaftIndex, SnapshotOffer};
 use record::BatchHeader;
@@ -41,7 +42,6 @@ use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
-use storage::log::BATCH_OFFSETS_MAX;
 
 use crate::catch_up::urgency::is_catch_up_urgent;
 use crate::corrupt_source::{may_skip_corruption, skip_corruption};

@@ -63,7 +63,7 @@ method_enum! {
         /// (i64).
         LogStart = 8,
         /// Where a replica's log is readable again after corruption: topic id, partition index and
-        /// offset; responds with the two offsets of a `storage::log::ResumePoint`.
+        /// offset; responds with the two offsets of a `local_store::log::ResumePoint`.
         ResumePoint = 9,
         /// A page of the response to `MetadataSnapshot`, `DescribeGroup` or `DescribePartition`
         /// (`paged_calls.rs`).

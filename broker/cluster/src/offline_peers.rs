@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use local_store::log::BATCH_OFFSETS_MAX;
 use metadata::{NodeId, PartitionId};
 use record::BatchHeader;
 use replica::{CopyBuffer, CopyError, GAP_MAX};
 use rpc::{CallError, CallFailure, PeerId};
-use storage::log::BATCH_OFFSETS_MAX;
 
 use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, encode};
 use crate::methods::BuiltInMethod;

@@ -7,13 +7,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use local_store::log::LeaderEpochs;
 use metadata::{FormatVersion, PartitionId};
 use remote_log::{RemoteUpdate, SegmentName};
 use replica::{CopyError, Partition};
 use rpc::PeerId;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
-use storage::log::LeaderEpochs;
 
 use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;

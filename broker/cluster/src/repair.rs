@@ -3,7 +3,7 @@
 //! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
 //! task that runs while repairs are pending. Meanwhile consumers are served from another replica
 //! (`replica_reads.rs`). The repair queue is in memory only: after a restart, a reader or the
-//! scrubber finds the corruption again. `storage/log/src/log/repair.rs` describes how files are
+//! scrubber finds the corruption again. `storage/local_store/src/log/repair.rs` describes how files are
 //! replaced.
 
 use std::collections::BTreeMap;
@@ -12,13 +12,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
+use local_store::log::{ReadRequest, RepairChunk};
 use metadata::PartitionId;
 use replica::{CopyBuffer, CopyError, Partition};
 use rpc::PeerId;
 use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::{ReadRequest, RepairChunk};
 
 use crate::cluster_state::Cluster;
 use crate::compaction_peers::Destination;

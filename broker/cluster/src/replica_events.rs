@@ -6,6 +6,7 @@ use std::rc::Rc;
 use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::{
     Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId,
     RaftGroupId,
@@ -16,7 +17,6 @@ use replica::{
     PeerCompaction, ReadError, SchemaQuery, node_of,
 };
 use runtime::task::Class;
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 
 use crate::compaction_peers::compaction_of_peers;
 use crate::leader_log_start::adopt_leaders_log_starts;

@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use local_store::log::{self, ReadRequest};
 use metadata::{NodeId, PartitionId, TopicId};
 use replica::{CopyBuffer, CopyError, ReadError};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
-use storage::log::{self, ReadRequest};
 
 use crate::compaction_peers::{Destination, read_chunk};
 use crate::messages::{CORRUPT, THROTTLED, UNAVAILABLE, decode_call, encode};

@@ -4,10 +4,10 @@
 
 use std::rc::Rc;
 
+use local_store::log::ResumePoint;
 use metadata::PartitionId;
 use replica::ReadError;
 use runtime::time::timeout;
-use storage::log::ResumePoint;
 
 use crate::messages::{decode_call, encode};
 use crate::methods::BuiltInMethod;

@@ -5,11 +5,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use replica::{AbortQuery, ReadError};
 use rpc::{CallError, CallFailure};
 use runtime::time::timeout;
-use storage::log::AbortedTransaction;
 
 use crate::messages::{CORRUPT, UNAVAILABLE, decode_call, encode};
 use crate::methods::BuiltInMethod;

@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use local_store::log::topic_id_from_text;
 use metadata::TopicId;
 use runtime::fs;
-use storage::log::topic_id_from_text;
 
 use crate::drives::Drives;
 

@@ -53,7 +53,7 @@ pub struct NodeContext {
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
     /// The bound address of the schema registry, if this node serves it.
     pub registry_address: OnceLock<std::net::SocketAddr>,
-    /// The node is recovering from a lost majority (`broker/src/node/lost_majority.rs`). Valid once shard 0
+    /// The node is recovering from a lost majority (`broker/millrace/src/node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
     pub is_recovering_alone: AtomicBool,
     /// The cluster size from which the metadata leader relays leader announcements. It must be the

@@ -5,8 +5,8 @@
 //! volume keep the WAL below a sixth of it.
 
 use config::NodeConfig;
+use local_store::wal::WalOptions;
 use raft_group::RaftOptions;
-use storage::wal::WalOptions;
 
 const MIB: u64 = 1 << 20;
 /// A WAL file takes this fraction of a shard's share of the volume.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use context::snapshot::{GroupStats, PartitionLag};
-use coordinator::{GroupReader, GroupSummary, GroupType};
+use group_coordinator::{GroupReader, GroupSummary, GroupType};
 use metadata::{PartitionId, Topic};
 
 use crate::MonitorShard;

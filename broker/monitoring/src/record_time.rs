@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::run_to_completion;
+use local_store::log::ReadRequest;
 use metadata::PartitionId;
 use record::{BatchView, Decompressor, TimestampType};
 use replica::Partition;
 use runtime::time::{Instant, timeout};
-use storage::log::ReadRequest;
 
 use crate::MonitorShard;
 use crate::partition_ends::Next;

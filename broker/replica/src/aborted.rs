@@ -10,10 +10,10 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use record::BatchHeader;
 use runtime::Mutant;
-use storage::log::AbortedTransaction;
 
 use crate::copy_buffer::CopyBuffer;
 use crate::read::{Read, ReadError};
@@ -89,7 +89,7 @@ impl AbortLookup<'_> {
     }
 
     /// The index entries for the abort markers that `copied` holds. They may lack a transaction
-    /// that began before the copy, which the log makes up for (`storage::log::append_copied`).
+    /// that began before the copy, which the log makes up for (`local_store::log::append_copied`).
     pub async fn for_copy(
         self,
         partition: &Partition,

@@ -63,7 +63,7 @@ impl Flusher<'_> {
             self.evict_to(0);
             self.shard.segment_flush.cached.writes.borrow_mut().shrink_to_fit();
         }
-        storage::wal::release_slab_remainders();
+        local_store::wal::release_slab_remainders();
         runtime::buffer_pool::release();
         self.shard.extents.release_slab_remainder();
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use context::checkpoint_path;
+use local_store::checkpoint::Checkpoint;
 use metadata::{Image, PartitionId, TopicId, encode_records};
-use storage::checkpoint::Checkpoint;
 
 use crate::checkpointing::{log_checkpoint, log_name};
 use crate::shard::ReplicaShard;

@@ -6,10 +6,10 @@
 
 use std::rc::Rc;
 
+use local_store::checkpoint::CheckpointError;
+use local_store::log::{Leave, Log, LogError, LogState};
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
-use storage::checkpoint::CheckpointError;
-use storage::log::{Leave, Log, LogError, LogState};
 
 use crate::checkpoint_update::CheckpointUpdate;
 use crate::checkpointing::{CheckpointFailure, log_checkpoint, log_name, within_segments};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
+use local_store::checkpoint::{Checkpoint, LogCheckpoint};
+use local_store::log::{ActiveState, LogState};
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
 use runtime::fs;
-use storage::checkpoint::{Checkpoint, LogCheckpoint};
-use storage::log::{ActiveState, LogState};
 
 use crate::checkpointing::{log_name, newest_logs, parse_log_name, within_segments};
 use crate::fixture::{Bench, TOPIC, on_a_shard};

@@ -1,7 +1,7 @@
 //! Decides which partitions one checkpoint visits, and passes their states to the checkpoint file.
 //!
 //! Lives on: every shard, under the maintenance lock. A checkpoint normally visits the partitions
-//! whose change marks are set (`storage::checkpoint::Tracked`) and appends to the journal. A *sweep*
+//! whose change marks are set (`local_store::checkpoint::Tracked`) and appends to the journal. A *sweep*
 //! visits all partitions and removes every other log; it still writes only what differs. The first
 //! checkpoint after a start or a failure is a sweep, and so is one that rewrites the journal.
 //!
@@ -17,10 +17,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use context::checkpoint_path;
+use local_store::checkpoint::{Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint};
 use metadata::{FormatVersion, Image, METADATA_SHARD, PartitionId, TopicId, encode_records};
 use runtime::Mutant;
 use runtime::task::{self, yield_if_slice_used};
-use storage::checkpoint::{Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint};
 
 use crate::checkpointing::log_name;
 use crate::shard::{Partition, ReplicaShard};

@@ -18,16 +18,16 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::checkpoint_path;
 use futures_util::future::LocalBoxFuture;
+use local_store::checkpoint::{
+    ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint, OwnerCheckpoint,
+};
+use local_store::log::{Leave, LogError, LogState, topic_id_from_text};
 use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, PartitionId, TopicId};
 use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
 use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
-use storage::checkpoint::{
-    ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint, OwnerCheckpoint,
-};
-use storage::log::{Leave, LogError, LogState, topic_id_from_text};
 
 use crate::checkpoint_audit::audit_checkpoint;
 use crate::checkpoint_logs::CheckpointedLogs;

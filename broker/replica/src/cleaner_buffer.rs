@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use context::{MemoryShare, Sharded};
+use local_store::cleaner::OffsetMap;
 use metadata::METADATA_SHARD;
 use runtime::shards::ShardId;
 use runtime::sync::{Permit, Semaphore};
-use storage::cleaner::OffsetMap;
 
 use crate::shard::ReplicaShard;
 

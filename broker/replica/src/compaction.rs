@@ -22,11 +22,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::NodeConfig;
+use local_store::log::{Compacted, CompactionBounds, LogError};
 use metadata::{FormatVersion, Image, PartitionId};
 use record::BatchHeader;
 use runtime::task::{self, Class};
 use runtime::time::Instant;
-use storage::log::{Compacted, CompactionBounds, LogError};
 
 use crate::checkpointing::CheckpointFailure;
 use crate::cleaner_buffer::with_cleaner_buffer;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use local_store::log::{AbortedTransaction, OpenTransactions, TxnIndexCheck};
 use record::{BatchBuilder, BatchError, BatchHeader, BatchView, EndTxnMarker};
-use storage::log::{AbortedTransaction, OpenTransactions, TxnIndexCheck};
 
 use crate::partition::PartitionState;
 

@@ -40,7 +40,7 @@ pub enum CopyError {
     #[error("partition {name}: {source}")]
     Partition { name: String, source: Box<CopyError> },
     #[error(transparent)]
-    Log(#[from] storage::log::LogError),
+    Log(#[from] local_store::log::LogError),
     #[error(transparent)]
     Checkpoint(#[from] CheckpointFailure),
 }

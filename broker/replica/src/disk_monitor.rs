@@ -18,13 +18,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{LogRateLimiter, Sharded};
+use local_store::wal::FRAME_ALIGNMENT;
 use metadata::METADATA_SHARD;
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
-use storage::wal::FRAME_ALIGNMENT;
 
 use crate::shard::{Partition, ReplicaShard};
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
+use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 
 use crate::aborted::AbortQuery;
 use crate::checkpoint_update::MetadataChanges;

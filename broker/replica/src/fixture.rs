@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::NodeConfig;
 use context::{Identity, Message, NodeContext, Router, Sharded};
+use local_store::wal::Wal;
 use metadata::{
     METADATA_SHARD, MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId, TopicId,
 };
@@ -23,7 +24,6 @@ use raft_group::NoPeers;
 use record::{BatchBuilder, ProducerFields};
 use runtime::shards::Context;
 use runtime::task::Class;
-use storage::wal::Wal;
 
 use self::lone_node::LoneNode;
 use crate::recovery::{read_stream, wal_options};

@@ -1,7 +1,7 @@
 //! The bytes of entry items and checkpoint blobs that earlier releases have stored.
 
+use local_store::log::LogState;
 use metadata::{FormatError, PartitionId, TopicId};
-use storage::log::LogState;
 
 use crate::checkpointing::OwnerState;
 use crate::entry::{ItemKind, item_header};

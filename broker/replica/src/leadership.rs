@@ -27,13 +27,13 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use local_store::wal::FRAME_ALIGNMENT;
 use metadata::{Image, METADATA_GROUP, NodeId, Offset, RaftGroupId};
 use raft_group::{
     Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
 };
 use runtime::Mutant;
 use runtime::time::{Instant, sleep, timeout};
-use storage::wal::FRAME_ALIGNMENT;
 
 use crate::append_error::AppendError;
 use crate::apply::apply_entry;
@@ -320,8 +320,8 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use bytes::Bytes;
+    use local_store::wal::WalPosition;
     use raft_group::{Apply, Committed, EntryKind, RaftIndex, Term};
-    use storage::wal::WalPosition;
 
     use super::HELD_BYTES_MAX;
     use crate::apply::Applier;

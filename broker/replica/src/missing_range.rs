@@ -6,8 +6,8 @@
 
 use std::rc::Rc;
 
+use local_store::log::LogError;
 use record::BatchHeader;
-use storage::log::LogError;
 
 use crate::pace::Pace;
 use crate::shard::{Partition, ReplicaShard};

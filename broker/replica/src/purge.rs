@@ -17,9 +17,9 @@
 //!   purged tombstone deletes are gone before a copy can miss the tombstone.
 //! - From format version 7 on, a replicated log checkpoints the offset before it purges up to it.
 
+use local_store::log::Log;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
-use storage::log::Log;
 
 /// How far the other replicas of a partition have compacted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,12 +17,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use local_store::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
-use storage::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 
 use crate::offline::access::rejects_as_offline;
 use crate::partition::{PartitionState, ReadStart};

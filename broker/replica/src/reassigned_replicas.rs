@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use context::Sharded;
 use futures_util::future::join_all;
+use local_store::log::{Log, LogState, Surplus};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::sleep;
-use storage::log::{Log, LogState, Surplus};
 
 use crate::checkpointing::CheckpointFailure;
 use crate::pace::Pace;
@@ -223,7 +223,7 @@ impl ReassignedReplicas<'_> {
                 Some(there) if Rc::ptr_eq(there, partition) => *there = replacement.clone(),
                 _ => {
                     let dir = partition.log.dir().to_path_buf();
-                    return Err(storage::log::LogError::Deleted { dir }.into());
+                    return Err(local_store::log::LogError::Deleted { dir }.into());
                 }
             }
         }

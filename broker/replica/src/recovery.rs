@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use config::{NodeConfig, WalBackend};
 use context::data_dir;
+use local_store::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
+use local_store::wal::{WalError, WalOptions, WalReader};
 use metadata::METADATA_GROUP;
 use raft_group::{GroupCheckpoint, RaftOptions, RecoveredGroup, RecoveryError, StreamReplay};
 use runtime::fs::WriteBackend;
-use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
-use storage::wal::{WalError, WalOptions, WalReader};
 
 use crate::checkpointing::OwnerState;
 use crate::partition_extra::PartitionExtra;
@@ -74,9 +74,9 @@ fn checkpoint_remedy(error: &CheckpointError) -> &'static str {
     }
 }
 
-const WAL_BLOCK: u64 = storage::wal::FRAME_ALIGNMENT as u64;
+const WAL_BLOCK: u64 = local_store::wal::FRAME_ALIGNMENT as u64;
 /// Most bytes that a frame needs besides its payload: the header and the padding to whole blocks.
-const FRAME_OVERHEAD_MAX: usize = 2 * storage::wal::FRAME_ALIGNMENT;
+const FRAME_OVERHEAD_MAX: usize = 2 * local_store::wal::FRAME_ALIGNMENT;
 
 /// WAL settings of this node.
 pub fn wal_options(config: &NodeConfig) -> WalOptions {

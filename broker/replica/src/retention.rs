@@ -15,12 +15,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
+use local_store::log::LogError;
 use metadata::PartitionId;
 use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
-use storage::log::LogError;
 
 use crate::settings::pause_between_passes;
 use crate::shard::{Partition, ReplicaShard};
@@ -226,8 +226,8 @@ mod tests {
     use std::task::Poll;
 
     use bytes::Bytes;
+    use local_store::log::{Log, LogConfig};
     use record::BatchBuilder;
-    use storage::log::{Log, LogConfig};
 
     use super::*;
     use crate::fixture::on_a_shard;
@@ -256,8 +256,11 @@ mod tests {
             let shard = &bench.shard;
             let partition = &shard.owned()[0];
             fill(&partition.log).await;
-            let mut compaction =
-                Box::pin(partition.log.compact(0, storage::log::CompactionBounds::NONE, 1 << 20));
+            let mut compaction = Box::pin(partition.log.compact(
+                0,
+                local_store::log::CompactionBounds::NONE,
+                1 << 20,
+            ));
             assert!(waits(&mut compaction).await);
             let time_limit = Duration::from_secs(60);
             let checked = time::timeout(time_limit, shard.retention().advance_log_starts()).await;

@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use local_store::log::{LogError, SegmentScrub, restore_epochs};
 use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
-use storage::log::{LogError, SegmentScrub, restore_epochs};
 
 use crate::shard::{Partition, ReplicaShard};
 

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use local_store::log::LogError;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::{BatchHeader, layout};
 use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
-use storage::log::LogError;
 
 use crate::cache_eviction::CachedWrites;
 use crate::checkpointing::CheckpointFailure;
@@ -215,7 +215,7 @@ impl Flusher<'_> {
         }
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
         let log = partition.flush_log();
-        let stored = storage::log::append_copied(&log, &batches, &aborted).await;
+        let stored = local_store::log::append_copied(&log, &batches, &aborted).await;
         // The append may have stored only some of the batches.
         let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);

@@ -13,15 +13,15 @@ use bytes::Bytes;
 use config::TopicConfig;
 use context::NodeContext;
 use context::drives::DriveLease;
+use local_store::checkpoint::Tracked;
+use local_store::log::{
+    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Surplus,
+    TimestampHit, first_record,
+};
 use metadata::{PartitionId, PartitionPlacement, Topic};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
-use storage::checkpoint::Tracked;
-use storage::log::{
-    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Surplus,
-    TimestampHit, first_record,
-};
 
 use crate::lookups::FoundOffset;
 use crate::offline::OfflineCheckpoint;

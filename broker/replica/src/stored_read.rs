@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use storage::log::{ReadBatches, ReadRequest};
+use local_store::log::{ReadBatches, ReadRequest};
 
 /// Minimum size of the reads that follow one without records.
 const SKIP_BYTES_MIN: usize = 64 << 10;

@@ -34,11 +34,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::Sharded;
+use local_store::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
 use metadata::{Image, PartitionId, Topic, TopicId};
 use runtime::task::Class;
 use runtime::time::sleep;
 use runtime::{Mutant, fs};
-use storage::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
 
 use crate::extents::STARTING_BATCH_DIVISOR;
 use crate::shard::{Partition, ReplicaShard};

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use context::{Sharded, private_dir};
+use local_store::log::{LogError, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 use metadata::METADATA_SHARD;
 use runtime::fs;
 use runtime::task::Class;
-use storage::log::{LogError, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 
 use crate::shard::ReplicaShard;
 use crate::unconfirmed_strays::UnconfirmedStrays;

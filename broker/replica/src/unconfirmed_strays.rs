@@ -20,6 +20,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
+use local_store::log::{
+    DirOwner, LogError, PARTITION_METADATA, ReadRequest, RenameReason, first_batch_in,
+    last_batch_in, owner_of_dir,
+};
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
@@ -27,10 +31,6 @@ use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
-use storage::log::{
-    DirOwner, LogError, PARTITION_METADATA, ReadRequest, RenameReason, first_batch_in,
-    last_batch_in, owner_of_dir,
-};
 
 use crate::read::ReadError;
 use crate::shard::ReplicaShard;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use context::Sharded;
 use futures_util::future::join_all;
+use local_store::log::keep_batches;
 use metadata::{FormatVersion, Image, METADATA_GROUP, PartitionId, RaftGroupId};
 use record::BatchHeader;
-use storage::log::keep_batches;
 
 use crate::checkpointing::{CheckpointFailure, log_name};
 use crate::shard::ReplicaShard;

@@ -1,5 +1,5 @@
 //! How far the recovered Raft logs extend each partition. Records that lie beyond that in its
-//! files must not be truncated (`storage::log::Surplus`).
+//! files must not be truncated (`local_store::log::Surplus`).
 //!
 //! Lives on: every shard, until startup is complete. The replay cannot supply these offsets, because
 //! it flushes, and so truncates, before it has ended.

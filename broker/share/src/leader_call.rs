@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
-use coordinator::GroupError;
+use group_coordinator::GroupError;
 use metadata::{PartitionId, PartitionPlacement};
 use replica::{AppendError, AppendPart, Origin};
 use serde::{Deserialize, Serialize};
@@ -85,9 +85,9 @@ impl PeerCall for HasMembers {
     async fn serve(self, cluster: Rc<ClusterShard>) -> Option<bool> {
         let shard = cluster.router().service::<ShareShard>();
         let group_id = Arc::from(&*self.0);
-        let request = coordinator::Request::CheckShareGroup { group_id, create: false };
+        let request = group_coordinator::Request::CheckShareGroup { group_id, create: false };
         match shard.groups.call_coordinator(&self.0, request).await {
-            Ok(coordinator::Response::CheckShareGroup(checked)) => match checked {
+            Ok(group_coordinator::Response::CheckShareGroup(checked)) => match checked {
                 Ok(is_empty) => Some(!is_empty),
                 Err(GroupError::GroupIdNotFound | GroupError::InvalidGroupId) => Some(false),
                 Err(_) => None,

@@ -40,7 +40,7 @@ pub fn run(args: &Args) -> Result<bool> {
     let host = step::output(step::command("rustc").args(["--print", "host-tuple"]))?;
     let (host, dir) = (host.trim(), step::target_dir().join("fuzz"));
     let mut build = step::cargo();
-    build.args(["build", "--manifest-path", "tools/fuzz/libfuzzer/Cargo.toml", "--target", host]);
+    build.args(["build", "--manifest-path", "tools/fuzz-runner/Cargo.toml", "--target", host]);
     step::must(build.args(["--release", "--target-dir"]).arg(&dir).env("RUSTFLAGS", COVERAGE))?;
     let is_wanted =
         |name: &&str| args.targets.is_empty() || args.targets.iter().any(|it| it == name);

@@ -10,7 +10,7 @@ use std::process::Command;
 /// The commits of releases 0.1 and 0.2.
 const RELEASES: [&str; 2] = ["c2a64c2", "b4192baa"];
 /// The gate's test opens every fixture below this folder.
-const FIXTURES: &str = "broker/tests/fixtures";
+const FIXTURES: &str = "broker/millrace/tests/fixtures";
 
 #[derive(clap::Args)]
 pub struct Args {

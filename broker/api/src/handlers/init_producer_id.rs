@@ -4,9 +4,9 @@
 //! previous one. With a transactional id, the request goes to that id's coordinator.
 
 use coordinator_core::Producer;
-use coordinator_transaction::{self as txn, Reply};
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use transaction_coordinator::{self as txn, Reply};
 
 use crate::error_codes::{KafkaCode, transaction_code};
 use crate::request_context::{Operation, RequestContext};

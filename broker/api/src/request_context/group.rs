@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use cluster::ChangeError;
 use context::Sharded;
-use coordinator::{GroupError, Request, Response};
 use futures_util::future::join_all;
+use group_coordinator::{GroupError, Request, Response};
 use metadata::PartitionPlacement;
 use runtime::task::yield_if_slice_used;
 use security::{Operation, Resource};
@@ -39,7 +39,7 @@ impl RequestContext {
     /// all with DESCRIBE on the cluster, otherwise those that it may describe.
     pub async fn list_groups(
         &self,
-        request: coordinator::ListGroupsRequest,
+        request: group_coordinator::ListGroupsRequest,
     ) -> Vec<Result<Response, GroupError>> {
         let calls = Routing::of(self).own_shards().map(|to| {
             let request = Request::ListGroups(request.clone());

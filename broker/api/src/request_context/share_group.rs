@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use config::ShareGroupConfig;
-use coordinator::{GroupError, Request, Response};
+use group_coordinator::{GroupError, Request, Response};
 use metadata::{FormatVersion, PartitionId, TopicId};
 use runtime::time::Instant;
 use security::{Operation, QuotaKind, Resource};

@@ -7,10 +7,10 @@ use cluster::ChangeError;
 use context::Sharded;
 use coordinator_core::Marker;
 use coordinator_runtime::{MarkerError, TransactionShard, write_local_markers};
-use coordinator_transaction::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
 use futures_util::future::join_all;
 use metadata::{FormatVersion, PartitionPlacement};
 use security::{Operation, Resource};
+use transaction_coordinator::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
 
 use super::{Authorized, Cluster, Denied, Partition, RequestContext, Routing};
 use crate::shard::ApiShard;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::drives::Drive;
+use local_store::log::LogError;
 use runtime::task::{self, Class, yield_if_slice_used};
 use runtime::time::sleep;
-use storage::log::LogError;
 
 use super::mover::run_move_loop;
 use super::space::FullDrives;

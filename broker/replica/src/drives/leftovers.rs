@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use context::Sharded;
 use context::drives::Drive;
+use local_store::log::{
+    FUTURE_DIR_SUFFIX, Log, LogError, RenameReason, last_batch_in, rename_dirs,
+};
 use metadata::PartitionId;
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
-use storage::log::{FUTURE_DIR_SUFFIX, Log, LogError, RenameReason, last_batch_in, rename_dirs};
 
 use crate::offline::{clean_up_spills, has_batch};
 use crate::shard::{Partition, ReplicaShard};

@@ -2,7 +2,7 @@
 //!
 //! Lives on: every shard. A replica's drive is independent of its shard and of the drives that hold
 //! that shard's WAL. The checkpoint names it by directory id, and decides between two directories
-//! of one partition. Shard 0 finds failed drives (`broker/src/node/drives`).
+//! of one partition. Shard 0 finds failed drives (`broker/millrace/src/node/drives`).
 //!
 //! Invariants:
 //! - A replica whose drive is not online is offline, or is about to be taken offline.

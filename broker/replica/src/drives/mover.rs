@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::drives::{Drive, DriveLease};
+use local_store::log::{LogError, Relocation};
 use runtime::time::{Instant, sleep};
-use storage::log::{LogError, Relocation};
 
 use super::failure::POLL_INTERVAL;
 use super::leftovers::{delete_leftovers, find_leftovers, may_be_lost};

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use context::drives::Drive;
 use context::{Sharded, private_dir, stream_dir};
 use futures_util::future::join_all;
+use local_store::log::{DirOwner, last_batch_in, owner_of_dir};
 use runtime::fs;
-use storage::log::{DirOwner, last_batch_in, owner_of_dir};
 
 use crate::offline::partition_of_spill;
 use crate::shard::ReplicaShard;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use local_store::log::LogError;
 use metadata::PartitionId;
 use raft_group::Committed;
-use storage::log::LogError;
 
 use super::reference::ExtentRef;
 use crate::apply::apply_item;

@@ -9,11 +9,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use config::Durability;
 use context::Sharded;
+use local_store::log::Extents;
 use metadata::FormatVersion;
 use raft_group::WindowFull;
 use record::Validated;
 use runtime::task::Class;
-use storage::log::Extents;
 
 use super::state::QueuedBatch;
 use super::writer::run_writer;

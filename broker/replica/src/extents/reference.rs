@@ -13,10 +13,10 @@
 //! segment does not.
 
 use bytes::Bytes;
+use local_store::log::SegmentPosition;
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
-use storage::log::SegmentPosition;
 
 use crate::entry::EntryError;
 

@@ -14,12 +14,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use context::Sharded;
+use local_store::log::{Extents, LogError};
 use metadata::{PartitionId, RaftGroupId};
 use raft_group::{Committed, EntryKind, RecoveredGroup};
 use record::{BatchHeader, BatchView};
 use runtime::sync::Semaphore;
 use runtime::task::Class;
-use storage::log::{Extents, LogError};
 
 use super::reference::ExtentRef;
 use crate::pace::Pace;

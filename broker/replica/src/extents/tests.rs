@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use local_store::log::{LogError, ReadRequest};
 use metadata::{FormatVersion, MetadataRecord, PartitionId};
 use record::{BatchBuilder, ProducerFields};
 use runtime::fs::{self, File, OpenOptions};
-use storage::log::{LogError, ReadRequest};
 
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, on_a_shard_in};
 use crate::{AppendPart, Origin, Partition};

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use local_store::log::{Extents, SegmentPosition};
 use raft_group::{Durability, EntryKind, ProposeError};
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::time::timeout;
-use storage::log::{Extents, SegmentPosition};
 
 use super::reference::ExtentRef;
 use crate::entry::{self, ItemKind};

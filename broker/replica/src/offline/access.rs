@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use storage::log::{ReadBatches, ReadRequest};
+use local_store::log::{ReadBatches, ReadRequest};
 
 use crate::append::Origin;
 use crate::append_error::AppendError;

@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
+use local_store::checkpoint::Checkpoint;
+use local_store::log::LogError;
+use local_store::wal::{FRAME_ALIGNMENT, WalReader};
 use metadata::PartitionId;
 use raft_group::{EntryKind, FrameKind};
 use record::BatchHeader;
 use runtime::task::yield_if_needed;
 use runtime::time::timeout;
-use storage::checkpoint::Checkpoint;
-use storage::log::LogError;
-use storage::wal::{FRAME_ALIGNMENT, WalReader};
 
 use crate::entry::{self, ItemKind};
 use crate::partition::PartitionState;

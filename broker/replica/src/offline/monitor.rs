@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use local_store::log::FileCheck;
 use metadata::{METADATA_SHARD, OfflineSet};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::FileCheck;
 
 use super::rebuild::run_rebuild_loop;
 use super::unused_spills::clean_up_spills;

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use local_store::log::{FileCheck, Log, LogError, Probe, ReadRequest, Surplus, append_copied};
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
-use storage::log::{FileCheck, Log, LogError, Probe, ReadRequest, Surplus, append_copied};
 
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;

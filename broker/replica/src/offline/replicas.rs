@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use context::drives::Drive;
+use local_store::log::{FileCheck, Log, LogError, LogState, PARTITION_METADATA};
 use metadata::PartitionId;
 use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use storage::log::{FileCheck, Log, LogError, LogState, PARTITION_METADATA};
 
 use super::spill::{OfflineCheckpoint, Spill};
 use crate::checkpointing::CheckpointFailure;

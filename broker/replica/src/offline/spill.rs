@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use context::drives::Drive;
 use context::private_dir;
+use local_store::log::{Log, LogConfig, LogState};
 use metadata::{Extensions, FormatError, PartitionId};
 use serde::{Deserialize, Serialize};
-use storage::log::{Log, LogConfig, LogState};
 
 use crate::checkpointing::parse_log_name;
 use crate::shard::{Partition, ReplicaShard};

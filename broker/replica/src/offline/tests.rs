@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::checkpoint_path;
+use local_store::checkpoint::Checkpoint;
+use local_store::log::FileCheck;
 use metadata::PartitionId;
 use record::BatchBuilder;
 use runtime::fs;
-use storage::checkpoint::Checkpoint;
-use storage::log::FileCheck;
 
 use super::OfflineCheckpoint;
 use super::rebuild::rebuild;

@@ -10,11 +10,11 @@ use std::rc::Rc;
 
 use context::{Sharded, private_dir};
 use futures_util::future::join_all;
+use local_store::log::{Log, LogError, ReadRequest, RenameReason, last_batch_in};
 use metadata::PartitionId;
 use record::BatchHeader;
 use runtime::fs;
 use runtime::task::Class;
-use storage::log::{Log, LogError, ReadRequest, RenameReason, last_batch_in};
 
 use super::spill::partition_of_spill;
 use crate::shard::ReplicaShard;

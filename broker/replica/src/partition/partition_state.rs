@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::TopicConfig;
+use local_store::log::{AbortedTransaction, LeaderEpochs};
 use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
-use storage::log::{AbortedTransaction, LeaderEpochs};
 
 use super::admission::{self, BatchSource};
 use super::producer::{BatchSequence, SequenceCheck, SequenceError};

@@ -12,9 +12,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use local_store::log::{AbortedTransaction, OpenTransactions};
 use record::BatchHeader;
 use runtime::Mutant;
-use storage::log::{AbortedTransaction, OpenTransactions};
 
 use super::partition_state::PartitionState;
 use super::producer_state::ProducerStates;

@@ -7,8 +7,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
+use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::{SegmentIndex, SegmentName, StoreError};
-use storage::log::{ReadBatches, ReadRequest};
 
 use super::bucket::Bucket;
 use super::reindex::Reindex;

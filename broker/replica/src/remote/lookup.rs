@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use local_store::log::first_record;
 use remote_log::{Block, RemoteSegment};
 use runtime::task;
 use runtime::time::timeout;
-use storage::log::first_record;
 
 use super::cache::{Miss, Need, RETRY_AFTER};
 use super::tiering::Tiering;

@@ -8,9 +8,9 @@
 //! whose marker is lost. Only a read that begins at them fails.
 
 use bytes::Bytes;
+use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use remote_log::{Aborted, RemoteLog};
-use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
 use super::cache::{Miss, Need};
 use super::loader::LoadedIndex;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::TopicConfig;
+use local_store::log::{ActiveState, Backlog};
 use remote_log::RemoteSegment;
-use storage::log::{ActiveState, Backlog};
 
 use super::tiering::Tiering;
 use crate::shard::Partition;

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::Outcomes;
 use runtime::task;
-use storage::log::{ReadBatches, ReadRequest};
 
 use super::tiering::BLOCK_BYTES;
 use crate::read::ReadError;

@@ -9,11 +9,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
+use local_store::log::Backlog;
 use metadata::{FormatVersion, Image, PartitionId};
 use remote_log::{RemoteChange, SegmentName};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
-use storage::log::Backlog;
 
 use super::retention::is_roll_due;
 use super::tiering::Tiering;

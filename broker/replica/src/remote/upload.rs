@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::MemoryShare;
+use local_store::log::AbortedTransaction;
 use metadata::FormatVersion;
 use remote_log::{
     Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
@@ -22,7 +23,6 @@ use remote_log::{
 use runtime::Mutant;
 use runtime::task::{self, Class, Task};
 use runtime::time::{Instant, sleep};
-use storage::log::AbortedTransaction;
 
 use super::object_writer::ObjectWriter;
 use super::salvage::{self, Salvaged};

@@ -1,8 +1,8 @@
 //! Strays of partition 0 on one shard, whose records are numbered by their timestamps.
 
 use bytes::Bytes;
+use local_store::log::{PARTITION_METADATA, UNCONFIRMED_DIR_SUFFIX};
 use record::BatchBuilder;
-use storage::log::{PARTITION_METADATA, UNCONFIRMED_DIR_SUFFIX};
 
 use super::*;
 use crate::fixture::{Bench, TOPIC, on_a_shard};

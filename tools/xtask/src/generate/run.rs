@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use std::fs;
 
-/// Makes the tests in `broker/tests/reference` write the pages instead of comparing them.
+/// Makes the tests in `broker/millrace/tests/reference` write the pages instead of comparing them.
 const WRITE_REFERENCE: &str = "MILLRACE_WRITE_REFERENCE";
 
 #[derive(clap::Args)]
@@ -85,7 +85,7 @@ fn write_sources() -> Result<()> {
 
 fn reference_tests(check: bool) -> std::process::Command {
     let mut test = step::cargo();
-    test.args(["test", "--manifest-path", "broker/Cargo.toml", "--test", "integration"]);
+    test.args(["test", "--manifest-path", "broker/millrace/Cargo.toml", "--test", "integration"]);
     test.arg("reference::");
     match check {
         true => test.env_remove(WRITE_REFERENCE),

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use coordinator::GroupError;
 use futures_util::future::join_all;
+use group_coordinator::GroupError;
 use protocol::messages::{GroupId, TopicName};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task;
@@ -44,7 +44,7 @@ pub(super) fn code_of(error: Option<GroupError>) -> i16 {
 ///
 /// # Panics
 /// Always: a mismatch is a bug in the coordinator.
-pub(super) fn unexpected_response(response: &coordinator::Response) -> ! {
+pub(super) fn unexpected_response(response: &group_coordinator::Response) -> ! {
     panic!("unexpected response type from coordinator: {response:?}")
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupError, Request, Response};
+use group_coordinator::{GroupError, Request, Response};
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{DescribedGroup, GroupError, GroupState, Request, Response};
+use group_coordinator::{DescribedGroup, GroupError, GroupState, Request, Response};
 use protocol::messages::describe_groups_response::{
     DescribedGroup as WireGroup, DescribedGroupMember,
 };
@@ -44,7 +44,7 @@ async fn describe(ctx: &RequestContext, id: Arc<str>, with_operations: bool) -> 
 }
 
 fn response(group: &DescribedGroup, version: i16, operations: Option<i32>) -> WireGroup {
-    let member = |member: &coordinator::DescribedMember| {
+    let member = |member: &group_coordinator::DescribedMember| {
         DescribedGroupMember::default()
             .with_member_id(wire(&member.member_id))
             .with_group_instance_id(nullable_wire(&member.instance_id))

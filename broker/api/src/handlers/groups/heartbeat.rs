@@ -1,6 +1,6 @@
 //! Heartbeat (key 12).
 
-use coordinator::{GroupError, Request, Response};
+use group_coordinator::{GroupError, Request, Response};
 use protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::convert::{code_of, nullable_text, text, unexpected_response};
@@ -13,7 +13,7 @@ pub async fn handle(ctx: RequestContext, request: HeartbeatRequest) -> Heartbeat
         Ok(group) => group,
         Err(denied) => return HeartbeatResponse::default().with_error_code(denied.code().code()),
     };
-    let query = coordinator::HeartbeatRequest {
+    let query = group_coordinator::HeartbeatRequest {
         group_id: text(&request.group_id),
         generation: request.generation_id,
         member_id: text(&request.member_id),

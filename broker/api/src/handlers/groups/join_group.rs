@@ -1,6 +1,6 @@
 //! JoinGroup (key 11).
 
-use coordinator::{Protocol, Request, Response};
+use group_coordinator::{Protocol, Request, Response};
 use protocol::messages::join_group_response::JoinGroupResponseMember;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{StrBytes, Uuid};
@@ -38,13 +38,13 @@ pub async fn handle(
     let joined = match outcome {
         Ok(Response::JoinGroup(joined)) => joined,
         Ok(other) => unexpected_response(&other),
-        Err(error) => coordinator::JoinGroupResponse::failed(member_id, error),
+        Err(error) => group_coordinator::JoinGroupResponse::failed(member_id, error),
     };
     let protocol_name = match nullable_wire(&joined.protocol_name) {
         None if version < NULLABLE_PROTOCOL_FROM => Some(StrBytes::default()),
         name => name,
     };
-    let member = |member: &coordinator::JoinedMember| {
+    let member = |member: &group_coordinator::JoinedMember| {
         JoinGroupResponseMember::default()
             .with_member_id(wire(&member.member_id))
             .with_group_instance_id(nullable_wire(&member.instance_id))
@@ -63,14 +63,14 @@ pub async fn handle(
 
 /// Consumes the request. Only the protocol metadata still references the request's buffer, until
 /// the coordinator copies it.
-fn query(ctx: &RequestContext, request: JoinGroupRequest) -> coordinator::JoinGroupRequest {
+fn query(ctx: &RequestContext, request: JoinGroupRequest) -> group_coordinator::JoinGroupRequest {
     let version = ctx.version();
     let uuid = Uuid::from_bytes(runtime::random::uuid_bytes());
     let protocol = |p: protocol::messages::join_group_request::JoinGroupRequestProtocol| Protocol {
         name: text(&p.name),
         metadata: p.metadata,
     };
-    coordinator::JoinGroupRequest {
+    group_coordinator::JoinGroupRequest {
         group_id: text(&request.group_id),
         member_id: text(&request.member_id),
         instance_id: nullable_text(&request.group_instance_id),

@@ -1,6 +1,6 @@
 //! LeaveGroup (key 13).
 
-use coordinator::{MemberIdentity, Request, Response};
+use group_coordinator::{MemberIdentity, Request, Response};
 use protocol::messages::leave_group_response::MemberResponse;
 use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use runtime::task::collect_sliced;
@@ -29,18 +29,20 @@ pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGro
         }
         false => vec![MemberIdentity { member_id: text(&request.member_id), instance_id: None }],
     };
-    let query = coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
+    let query = group_coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
     let outcome = group.call(Request::LeaveGroup(query)).await;
     let left = match outcome {
         Ok(Response::LeaveGroup(left)) => left,
         Ok(other) => unexpected_response(&other),
-        Err(error) => coordinator::LeaveGroupResponse { error: Some(error), ..Default::default() },
+        Err(error) => {
+            group_coordinator::LeaveGroupResponse { error: Some(error), ..Default::default() }
+        }
     };
     if !is_batched {
         let error = left.error.or_else(|| left.members.first().and_then(|member| member.error));
         return LeaveGroupResponse::default().with_error_code(code_of(error));
     }
-    let member = |member: &coordinator::LeftMember| {
+    let member = |member: &group_coordinator::LeftMember| {
         MemberResponse::default()
             .with_member_id(wire(&member.member_id))
             .with_group_instance_id(nullable_wire(&member.instance_id))

@@ -1,6 +1,6 @@
 //! ListGroups (key 16): queries every coordinator on this node.
 
-use coordinator::{GroupError, GroupType, Response};
+use group_coordinator::{GroupError, GroupType, Response};
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use runtime::task::yield_if_slice_used;
@@ -19,7 +19,7 @@ pub async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGrou
     let wanted: Vec<GroupType> = all.into_iter().filter(is_named).collect();
     let states = request.states_filter.iter().map(|state| text(state)).collect();
     let mut groups = Vec::new();
-    for reply in ctx.list_groups(coordinator::ListGroupsRequest { states }).await {
+    for reply in ctx.list_groups(group_coordinator::ListGroupsRequest { states }).await {
         yield_if_slice_used().await;
         let listed = match reply {
             Ok(Response::ListGroups(listed)) => listed,

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use coordinator::{Request, Response, TopicResult, TransactionRef};
+use group_coordinator::{Request, Response, TopicResult, TransactionRef};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -60,7 +60,7 @@ pub(super) async fn commit(
     }
     let mut accepted: Vec<_> = queries.iter().map(to_response).collect();
     let retention_ms = request.retention_time_ms;
-    let query = coordinator::OffsetCommitRequest {
+    let query = group_coordinator::OffsetCommitRequest {
         group_id: text(&request.group_id),
         generation: request.generation_id_or_member_epoch,
         member_id: text(&request.member_id),
@@ -98,7 +98,7 @@ fn query(
     topic: &OffsetCommitRequestTopic,
     by_id: bool,
     rejected: &mut Merged,
-) -> Option<coordinator::OffsetCommitTopic> {
+) -> Option<group_coordinator::OffsetCommitTopic> {
     let known = match view.find_topic(Operation::Read, by_id, &topic.name, topic.topic_id) {
         Ok(known) => known,
         Err(error) => {
@@ -114,14 +114,14 @@ fn query(
         let partitions = bad.into_iter().map(|p| partition(p.partition_index, error));
         rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
     }
-    let submitted = |p: &OffsetCommitRequestPartition| coordinator::OffsetCommitPartition {
+    let submitted = |p: &OffsetCommitRequestPartition| group_coordinator::OffsetCommitPartition {
         partition: p.partition_index,
         offset: p.committed_offset,
         leader_epoch: p.committed_leader_epoch,
         metadata: nullable_text(&p.committed_metadata),
     };
     let partitions: Vec<_> = good.into_iter().map(submitted).collect();
-    (!partitions.is_empty()).then(|| coordinator::OffsetCommitTopic {
+    (!partitions.is_empty()).then(|| group_coordinator::OffsetCommitTopic {
         name: known.name.clone(),
         topic_id: known.id.0,
         partitions,
@@ -153,7 +153,7 @@ fn at(
         .with_partitions(partitions)
 }
 
-fn to_response(query: &coordinator::OffsetCommitTopic) -> OffsetCommitResponseTopic {
+fn to_response(query: &group_coordinator::OffsetCommitTopic) -> OffsetCommitResponseTopic {
     let partitions = query.partitions.iter().map(|p| partition(p.partition, ErrorCode::None));
     let id = Uuid::from_bytes(query.topic_id);
     at(&topic_name(&query.name), id, partitions.collect())

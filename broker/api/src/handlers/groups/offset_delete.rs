@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coordinator::{Request, Response};
+use group_coordinator::{Request, Response};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -39,8 +39,10 @@ pub async fn handle(ctx: RequestContext, request: OffsetDeleteRequest) -> Offset
             queries.push((text(&topic.name), known));
         }
     }
-    let query =
-        coordinator::OffsetDeleteRequest { group_id: text(&request.group_id), topics: queries };
+    let query = group_coordinator::OffsetDeleteRequest {
+        group_id: text(&request.group_id),
+        topics: queries,
+    };
     let outcome = group.call(Request::OffsetDelete(query)).await;
     let deleted = match outcome {
         Ok(Response::OffsetDelete(deleted)) => deleted,

@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator::{CommittedOffset, GroupError, OffsetFetchTopic, Request, Response};
+use group_coordinator::{CommittedOffset, GroupError, OffsetFetchTopic, Request, Response};
 use metadata::TopicId;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
@@ -125,7 +125,7 @@ async fn fetch_group(
     };
     let known =
         requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
-    let query = coordinator::OffsetFetchRequest {
+    let query = group_coordinator::OffsetFetchRequest {
         group_id: text(&request.group_id),
         require_stable: require_stable && !runtime::Mutant::UnstableOffsetsFetched.is_on(),
         member_id: nullable_text(&request.member_id),
@@ -212,7 +212,7 @@ impl RequestedTopic {
     /// Consumes the next item of `fetched` if this topic was sent to the coordinator.
     async fn response(
         self,
-        fetched: &mut impl Iterator<Item = coordinator::FetchedTopic>,
+        fetched: &mut impl Iterator<Item = group_coordinator::FetchedTopic>,
     ) -> OffsetFetchResponseTopics {
         let response = OffsetFetchResponseTopics::default()
             .with_name(self.topic.name)
@@ -237,7 +237,7 @@ impl RequestedTopic {
 /// omitted.
 async fn listed_topic(
     view: &MetadataView<'_>,
-    topic: coordinator::FetchedTopic,
+    topic: group_coordinator::FetchedTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
     let response =
@@ -250,7 +250,7 @@ async fn listed_topic(
 }
 
 async fn partition_responses(
-    topic: &coordinator::FetchedTopic,
+    topic: &group_coordinator::FetchedTopic,
 ) -> Vec<OffsetFetchResponsePartitions> {
     let responses =
         topic.partitions.iter().map(|fetched| match topic.unstable.contains(&fetched.0) {

@@ -1,6 +1,6 @@
 //! SyncGroup (key 14).
 
-use coordinator::{GroupError, Request, Response};
+use group_coordinator::{GroupError, Request, Response};
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use runtime::Mutant;
 use server::MemoryPermit;
@@ -35,9 +35,9 @@ pub async fn handle(
         Ok(other) => unexpected_response(&other),
         // The Java client throws on this error here, but rejoins on REBALANCE_IN_PROGRESS.
         Err(GroupError::CoordinatorLoadInProgress) => {
-            coordinator::SyncGroupResponse::failed(GroupError::RebalanceInProgress)
+            group_coordinator::SyncGroupResponse::failed(GroupError::RebalanceInProgress)
         }
-        Err(error) => coordinator::SyncGroupResponse::failed(error),
+        Err(error) => group_coordinator::SyncGroupResponse::failed(error),
     };
     SyncGroupResponse::default()
         .with_error_code(code_of(synced.error))
@@ -48,7 +48,7 @@ pub async fn handle(
 
 /// Consumes the request. Only the assignments still reference the request's buffer, until the
 /// coordinator takes them.
-fn query(request: SyncGroupRequest) -> coordinator::SyncGroupRequest {
+fn query(request: SyncGroupRequest) -> group_coordinator::SyncGroupRequest {
     let mut assignments = request.assignments;
     if Mutant::TwoMembersOnOnePartition.is_on()
         && let Some(first) = assignments.first().map(|a| a.assignment.clone())
@@ -56,7 +56,7 @@ fn query(request: SyncGroupRequest) -> coordinator::SyncGroupRequest {
         assignments.iter_mut().for_each(|a| a.assignment = first.clone());
     }
     let assignments = assignments.into_iter();
-    coordinator::SyncGroupRequest {
+    group_coordinator::SyncGroupRequest {
         group_id: text(&request.group_id),
         generation: request.generation_id,
         member_id: text(&request.member_id),

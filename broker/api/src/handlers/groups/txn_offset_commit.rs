@@ -1,8 +1,8 @@
 //! TxnOffsetCommit (key 28): offsets that take effect when their transaction commits (KIP-98,
 //! KIP-447, KIP-890). Apart from the transaction, the request is handled as an OffsetCommit.
 
-use coordinator::TransactionRef;
 use coordinator_core::Producer;
+use group_coordinator::TransactionRef;
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

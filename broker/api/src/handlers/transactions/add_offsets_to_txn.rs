@@ -2,9 +2,9 @@
 
 use coordinator_core::Producer;
 use coordinator_runtime::OFFSETS_TOPIC;
-use coordinator_transaction::{self as txn, Protocol};
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use transaction_coordinator::{self as txn, Protocol};
 
 use crate::error_codes::{KafkaCode, transaction_code};
 use crate::request_context::{Operation, RequestContext};

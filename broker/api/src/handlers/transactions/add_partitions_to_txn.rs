@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coordinator_core::Producer;
-use coordinator_transaction::{self as txn, Protocol, Reply};
 use metadata::INTERNAL_TOPICS;
 use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -15,6 +14,7 @@ use protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName};
+use transaction_coordinator::{self as txn, Protocol, Reply};
 
 use crate::error_codes::{KafkaCode, transaction_code};
 use crate::request_context::{Operation, RequestContext, Transaction};

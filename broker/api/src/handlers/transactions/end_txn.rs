@@ -2,8 +2,8 @@
 //! waiting for the markers.
 
 use coordinator_core::Producer;
-use coordinator_transaction::{self as txn, Protocol, Reply};
 use protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
+use transaction_coordinator::{self as txn, Protocol, Reply};
 
 use crate::error_codes::{KafkaCode, transaction_code};
 use crate::request_context::{Operation, RequestContext};

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use bounded_regex::{Dfa, Flags, parse_re2};
-use coordinator_transaction::{ListFilter, TransactionState as State};
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::{collect_sliced, compute, yield_if_slice_used};
+use transaction_coordinator::{ListFilter, TransactionState as State};
 
 use crate::error_codes::KafkaCode;
 use crate::handlers::groups::convert::wire;

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use coordinator_core::{Marker, Producer};
-use coordinator_transaction::Protocol;
 use protocol::ErrorCode;
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::messages::write_txn_markers_response::{
@@ -12,6 +11,7 @@ use protocol::messages::write_txn_markers_response::{
 };
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::txn_markers_request::transaction_version;
+use transaction_coordinator::Protocol;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Authorized, Operation, Partition, RequestContext, Resource};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator::{
+use group_coordinator::{
     GroupDescription, GroupHeartbeatRequest, GroupHeartbeatResponse, GroupType, Rejection, Request,
     Response, Source, Units, by_source,
 };

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupHeartbeatRequest, GroupType, JOIN_EPOCH, MemberDescription, Source, Units};
+use group_coordinator::{
+    GroupHeartbeatRequest, GroupType, JOIN_EPOCH, MemberDescription, Source, Units,
+};
 use protocol::Uuid;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bounded_regex::{PatternError, TopicRegex};
-use coordinator::RegexTopics;
+use group_coordinator::RegexTopics;
 use protocol::ErrorCode;
 use runtime::task;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupHeartbeatRequest, GroupType, MemberDescription};
+use group_coordinator::{GroupHeartbeatRequest, GroupType, MemberDescription};
 use protocol::messages::share_group_describe_response::{
     self as described, DescribedGroup, Member,
 };

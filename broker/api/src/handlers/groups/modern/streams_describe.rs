@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupType, InternalTopic, MemberDescription, TaskRole, Units};
+use group_coordinator::{GroupType, InternalTopic, MemberDescription, TaskRole, Units};
 use protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TopicInfo,
     Topology,
@@ -41,7 +41,7 @@ pub async fn handle(
     StreamsGroupDescribeResponse::default().with_groups(query_each(distinct(&ids), describe).await)
 }
 
-fn topology(topology: &coordinator::Topology) -> Topology {
+fn topology(topology: &group_coordinator::Topology) -> Topology {
     let names = |names: &[Arc<str>]| names.iter().map(|name| wire(name)).collect();
     let internal = |topic: &InternalTopic| TopicInfo {
         name: wire(&topic.name),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{
+use group_coordinator::{
     CopartitionGroup, EndpointPartitions, GroupHeartbeatRequest, GroupHeartbeatResponse, GroupType,
     InternalTopic, Source, StreamsHeartbeat, StreamsStatus, Subtopology, TaskRole, Topology, Units,
     by_source,
@@ -83,7 +83,10 @@ fn convert_request(
     })
 }
 
-fn units(role: TaskRole, lists: Vec<received::TaskIds>) -> impl Iterator<Item = coordinator::Unit> {
+fn units(
+    role: TaskRole,
+    lists: Vec<received::TaskIds>,
+) -> impl Iterator<Item = group_coordinator::Unit> {
     lists.into_iter().flat_map(move |tasks| {
         let source = Source::Tasks(role, text(&tasks.subtopology_id));
         tasks.partitions.into_iter().map(move |partition| source.unit(partition))

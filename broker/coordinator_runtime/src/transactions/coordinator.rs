@@ -1,0 +1,135 @@
+//! The transaction coordinator's topic, configuration, outbound calls and metrics.
+
+use std::rc::Rc;
+
+use cluster::{ClusterShard, next_producer_id};
+use config::NodeConfig;
+use context::MemoryBudget;
+use coordinator_core::Marker;
+use runtime::Mutant;
+use runtime::task::{self, Class};
+use transaction_coordinator::{
+    Call, CallResult, EndCause, Markers, Protocol, Settings, TransactionCoordinator,
+    TransactionError,
+};
+
+use super::markers::{WriteMarkers, WriteMarkersFrom, deliver_markers};
+use super::verification::VerifyPartitions;
+use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
+
+/// The topic that stores transactional ids and their transactions.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// The transaction coordinators of a shard.
+pub type TransactionShard = CoordinatorRuntime<TransactionCoordinator>;
+
+/// Creates a shard's transaction runtime and serves the related calls of other nodes.
+pub fn start_transactions(cluster: &Rc<ClusterShard>) -> Rc<TransactionShard> {
+    cluster.calls().register::<VerifyPartitions>();
+    cluster.calls().register::<WriteMarkers>();
+    cluster.calls().register::<WriteMarkersFrom>();
+    TransactionShard::new(cluster)
+}
+
+impl Coordinator for TransactionCoordinator {
+    type Error = TransactionError;
+
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+    const SUBJECT: &'static str = "transactions";
+    const REPLICATION_FACTOR_KEY: &'static str = "transaction.state.log.replication.factor";
+
+    fn topic_settings(config: &NodeConfig) -> TopicSettings {
+        let config = &config.transactions;
+        let configs = [
+            ("cleanup.policy", "compact".to_owned()),
+            ("compression.type", "uncompressed".to_owned()),
+            ("min.insync.replicas", config.topic_min_insync_replicas.to_string()),
+            ("segment.bytes", config.topic_segment_bytes.to_string()),
+            ("unclean.leader.election.enable", "false".to_owned()),
+        ];
+        TopicSettings {
+            partitions: config.topic_partitions,
+            replication_factor: config.topic_replication_factor,
+            configs: configs.map(|(key, value)| (key.to_owned(), value)).into(),
+        }
+    }
+
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self {
+        let config = &config.transactions;
+        let defaults = Settings::default();
+        let shard_bytes_max = memory.client_items_max(1, defaults.shard_bytes_max);
+        TransactionCoordinator::new(Settings {
+            timeout_ms_max: config.timeout_ms_max,
+            timeout_check_interval_ms: config.timeout_check_interval_ms,
+            id_expiration_ms: config.id_expiration_ms,
+            expiration_check_interval_ms: config.expiration_check_interval_ms,
+            shard_ids_bytes_max: shard_bytes_max / 4 * 3,
+            shard_bytes_max,
+            ..defaults
+        })
+    }
+
+    async fn perform(context: CallContext<Self>, call: Call) -> CallResult {
+        let runtime = &context.runtime;
+        match call {
+            Call::AllocateProducerId(id) => {
+                CallResult::ProducerIdAllocated(id, next_producer_id(&runtime.cluster).await.ok())
+            }
+            Call::WriteMarkers(markers) => {
+                record_outcome(runtime, &markers);
+                let marker = Marker {
+                    producer: markers.producer,
+                    is_commit: markers.is_commit,
+                    coordinator_epoch: context.leader_epoch,
+                    bumps_epoch: markers.protocol == Protocol::EpochBump,
+                };
+                let (cluster, partitions) = (runtime.cluster.clone(), markers.partitions);
+                let from = context.partition;
+                let delivery =
+                    async move { deliver_markers(&cluster, from, marker, &partitions).await };
+                if Mutant::CompleteBeforeMarkers.is_on() {
+                    task::spawn(Class::Background, delivery).detach();
+                } else if !(Mutant::MarkersNotResumed.is_on() && markers.cause.is_none()) {
+                    delivery.await;
+                }
+                CallResult::MarkersWritten(markers.transactional_id)
+            }
+            Call::ConfirmLeadership(token, response) => {
+                let leads = runtime.replicas.lookups().still_leads(context.partition).await;
+                let response = if leads { response } else { Err(TransactionError::NotCoordinator) };
+                CallResult::LeadershipChecked(token, response)
+            }
+        }
+    }
+
+    fn publish_metrics(runtime: &TransactionShard) {
+        let ids = runtime.inspect(TransactionCoordinator::stats);
+        let ids: usize = ids.iter().map(|stats| stats.transactional_ids).sum();
+        runtime.metrics.transactional_ids.set(ids as u64);
+    }
+}
+
+fn record_outcome(runtime: &TransactionShard, markers: &Markers) {
+    let (metrics, Some(cause)) = (&runtime.metrics, markers.cause) else { return };
+    match markers.is_commit {
+        true => metrics.transactions_committed.add(1),
+        false => metrics.transactions_aborted.add(1),
+    }
+    if cause == EndCause::TimedOut {
+        metrics.transactions_timed_out.add(1);
+        // As a string field the id is quoted and escaped, so it cannot forge a line.
+        let transactional_id: String = markers.transactional_id.chars().take(256).collect();
+        let (transactional_id, producer_id) = (transactional_id.as_str(), markers.producer.id);
+        tracing::info!(transactional_id, producer_id, "aborting a transaction that timed out");
+    }
+}
+
+impl From<RuntimeError> for TransactionError {
+    fn from(error: RuntimeError) -> Self {
+        match error {
+            RuntimeError::NotCoordinator => TransactionError::NotCoordinator,
+            RuntimeError::LoadInProgress => TransactionError::CoordinatorLoadInProgress,
+            RuntimeError::NotAvailable => TransactionError::CoordinatorNotAvailable,
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! `millrace recover`: reports what is lost if one node continues without all others, and writes
+//! the marker that makes it do so.
+//!
+//! Works on the data directory of a stopped node. `broker/millrace/src/node/lost_majority.rs` describes the next start.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a command in the process's main thread; one shard reads the directory for it"
+)]
+
+use std::sync::{Arc, Mutex};
+
+use config::NodeConfig;
+
+use super::args::RecoverArgs;
+use super::run_node::{lock, report_failure};
+use super::{config_file, startup};
+use crate::node::{RecoveryReport, abandon_other_nodes, survey};
+
+/// Runs the command; returns the exit code.
+pub fn run(args: RecoverArgs) -> i32 {
+    match recover(&args) {
+        Ok(true) => 0,
+        Ok(false) => 1,
+        Err(message) => report_failure(&message),
+    }
+}
+
+fn recover(args: &RecoverArgs) -> Result<bool, String> {
+    let (text, settings) = startup::read_sources(&args.sources)?;
+    let (config, _) = config_file::load(&text, &settings.overrides, false)?;
+    if !config.data_dir.is_dir() {
+        return Err(format!("{} is not the data directory of a node", config.data_dir.display()));
+    }
+    let _lock = lock(&config.data_dir)?;
+    let survey = inspect(&config, args.yes_lose_data)?;
+    cli::print_line(&survey);
+    if survey.is_alone() {
+        return Err("the cluster has no other nodes to abandon; nothing was changed".to_owned());
+    }
+    if !args.yes_lose_data {
+        cli::print_line(
+            "nothing was changed; to continue without those nodes, add --yes-lose-data",
+        );
+        return Ok(false);
+    }
+    cli::print_line("done: at its next start, this node continues without those nodes");
+    Ok(true)
+}
+
+/// Reads the directory. Writes the marker if `abandon` is set and there are other nodes.
+fn inspect(config: &NodeConfig, abandon: bool) -> Result<RecoveryReport, String> {
+    let found: Arc<Mutex<Option<Result<RecoveryReport, String>>>> = Arc::default();
+    let io_backend = startup::io_backend(config);
+    let options = runtime::shards::Options {
+        io_backend,
+        count: 1,
+        name: "recover".into(),
+        ..Default::default()
+    };
+    let (config, put) = (config.clone(), found.clone());
+    let main = move |_: runtime::shards::Context<()>| {
+        let (config, put) = (config.clone(), put.clone());
+        async move {
+            let outcome = async {
+                let survey = survey(&config).await?;
+                if abandon && !survey.is_alone() {
+                    abandon_other_nodes(&config).await?;
+                }
+                Ok(survey)
+            };
+            let outcome = outcome.await.map_err(|e: crate::node::BootError| e.to_string());
+            *put.lock().expect("the lock is never poisoned") = Some(outcome);
+        }
+    };
+    runtime::shards::run(options, main).map_err(|e| e.to_string())?;
+    let outcome = found.lock().expect("the lock is never poisoned").take();
+    outcome.unwrap_or_else(|| Err("the directory could not be read".to_owned()))
+}

@@ -1,0 +1,212 @@
+//! The shard's only WAL writer task: group commit without a timer.
+//!
+//! ```text
+//! nothing in flight   close all windows, start one write of everything sealed
+//! write in flight     windows fill; memory windows are closed and accepted; messages are sent;
+//!                     if the write stalls, groups with peers replicate without waiting for it
+//! write done          record what is durable, start the next write, then deliver
+//! ```
+//!
+//! The next write starts before the entries of the previous one are delivered, so disk I/O overlaps
+//! with the broker's work. If there is nothing to deliver, the loop uses
+//! [`FrameLog::write_queued_alone`], which may block. At low load each entry costs one write; under
+//! load each write carries everything that arrived during the previous one.
+
+use std::future::{Future, poll_fn};
+use std::mem;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use local_store::wal::WalError;
+use runtime::sync::Notify;
+
+use crate::apply::Event;
+use crate::shard_state::Which;
+use crate::{Apply, FrameLog, RaftShard, Transport};
+
+impl<W: FrameLog> RaftShard<W> {
+    /// Runs the shard until [`RaftShard::stop`] or a WAL failure. After a failure nothing more is
+    /// applied, acknowledged or sent; the error is returned and the process must exit.
+    ///
+    /// Dropping the future during a write ends the shard in the same way.
+    pub async fn run<A: Apply, T: Transport>(
+        &self,
+        mut apply: A,
+        mut transport: T,
+    ) -> Result<(), WalError> {
+        let result = self.write_and_deliver(&mut apply, &mut transport).await;
+        if let Err(error) = &result {
+            self.state.borrow_mut().fail(error.clone());
+        }
+        self.closed.notify_waiters();
+        self.progress.notify_waiters();
+        result
+    }
+
+    async fn write_and_deliver(
+        &self,
+        apply: &mut impl Apply,
+        transport: &mut impl Transport,
+    ) -> Result<(), WalError> {
+        loop {
+            self.close_windows(Which::All)?;
+            if !self.has_queued() {
+                self.dispatch(apply, transport);
+                // Delivering may have opened windows or proposed; that leaves a permit in `work`.
+                if self.stopping.get() && !self.has_open_work() {
+                    return Ok(());
+                }
+                self.work.notified().await;
+                continue;
+            }
+            let accepted = self.has_accepted();
+            if accepted {
+                // Let memory-durability responses go out before the write takes the CPU.
+                self.dispatch(apply, transport);
+                yield_once().await;
+                self.close_windows(Which::All)?;
+            }
+            self.state.borrow_mut().begin_write();
+            let alone = !accepted && !self.has_output();
+            let mut write = pin!(async {
+                match alone {
+                    true => self.wal.write_queued_alone().await,
+                    false => self.wal.write_queued().await,
+                }
+            });
+            let mut done = poll_once(write.as_mut()).await;
+            self.check_failure()?;
+            self.dispatch(apply, transport);
+            let durable_end = loop {
+                if let Some(result) = done {
+                    break result?;
+                }
+                done = done_or_work(write.as_mut(), &self.work).await;
+                if done.is_none() {
+                    let which = self.state.borrow().closes_during_write();
+                    self.close_windows(which)?;
+                    self.dispatch(apply, transport);
+                }
+            };
+            self.check_failure()?;
+            let mut state = self.state.borrow_mut();
+            state.writing = false;
+            state.written(durable_end, &*self.wal)?;
+            drop(state);
+            self.progress.notify_waiters();
+            self.closed.notify_waiters();
+        }
+    }
+
+    fn check_failure(&self) -> Result<(), WalError> {
+        self.failure().map_or(Ok(()), Err)
+    }
+
+    fn close_windows(&self, which: Which) -> Result<(), WalError> {
+        self.check_failure()?;
+        self.state.borrow_mut().close_windows(which, &*self.wal)?;
+        self.closed.notify_waiters();
+        Ok(())
+    }
+
+    /// Whether events or messages are waiting to be dispatched.
+    fn has_output(&self) -> bool {
+        let state = self.state.borrow();
+        !state.out.events.is_empty() || !state.out.messages.is_empty()
+    }
+
+    fn has_accepted(&self) -> bool {
+        let state = self.state.borrow();
+        state.out.events.iter().any(|event| matches!(event, Event::Accepted(_)))
+    }
+
+    fn has_queued(&self) -> bool {
+        self.state.borrow().out.queued_frames > 0
+    }
+
+    fn has_open_work(&self) -> bool {
+        let state = self.state.borrow();
+        !state.out.events.is_empty()
+            || state.out.queued_frames > 0
+            || state.stats().window_bytes > 0
+    }
+
+    /// Sends messages and delivers events to the broker, without holding a borrow of the state.
+    fn dispatch(&self, apply: &mut impl Apply, transport: &mut impl Transport) {
+        let (mut events, mut messages) = {
+            let mut state = self.state.borrow_mut();
+            state.out.stage(&*self.wal);
+            (mem::take(&mut state.out.events), mem::take(&mut state.out.messages))
+        };
+        if !messages.is_empty() {
+            for (raft_group, message) in messages.drain(..) {
+                #[cfg(simulation)]
+                crate::observer::show_sent(raft_group, &message);
+                transport.send(raft_group, message);
+            }
+            transport.flush();
+        }
+        let mut has_progress = false;
+        for event in events.drain(..) {
+            if let Event::Leadership(_) = &event {
+                self.state.borrow_mut().note_delivery(&event);
+                has_progress = true;
+            }
+            match event {
+                Event::Committed(committed) => apply.apply(committed),
+                Event::Accepted(accepted) => apply.accepted(accepted),
+                Event::MajorityStaged(ticket) => apply.majority_staged(ticket),
+                Event::Replicated(replicated) => apply.replicated(replicated),
+                Event::Confirmed => has_progress = true,
+                Event::Leadership(change) => apply.leadership_changed(change),
+                Event::Membership(change) => apply.membership_changed(change),
+                Event::Offered(offer) => apply.snapshot_offered(offer),
+            }
+        }
+        let mut state = self.state.borrow_mut();
+        if state.out.events.is_empty() {
+            state.out.events = events;
+        }
+        if state.out.messages.is_empty() {
+            state.out.messages = messages;
+        }
+        drop(state);
+        if has_progress {
+            self.progress.notify_waiters();
+        }
+    }
+}
+
+/// Yields so that every ready task runs first.
+async fn yield_once() {
+    let mut yielded = false;
+    poll_fn(|context| {
+        if mem::replace(&mut yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await
+}
+
+/// Polls a write once, which starts it.
+async fn poll_once<F: Future>(mut write: Pin<&mut F>) -> Option<F::Output> {
+    poll_fn(|context| match write.as_mut().poll(context) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => Poll::Ready(None),
+    })
+    .await
+}
+
+/// Returns the write's result, or `None` if new work arrives before it completes.
+async fn done_or_work<F: Future>(mut write: Pin<&mut F>, work: &Notify) -> Option<F::Output> {
+    let mut notified = pin!(work.notified());
+    poll_fn(|context| {
+        if let Poll::Ready(output) = write.as_mut().poll(context) {
+            return Poll::Ready(Some(output));
+        }
+        notified.as_mut().poll(context).map(|()| None)
+    })
+    .await
+}

@@ -1,0 +1,77 @@
+//! The path of a message from another replica: validation, this crate's extensions, then `raft`.
+
+use local_store::wal::WalError;
+use raft::eraftpb::{Message, MessageType};
+use runtime::Mutant;
+
+use crate::apply::Outbox;
+use crate::group::Group;
+use crate::group_checks::InputCheck;
+use crate::group_memory::{is_held, is_marked};
+use crate::group_snapshot::SnapshotTransfer;
+use crate::lost_entries::LossRecovery;
+#[cfg(simulation)]
+use crate::observer::Observed;
+use crate::{FrameLog, StepError};
+
+impl Group {
+    /// Handles a message from another replica.
+    pub fn step<W: FrameLog>(
+        &mut self,
+        mut message: Message,
+        wal: &W,
+        out: &mut Outbox,
+    ) -> Result<Result<(), StepError>, WalError> {
+        if let Err(error) = InputCheck::of(self).check_message(&message) {
+            #[cfg(simulation)]
+            if let StepError::Malformed { reason, .. } = &error {
+                Observed::of(self).show_rejected(reason);
+            }
+            return Ok(Err(error));
+        }
+        if message.get_msg_type() == MessageType::MsgRequestVoteResponse
+            && Mutant::OldVoteCounts.is_on()
+        {
+            message.term = message.term.max(self.raft.term);
+        }
+        if message.get_msg_type() == MessageType::MsgSnapshot {
+            return SnapshotTransfer::of(self).handle_offer(message, wal, out);
+        }
+        if is_held(&message) {
+            self.note_held(&message, out);
+            return Ok(Ok(()));
+        }
+        if self.abstains(&message) {
+            return Ok(Ok(()));
+        }
+        self.note_response(&message);
+        self.note_unneeded(&message);
+        LossRecovery::of(self).withdraw_acknowledgements(&message);
+        let withdrawal = LossRecovery::of(self).verify_heartbeat(&mut message);
+        let marked = is_marked(&message);
+        let is_commit_notice = self.is_commit_notice(&message);
+        if self.raft.step(message).is_err() {
+            let reason = "a proposal for a replica that does not lead";
+            return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
+        }
+        self.raft.msgs.extend(withdrawal);
+        if is_commit_notice {
+            self.raft.msgs.retain(|response| response.reject);
+        }
+        if marked {
+            self.respond_early(out);
+        }
+        self.pump(wal, out, None)?;
+        Ok(Ok(()))
+    }
+
+    /// Whether a message only advances the commit index. It needs a response only if rejected: the
+    /// entries were acknowledged already, and a leader that missed the acknowledgement probes again
+    /// after each heartbeat, with an append that does not advance the commit index.
+    fn is_commit_notice(&self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgAppend
+            && message.term == self.raft.term
+            && message.entries.is_empty()
+            && message.commit.min(message.index) > self.raft.raft_log.committed
+    }
+}

@@ -1,0 +1,346 @@
+//! Tests that need a simulated disk: unreadable sectors, a full disk, and the passing of days.
+
+use crate::compacted;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use crate::model;
+use crate::model::{Model, NOW, check, everything, open, small, store};
+use futures_util::future::join;
+use local_store::log::{CompactionBounds, Extents, Log, LogConfig, LogError, LogState};
+use local_store::wal::{
+    FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader,
+};
+use record::{BatchBuilder, Codec, ProducerFields};
+use runtime::fs::WriteBackend;
+use runtime::shards::Context;
+use runtime::sim::{DiskFaults, DiskOperation, FaultRule, NodeHandle, World};
+
+const DIR: &str = "/t-0";
+
+/// Runs a test on a node whose disk accepts injected faults.
+fn on_a_disk<F>(test: fn(NodeHandle) -> F)
+where
+    F: Future<Output = ()> + 'static,
+{
+    let world = World::with_seed(1);
+    let node = world.add_node("a", DiskFaults::default());
+    let done = Rc::new(Cell::new(false));
+    let (inside, finished) = (node.clone(), Rc::clone(&done));
+    node.start(1, move |_: Context<()>| {
+        let (node, finished) = (inside.clone(), Rc::clone(&finished));
+        async move {
+            test(node).await;
+            finished.set(true);
+        }
+    });
+    world.run(async move { node.ended().await });
+    assert!(done.get());
+}
+
+/// Makes reads of these files fail until the fault rules are cleared.
+fn fail_reads(node: &NodeHandle, paths: &[&str]) {
+    for path in paths {
+        let (path, operation, error) = (path.to_string(), DiskOperation::Read, ErrorKind::Other);
+        let rule = FaultRule { path, operation, error, times: u32::MAX };
+        node.with_disk(|disk| disk.fail(rule));
+    }
+}
+
+async fn append(log: &Log, model: &mut Model, timestamps: std::ops::Range<i64>) {
+    for at in timestamps {
+        log.append(&[model.append(&[at], 200, Codec::None)], &[]).await.expect("append succeeds");
+    }
+}
+
+#[test]
+fn a_segment_that_cannot_be_read_is_closed_and_can_be_read_later() {
+    on_a_disk(|node| async move {
+        let (store, mut model) = (store(), Model::default());
+        let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..6).await;
+        let state = log.sync().await.unwrap();
+        // After a restart the segment must be read to rebuild the producer state.
+        let log = open(&store, Path::new(DIR), small(), state);
+        fail_reads(&node, &["*.log"]);
+        append(&log, &mut model, 6..30).await;
+        let lost = log.read(everything(0)).await;
+        assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
+        node.with_disk(|disk| disk.clear_rules());
+        check(&log, &model).await;
+    });
+}
+
+#[test]
+fn unreadable_indexes_snapshots_and_epoch_checkpoints_are_tolerated() {
+    on_a_disk(|node| async move {
+        let (store, mut model) = (store(), Model::default());
+        let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..25).await;
+        let state = log.close().await.unwrap();
+        fail_reads(&node, &["*.snapshot", "*leader-epoch-checkpoint", "*.index"]);
+        let log = open(&store, Path::new(DIR), small(), state);
+        assert!(log.leader_epochs().await.expect("the epochs are reset").entries().is_empty());
+        append(&log, &mut model, 25..50).await;
+        check(&log, &model).await;
+        log.sync().await.expect("a checkpoint");
+    });
+}
+
+#[test]
+fn a_corrupt_segment_is_rolled_even_if_the_first_attempt_finds_the_disk_full() {
+    on_a_disk(|node| async move {
+        let (store, mut model) = (store(), Model::default());
+        let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..6).await;
+        let state = log.sync().await.unwrap();
+        node.with_disk(|disk| {
+            let path = format!("{DIR}/{:020}.log", 0);
+            let bytes = disk.read(&path).unwrap();
+            disk.put(&path, &bytes[..bytes.len() / 2]).unwrap();
+            let (path, operation, error) =
+                ("*.snapshot".to_owned(), DiskOperation::Write, ErrorKind::StorageFull);
+            disk.fail(FaultRule { path, operation, error, times: 1 });
+        });
+        let log = open(&store, Path::new(DIR), small(), state);
+        assert!(log.append(&[], &[]).await.is_err_and(|error| error.is_disk_full()));
+        log.append(&[], &[]).await.expect("there is space again");
+        assert_eq!(log.sync().await.unwrap().active.base_offset, 6, "in a segment of its own");
+    });
+}
+
+#[test]
+fn an_extent_is_not_referred_to_while_an_earlier_sync_of_its_segment_is_about_to_fail() {
+    on_a_disk(|node| async move {
+        let (store, mut model) = (store(), Model::default());
+        let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..1).await;
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        append(&log, &mut model, 1..2).await;
+        assert!(Extents::of(&log).is_open());
+        node.with_disk(|disk| {
+            let (path, operation) = ("*.log".to_owned(), DiskOperation::Sync);
+            disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 });
+            disk.faults_mut().sync = Duration::from_secs(10)..Duration::from_secs(11);
+        });
+        let overtake = async {
+            while node.with_disk(|disk| disk.rules()) > 0 {
+                runtime::time::sleep(Duration::from_millis(1)).await;
+            }
+            node.with_disk(|disk| disk.faults_mut().sync = DiskFaults::default().sync);
+            Extents::of(&log).write(&[], model.append(&[2], 200, Codec::None), |_| true).await
+        };
+        let (synced, written) = join(log.sync(), overtake).await;
+        assert!(matches!(synced, Err(LogError::Failed { .. })), "{synced:?}");
+        assert!(matches!(written, Err(LogError::Failed { .. })), "{written:?}");
+    });
+}
+
+#[test]
+fn a_compaction_that_runs_out_of_space_removes_its_files() {
+    on_a_disk(|node| async move {
+        let log = compacted::open(Path::new(DIR), LogState::new(0, compacted::NOW));
+        for offset in 0..60 {
+            let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(0);
+            batch.push(compacted::NOW, Some(&[offset as u8 % 40]), Some(b"value"), &[]).unwrap();
+            let batch = bytes::Bytes::copy_from_slice(batch.finish().unwrap());
+            log.append(&[batch], &[]).await.unwrap();
+        }
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        let mut failures = 0;
+        // Capacity grows in steps: first nothing fits, then the segment, then its indexes too.
+        loop {
+            node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + 10 * failures);
+            match log.compact(compacted::NOW, CompactionBounds::NONE, compacted::MAP_BYTES).await {
+                Ok(compacted) => break assert!(compacted.bytes_after < compacted.bytes_before),
+                Err(error) => assert!(error.is_disk_full(), "{error}"),
+            }
+            failures += 1;
+            assert!(failures < 100, "compaction never had enough space");
+            assert!(node.with_disk(|disk| disk.files("*.cleaned").is_empty()));
+            // The files are removed in the background.
+            runtime::time::sleep(Duration::from_secs(1)).await;
+        }
+        assert!(failures > 5, "{failures}");
+    });
+}
+
+#[test]
+fn segments_without_timestamps_grow_old_while_the_log_is_idle() {
+    on_a_disk(|_| async move {
+        let config = LogConfig { retention_ms: 60_000, ..small() };
+        let log = open(&store(), Path::new(DIR), config, LogState::new(0, NOW));
+        for offset in 0..30 {
+            let batch = model::batch(offset, &[-1], 200, Codec::None);
+            log.append(&[batch], &[]).await.unwrap();
+        }
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        for (seconds, expires) in [(50, false), (20, true)] {
+            log.hibernate().await.unwrap();
+            runtime::time::sleep(Duration::from_secs(seconds)).await;
+            let retained = log.retention().run(runtime::time::wall_clock_ms()).await.unwrap();
+            assert_eq!(retained.waits_for_checkpoint, expires, "{retained:?}");
+        }
+    });
+}
+
+#[test]
+fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_resume_after_producers_expire() {
+    on_a_disk(|node| async move {
+        let large = || LogConfig { segment_bytes: 20 << 20, ..LogConfig::default() };
+        let batch = |offset: i64| {
+            let producer =
+                ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: offset as i32 };
+            let mut batch =
+                BatchBuilder::new().base_offset(offset).leader_epoch(1).producer(producer);
+            let now_ms = runtime::time::wall_clock_ms();
+            batch.push(now_ms, None, Some(&vec![1; 1 << 20]), &[]).unwrap();
+            bytes::Bytes::copy_from_slice(batch.finish().unwrap())
+        };
+        let store = store();
+        let log = open(&store, Path::new(DIR), large(), LogState::new(0, NOW));
+        for offset in 0..18 {
+            log.append(&[batch(offset)], &[]).await.expect("write succeeds");
+        }
+        let state = log.sync().await.expect("a checkpoint");
+        let log = open(&store, Path::new(DIR), large(), state);
+        fail_reads(&node, &["*.log"]);
+        let snapshots = || node.with_disk(|disk| disk.files("*.snapshot"));
+        for offset in 18..30 {
+            log.append(&[batch(offset)], &[]).await.expect("the append reads no segment");
+        }
+        assert!(snapshots().is_empty());
+        runtime::time::sleep(Duration::from_secs(25 * 3600)).await;
+        for offset in 30..50 {
+            log.append(&[batch(offset)], &[]).await.expect("the append reads no segment");
+        }
+        assert_eq!(snapshots().len(), 1);
+    });
+}
+
+#[test]
+fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
+    on_a_disk(|node| async move {
+        let to_delete = || node.with_disk(|disk| disk.files("*.deleted")).len();
+        let config = LogConfig { retention_ms: 0, file_delete_delay_ms: 60_000, ..small() };
+        let mut model = Model::default();
+        let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
+        append(&log, &mut model, 0..30).await;
+        while log.retention().run(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
+            log.mark_checkpointed(&log.sync().await.expect("a checkpoint"));
+        }
+        let state = log.close().await.expect("a clean stop");
+        assert!(to_delete() > 0, "deletion is delayed by a minute");
+        // The reaper ends with the process; a new store stands for the next process.
+        let store = store();
+        let log = open(&store, Path::new(DIR), config, state);
+        assert_eq!(store.files_to_remove(), 0);
+        log.retention().run(NOW + 2_000).await.expect("retention runs");
+        assert_eq!(store.files_to_remove(), to_delete());
+    });
+}
+
+#[test]
+fn a_timestamp_lookup_finds_its_record_even_if_the_log_hibernates_meanwhile() {
+    on_a_disk(|_| async move {
+        let log = open(&store(), Path::new(DIR), small(), LogState::new(0, NOW));
+        for offset in 0..30 {
+            let batch = model::batch(offset, &[NOW + offset], 500, Codec::None);
+            log.append(&[batch], &[]).await.expect("write succeeds");
+        }
+        log.sync().await.expect("sync succeeds");
+        for polls in 1.. {
+            log.hibernate().await.expect("the log hibernates");
+            let mut lookup = Box::pin(log.offset_for_timestamp(NOW + 7));
+            for _ in 0..polls {
+                if poll_fn(|cx| Poll::Ready(lookup.as_mut().poll(cx).is_ready())).await {
+                    assert!(polls > 1, "the lookup was never interrupted");
+                    return;
+                }
+                runtime::time::sleep(Duration::from_micros(10)).await;
+            }
+            let (found, idle) = join(lookup, log.hibernate()).await;
+            idle.expect("the log hibernates");
+            assert_eq!(found.expect("lookup succeeds").map(|hit| hit.offset), Some(7));
+        }
+    });
+}
+
+#[test]
+fn a_wal_is_read_in_pieces_where_it_cannot_be_read_at_once() {
+    on_a_disk(|node| async move {
+        let (dir, backend) = (Path::new("/wal"), WriteBackend::IoUring);
+        let options = WalOptions { backend, ..WalOptions::default() };
+        let wal = Wal::create(dir, options).await.unwrap();
+        let mut payload = FrameBuilder::new(0);
+        payload.append(b"acknowledged");
+        wal.seal(payload, FrameTag { owner: 1, kind: 1, major: 0, minor: 0 }).unwrap();
+        wal.write_queued().await.unwrap();
+        wal.settle().await.unwrap();
+        drop(wal);
+        let mut reader = WalReader::open(dir, ReplayPoint::START, backend).await.unwrap();
+        let (path, operation, error) = ("/wal/*".to_owned(), DiskOperation::Read, ErrorKind::Other);
+        node.with_disk(|disk| disk.fail(FaultRule { path, operation, error, times: 3 }));
+        let frame = reader.next().await.expect("a failed read-ahead is tolerated");
+        assert_eq!(frame.expect("data exists").payload, &b"acknowledged"[..]);
+        assert!(reader.next().await.expect("the end").is_none());
+        assert_eq!(node.with_disk(|disk| disk.rules()), 0, "reads failed");
+    });
+}
+
+/// A stream whose first file of 4 MiB is followed by one of 8.
+async fn new_wal() -> Rc<Wal> {
+    Wal::create(Path::new("/wal"), WalOptions::default()).await.unwrap()
+}
+
+/// Writes `frames` frames of 256 KiB, at 25 MB/s.
+async fn write_frames(wal: &Wal, frames: usize) {
+    for _ in 0..frames {
+        wal.seal(FrameBuilder::copy_of(&[1; 255 << 10], None), FrameTag::default()).unwrap();
+        wal.write_queued().await.unwrap();
+        runtime::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The change in disk usage over a simulated second: the total, and the maximum within 5 ms.
+async fn change_of_use(node: &NodeHandle) -> (i64, i64) {
+    let used = || node.with_disk(|disk| disk.used()) as i64;
+    let (first, mut largest) = (used(), 0);
+    for _ in 0..200 {
+        let before = used();
+        runtime::time::sleep(Duration::from_millis(5)).await;
+        largest = largest.max((used() - before).abs());
+    }
+    (used() - first, largest)
+}
+
+#[test]
+fn wal_files_are_created_and_deleted_in_small_steps() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        let (grown, step) = change_of_use(&node).await;
+        assert!(grown == 8 << 20 && step <= 1 << 20, "{grown} in steps of {step}");
+        write_frames(&wal, 17).await;
+        wal.settle().await.unwrap();
+        wal.release_before(wal.durable_end());
+        let (grown, step) = change_of_use(&node).await;
+        assert!(grown == -4 << 20 && step <= 1 << 20, "{grown} in steps of {step}");
+    });
+}
+
+#[test]
+fn the_next_wal_file_is_ready_in_time_for_a_writer_that_is_faster_than_small_steps() {
+    on_a_disk(|_| async move {
+        let wal = new_wal().await;
+        write_frames(&wal, 120).await;
+        assert_eq!(
+            (wal.durable_end().file - WalPosition::START.file, wal.stats().file_waits),
+            (3, 0)
+        );
+    });
+}
