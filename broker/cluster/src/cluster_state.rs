@@ -4,13 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use metadata::{
-    LeaderAnnouncement, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, RaftGroupId, TopicId,
-};
+use metadata::{LeaderAnnouncement, METADATA_GROUP, MetadataRecord, PartitionId, RaftGroupId};
 use raft_group::{ReplicaId, SnapshotOffer};
 use replica::ClusterMember;
 use runtime::sync::{Notify, Semaphore, oneshot};
-use runtime::time::Instant;
 
 use crate::corrupt_source::SkipDelay;
 use crate::isr_monitor::IsrMonitor;
@@ -83,13 +80,13 @@ pub struct Cluster {
     /// The replication throttles of the leader side and the follower side.
     buckets: [TokenBucket; 2],
     /// The last heartbeat of each node; used while this node leads the metadata group.
-    pub(crate) heard: RefCell<BTreeMap<NodeId, Instant>>,
+    pub(crate) heard: RefCell<controller::Sessions>,
     /// The last response of each replica of the metadata group; used while this node leads it.
     pub(crate) quorum_responses: RefCell<BTreeMap<ReplicaId, LastResponse>>,
     /// One change of voters at a time.
     pub(crate) changing_voters: Semaphore,
     /// Nodes that have joined and may not be registered yet, with join time and directory id.
-    pub(crate) joining: RefCell<BTreeMap<NodeId, (Instant, TopicId)>>,
+    pub(crate) joining: RefCell<controller::Joiners>,
 }
 
 impl Cluster {

@@ -16,7 +16,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use context::{Sharded, set_cluster_id};
-use metadata::{FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId};
+use controller::{JoinStep, Joiners, form_cluster};
+use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId};
 use raft_group::{ConfChange, MemberChange, Membership, ProposeError};
 use replica::{node_of, replica_of};
 use rpc::{CallFailure, NodeAddress};
@@ -26,7 +27,6 @@ use runtime::time::{Instant, sleep};
 use crate::cluster_state::Cluster;
 use crate::founding::{self, Beginning};
 use crate::messages::{ClusterView, JOIN_REJECTED, Join, NOT_CONTROLLER, decode_extended};
-use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
 use crate::startup::StartError;
 
@@ -165,24 +165,9 @@ impl ClusterFormation<'_> {
         let members = self.shard.raft.status(METADATA_GROUP).map(|status| status.membership.voters);
         let voters: Vec<NodeId> = members.into_iter().flatten().filter_map(node_of).collect();
         let own = self.shard.node.identity.get().map(|identity| identity.cluster_id.clone());
-        let begin = move |image: &Image| {
-            let mut records = Vec::new();
-            // A formerly standalone node has the cluster id in its directory; others learn it from
-            // the log.
-            let was_alone = image.nodes.values().all(|node| node.link.is_none());
-            let is_formed = image.groups.contains_key(&METADATA_GROUP);
-            // A node that has missed the id of a formed cluster must not commit a second one, which
-            // would stop every other node.
-            if !is_formed || was_alone && !image.cluster_id.is_empty() {
-                let random = || URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes());
-                let id = own.filter(|id| !id.is_empty()).unwrap_or_else(random);
-                let id =
-                    if image.cluster_id.is_empty() { id } else { image.cluster_id.to_string() };
-                records.push(MetadataRecord::ClusterId { id });
-                records.push(MetadataRecord::CreateRaftGroup { group: METADATA_GROUP, voters });
-            }
-            Change { records, response: () }
-        };
+        let random = || URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes());
+        let new_id = move || own.filter(|id| !id.is_empty()).unwrap_or_else(random);
+        let begin = move |image: &Image| form_cluster(image, voters, new_id);
         while let Err(error) = self.shard.controller().change_metadata(begin.clone()).await {
             if !self.shard.controller().leads_metadata() {
                 tracing::info!(%error, "another leader will form the cluster");
@@ -198,19 +183,7 @@ impl ClusterFormation<'_> {
         let rejected = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
         let (join, supported): (Join, _) = decode_extended(body)?;
         let image = self.shard.metadata_writer().latest();
-        let (supported, finalized) =
-            (supported.unwrap_or(FormatVersion::V1), image.format_version());
-        if supported < finalized {
-            let reason = format!(
-                "the cluster uses format version {finalized} and node {} only supports version \
-                 {supported}; upgrade it",
-                join.node.0
-            );
-            return Err(CallFailure::new(JOIN_REJECTED, reason));
-        }
-        if let Err(reason) = image.check_directory(join.node, join.directory) {
-            return Err(CallFailure::new(JOIN_REJECTED, reason));
-        }
+        join.check(&image, supported).map_err(|reason| CallFailure::new(JOIN_REJECTED, reason))?;
         let replica = replica_of(join.node);
         let address = NodeAddress {
             host: join.peer.0.clone(),
@@ -225,18 +198,23 @@ impl ClusterFormation<'_> {
         let status = status.filter(|_| self.shard.controller().leads_metadata());
         let status =
             status.ok_or_else(|| rejected("this node is not the metadata leader".into()))?;
-        if status.membership.learners.contains(&replica) && !self.has_joined(&join, &image) {
-            // The leader would apply the old replica's progress to the new, empty one.
-            let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
-            let _ = self.shard.raft.propose_conf_change(METADATA_GROUP, &change);
-            return Err(rejected("removing the learner of this node's previous directory".into()));
-        }
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.joining.borrow_mut().insert(join.node, (Instant::now(), join.directory));
-        }
-        let members = &status.membership;
-        if members.voters.contains(&replica) || members.learners.contains(&replica) {
-            return Ok(Vec::new());
+        let admit = |joiners: &mut Joiners| {
+            joiners.admit(&join, &image, &status.membership, Instant::now())
+        };
+        let step = match self.shard.cluster() {
+            Some(cluster) => admit(&mut cluster.joining.borrow_mut()),
+            None => admit(&mut Joiners::default()),
+        };
+        match step {
+            JoinStep::Accept => return Ok(Vec::new()),
+            JoinStep::RemoveLearner => {
+                let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
+                let _ = self.shard.raft.propose_conf_change(METADATA_GROUP, &change);
+                return Err(rejected(
+                    "removing the learner of this node's previous directory".into(),
+                ));
+            }
+            JoinStep::AddLearner => {}
         }
         let change = ConfChange { changes: vec![MemberChange::AddLearner(replica)] };
         match self.shard.raft.propose_conf_change(METADATA_GROUP, &change) {
@@ -251,22 +229,13 @@ impl ClusterFormation<'_> {
             Err(error) => Err(rejected(error.to_string())),
         }
     }
-
-    /// Whether the existing learner belongs to the same data directory as the join request.
-    fn has_joined(self, join: &Join, image: &Image) -> bool {
-        let link = image.nodes.get(&join.node).and_then(|node| node.link.as_ref());
-        let joining =
-            self.shard.cluster().and_then(|it| it.joining.borrow().get(&join.node).copied());
-        link.map(|link| link.directory).or(joining.map(|(_, directory)| directory))
-            == Some(join.directory)
-    }
 }
 
 impl Cluster {
     /// Called on the metadata shard when this node becomes the leader of the metadata group.
     pub(crate) fn on_metadata_leadership(self: &Rc<Self>, shard: &Rc<ClusterShard>) {
         assert_eq!(shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
-        self.heard.borrow_mut().clear();
+        self.heard.take();
         self.quorum_responses.borrow_mut().clear();
         shard.spawn(Class::Latency, |shard| async move { shard.formation().begin_cluster().await });
     }

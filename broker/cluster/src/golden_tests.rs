@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use controller::{FormatSupport, VoterChange, VoterChangeError};
 use metadata::{Extensions, LeaderAnnouncement, PartitionId, TopicId};
 use replica::DiskReport;
 use serde::Serialize;
@@ -14,8 +15,6 @@ use crate::methods::{BuiltInMethod, RegisteredMethod};
 use crate::quorum::QuorumReport;
 use crate::reassignment::calls::{ReassignmentRef, SealedAt};
 use crate::replica_reads::ReadBatches;
-use crate::upgrade::FormatSupport;
-use crate::voters::{VoterChange, VoterChangeError};
 
 /// The bytes decode to `expected`, also when a later release appends a field, and encode again.
 #[track_caller]

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Problem;
+use controller::QuorumSize;
 use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, staleness};
 use rpc::PeerId;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::methods::RegisteredMethod;
 use crate::peer_calls::PeerCall;
-use crate::redundancy::QuorumSize;
+use crate::redundancy::quorum_size;
 use crate::shard::ClusterShard;
 use crate::upgrade::supports;
 
@@ -55,7 +56,7 @@ impl PeerCall for NodeHealth {
             problems: shard.node.problems.list(),
             may_be_stale: staleness::may_be_stale(&shard.image()),
             is_controller: shard.node.config.quorum.is_controller,
-            voters_intended: QuorumSize::of(&shard).intended,
+            voters_intended: quorum_size(&shard).intended,
         })
     }
 }
@@ -81,7 +82,7 @@ pub async fn collect_health(shard: Rc<ClusterShard>) -> HealthReport {
         }
     });
     let reports = join_all(calls).await.into_iter().flatten().collect();
-    combine(&shard.image(), QuorumSize::of(&shard), reports)
+    combine(&shard.image(), quorum_size(&shard), reports)
 }
 
 fn combine(

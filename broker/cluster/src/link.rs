@@ -40,7 +40,7 @@ use crate::paged_calls::handle_paged;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
-use crate::upgrade::FormatSupport;
+use crate::upgrade::own_support;
 use crate::{offline_announcer, offline_peers};
 
 /// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
@@ -173,7 +173,7 @@ impl Handler for Receiver {
                 BuiltInMethod::LeaderChanges => {
                     handle_leader_changes(&shard, NodeId(from.node), body).await
                 }
-                BuiltInMethod::FormatSupport => Ok(vec![encode(&FormatSupport::of(&shard))]),
+                BuiltInMethod::FormatSupport => Ok(vec![encode(&own_support(&shard))]),
                 BuiltInMethod::Quorum => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
                 BuiltInMethod::ChangeVoters => shard.voters().handle_voter_change(body).await,
                 BuiltInMethod::DiskReport => {

@@ -6,7 +6,8 @@
 //! body, so a body gains fields by appending them (`metadata::Extensions`); a new kind of call is
 //! safe, because older nodes respond that they do not know it.
 
-use metadata::{NodeId, TopicId};
+pub use controller::Join;
+use metadata::NodeId;
 use rpc::{BadMessage, CallFailure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -56,19 +57,6 @@ pub struct TransferLeadership {
     pub group: u64,
     /// The transferee, a voter of the group.
     pub to: NodeId,
-}
-
-/// A node's request to replicate the metadata.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Join {
-    /// The joining node.
-    pub node: NodeId,
-    /// Its `directory.id`.
-    pub directory: TopicId,
-    /// Host and port of its peer listener.
-    pub peer: (String, u16),
-    /// Its number of shards.
-    pub shards: u16,
 }
 
 /// A lease to change metadata.

@@ -12,21 +12,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::{Sharded, host_name};
+use controller::Trigger;
 use futures_util::future::join_all;
-use metadata::{
-    BrokerRecord, FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId,
-};
+use metadata::{BrokerRecord, FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, NodeId};
 use replica::node_of;
 use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
 use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 
 use crate::messages::{ClusterView, JOIN_REJECTED, Join, decode_call, encode};
-use crate::metadata_writer::Change;
 use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
 use crate::startup::StartError;
-use crate::upgrade::{self, Trigger};
+use crate::upgrade;
 
 /// Delay between attempts to find the cluster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -84,7 +82,7 @@ impl Registration<'_> {
                 self.discover_leader().await?;
             } else {
                 let record = record.clone();
-                let register = move |image: &Image| decide(image, record, is_broker);
+                let register = move |image: &Image| controller::register(image, record, is_broker);
                 match self.shard.controller().change_metadata(register).await {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(rejected)) => return Err(StartError::Metadata(rejected)),
@@ -440,37 +438,4 @@ impl Registration<'_> {
             }
         }
     }
-}
-
-/// Validates a registration and returns its records.
-fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result<(), String>> {
-    let reject = |reason| Change { records: Vec::new(), response: Err(reason) };
-    if let Err(reason) = image.check_directory(record.node, record.directory) {
-        return reject(reason);
-    }
-    // Retire the unused groups in which an earlier directory of this node id had a replica: an
-    // empty replica must not vote in them.
-    let is_new = image.removed.get(&record.node).is_some_and(|removed| {
-        removed.node.link.as_ref().is_some_and(|link| link.directory != record.directory)
-    });
-    let unused =
-        if is_new || !is_broker { image.unused_groups_of(record.node) } else { Vec::new() };
-    let mut data_groups = image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP);
-    if !is_broker
-        && data_groups.any(|(id, it)| it.voters.contains(&record.node) && !unused.contains(id))
-    {
-        return reject(format!(
-            "node {node} hosts replicas and cannot be a controller only; start it with \
-             process.roles=broker,controller and its client listeners, run `millrace cluster drain \
-             {node}`, then change its role",
-            node = record.node.0
-        ));
-    }
-    let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
-    let mut records: Vec<MetadataRecord> = unused.into_iter().map(end).collect();
-    records.push(match is_broker {
-        true => MetadataRecord::RegisterBroker(record),
-        false => MetadataRecord::RegisterController(record),
-    });
-    Change { records, response: Ok(()) }
 }

@@ -40,19 +40,9 @@ impl Script {
     fn run(text: &str) -> String {
         let mut settings = Settings::default();
         let mut script = None;
-        let mut out = String::new();
-        for line in text.lines() {
-            if line.starts_with('#') || line.is_empty() {
-                writeln!(out, "{line}").unwrap();
-            }
-            let Some(command) = line.strip_prefix("> ") else {
-                continue;
-            };
-            writeln!(out, "{line}").unwrap();
-            let words: Vec<&str> = command.split_whitespace().collect();
-            if let ["set", key, value] = words[..] {
-                set(&mut settings, key, value.parse().unwrap());
-                continue;
+        testkit::transcript::replay(text, |words, out| {
+            if let ["set", key, value] = *words {
+                return set(&mut settings, key, value.parse().unwrap());
             }
             let script = script.get_or_insert_with(|| Script {
                 world: World::new(settings.clone()),
@@ -60,10 +50,9 @@ impl Script {
                 waiting: BTreeMap::new(),
                 written: 0,
             });
-            script.command(&words);
-            script.report(&mut out);
-        }
-        out
+            script.command(words);
+            script.report(out);
+        })
     }
 
     fn command(&mut self, words: &[&str]) {
@@ -366,33 +355,8 @@ pub fn show_record(record: &Record) -> String {
     }
 }
 
-/// Compares a transcript with what its commands produce now. `path` is relative to `tests`.
-pub fn check(path: &str, expected: &str, actual: String) {
-    if std::env::var_os("UPDATE_TRANSCRIPTS").is_some() {
-        let path = format!("{}/tests/{path}", env!("CARGO_MANIFEST_DIR"));
-        #[allow(clippy::disallowed_methods, reason = "a test that rewrites its own expectation")]
-        std::fs::write(path, actual).unwrap();
-    } else {
-        assert_eq!(actual, expected, "transcript {path}");
-    }
-}
-
-/// Defines a test for each named file in `transcripts`, which is beside the calling file, in the
-/// directory `$parent` of `tests`.
-macro_rules! transcripts {
-    ($run:path, $parent:literal; $($name:ident),* $(,)?) => {$(
-        #[test]
-        fn $name() {
-            let expected = include_str!(concat!("transcripts/", stringify!($name), ".txt"));
-            let path = concat!($parent, "/transcripts/", stringify!($name), ".txt");
-            crate::transcripts::check(path, expected, $run(expected));
-        }
-    )*};
-}
-pub(crate) use transcripts;
-
-transcripts!(
-    Script::run, ".";
+testkit::transcripts!(
+    Script::run, "transcripts";
     one_member_joins_works_and_leaves,
     the_initial_delay_is_extended_while_members_join,
     a_second_member_rebalances_the_group,

@@ -8,12 +8,23 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use raft_group::ReplicaId;
 use runtime::shards::ShardId;
 use serde::{Deserialize, Serialize};
 
 /// `node.id`: identifies one Millrace process in a cluster; never negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub i32);
+
+/// The replica that a node holds in any group.
+pub fn replica_of(node: NodeId) -> ReplicaId {
+    ReplicaId::of_node(u32::try_from(node.0).unwrap_or_default())
+}
+
+/// The node that holds this replica.
+pub fn node_of(replica: ReplicaId) -> Option<NodeId> {
+    replica.node().and_then(|node| i32::try_from(node).ok()).map(NodeId)
+}
 
 pub use raft_group::RaftGroupId;
 

@@ -52,6 +52,7 @@ pub use group_leaders::{LeaderAnnouncement, RaftGroupView};
 pub use group_partitions::GroupPartitions;
 pub use ids::{
     LeaderEpoch, METADATA_GROUP, METADATA_SHARD, NodeId, Offset, PartitionId, RaftGroupId, TopicId,
+    node_of, replica_of,
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
 pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};

@@ -26,10 +26,7 @@ use crate::shard::ReplicaShard;
 const CAMPAIGN_ATTEMPTS_MAX: u32 = 20;
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The replica that a node holds in any group.
-pub fn replica_of(node: NodeId) -> ReplicaId {
-    ReplicaId::of_node(u32::try_from(node.0).unwrap_or_default())
-}
+pub use metadata::replica_of;
 
 /// The minimum time that a shutdown waits for accepted batches to become durable.
 const FLUSH_TIME_MIN: Duration = Duration::from_secs(5);

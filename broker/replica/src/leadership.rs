@@ -72,10 +72,7 @@ impl Held {
     }
 }
 
-/// The node that holds this replica.
-pub fn node_of(replica: ReplicaId) -> Option<NodeId> {
-    replica.node().and_then(|node| i32::try_from(node).ok()).map(NodeId)
-}
+pub use metadata::node_of;
 
 /// The metadata index that a `Control` entry of a data group requires.
 fn required_metadata(committed: &Committed) -> Option<u64> {

@@ -8,7 +8,6 @@
 //!
 //! The stored state is printed whenever its version changes. `UPDATE_TRANSCRIPTS=1` rewrites the
 //! files.
-#![allow(clippy::disallowed_methods, reason = "reads and writes the transcripts")]
 
 use std::fmt::Write as _;
 
@@ -42,14 +41,11 @@ impl Script {
         let partition = SharePartition::new(&stored, SETTINGS);
         let (log, out) = (Vec::new(), String::new());
         let mut script = Script { partition, stored, stored_version: 0, log, now_ms: 0, out };
-        for line in text.lines().filter(|line| line.is_empty() || line.starts_with(['#', '>'])) {
-            writeln!(script.out, "{line}").unwrap();
-            if let Some(command) = line.strip_prefix("> ") {
-                script.command(&command.split_whitespace().collect::<Vec<_>>());
-                script.store();
-            }
-        }
-        script.out
+        testkit::transcript::replay(text, |words, out| {
+            script.command(words);
+            script.store();
+            out.push_str(&std::mem::take(&mut script.out));
+        })
     }
 
     fn command(&mut self, words: &[&str]) {
@@ -152,12 +148,6 @@ fn every_transcript_replays() {
     let paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
     assert!(!paths.is_empty());
     for path in paths {
-        let expected = std::fs::read_to_string(&path).unwrap();
-        let actual = Script::run(&expected);
-        if std::env::var_os("UPDATE_TRANSCRIPTS").is_some() {
-            std::fs::write(&path, &actual).unwrap();
-        } else {
-            assert!(actual == expected, "{} now reads:\n{actual}", path.display());
-        }
+        testkit::transcript::check(path.to_str().unwrap(), Script::run);
     }
 }

@@ -4,6 +4,7 @@
 //! - [`Process`] is a child process that is killed when it is dropped.
 //! - [`Node`] is a broker that can be restarted and logs to a file; a [`Cluster`] is several.
 //! - [`skip`] reports a test that this host cannot run.
+//! - [`transcript`] runs the transcript tests of pure state machines.
 //!
 //! The caller builds the command, so a node may be Millrace or Apache Kafka, pinned to CPUs or in a
 //! network namespace. Every wait has a timeout.
@@ -19,6 +20,7 @@ mod member;
 mod node;
 mod process;
 mod skip;
+pub mod transcript;
 mod wait;
 
 pub use cluster::{Cluster, wait_until_registered};

@@ -16,7 +16,7 @@
 //! 3. **Complete**: every replica of the new group copies the partition up to exactly that offset,
 //!    with its producer state and log start offset, and makes it durable with a checkpoint. As in
 //!    Kafka, all replicas are required: an offline one blocks the reassignment. If this step takes
-//!    too long (`seals.rs`), the partition is unsealed and accepts writes in its old group.
+//!    too long, the partition is unsealed and accepts writes in its old group.
 //! 4. **Adopt**: `FinishReassignment` names the new group and a leader epoch base above every epoch that
 //!    the old group can have published. From this entry on, the partition belongs to the new group.
 //!    Its leader writes the entry's index to the group's log before the first batch
@@ -27,16 +27,14 @@
 //! another. Nodes that are in both groups copy nothing: the partition stays in place, or
 //! is handed to the new group's shard (`broker/replica/src/shard_moves.rs`).
 //!
+//! `controller::reassignment` decides when each step is due.
+//!
 //! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 
 pub(crate) mod calls;
 mod copying;
 mod driver;
-#[cfg(test)]
-mod model;
 mod progress;
-mod seals;
-mod steps;
 pub(crate) mod throttle;
 
 pub use calls::ReassignmentCalls;

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
-use metadata::{BrokerRecord, MetadataRecord};
+use metadata::{BrokerRecord, MetadataRecord, TopicId, node_of};
 use raft_group::{RaftOptions, decode_messages};
 use replica::fixture::{Bench, on_a_shard};
 
@@ -125,7 +125,7 @@ impl Leader {
     }
 
     async fn remove(&self, node: i32, responding: &[i32]) -> Outcome {
-        self.run(self.shard.voters().remove_voter(&change(false, node)), responding).await
+        self.run(self.shard.voters().apply(&change(false, node)), responding).await
     }
 }
 
@@ -194,7 +194,7 @@ fn a_leader_that_is_to_be_removed_right_after_a_quorum_check_transfers_leadershi
     on_a_shard(|bench| async move {
         let leader = Leader::at_a_quorum_check(bench).await;
         let own = change(false, 1);
-        let mut removal = pin!(leader.shard.voters().remove_voter(&own));
+        let mut removal = pin!(leader.shard.voters().apply(&own));
         let until_transfer = poll_fn(|cx| match removal.as_mut().poll(cx) {
             Poll::Pending if leader.status().is_transferring => Poll::Ready(Ok(())),
             outcome => outcome,
@@ -210,7 +210,7 @@ fn a_learner_that_has_caught_up_becomes_a_voter_only_once_it_responds_again() {
         let leader = Leader::elected(bench).await;
         leader.tick(&[2, 3, 4]).await;
         let (before, learner) = (leader.status().last_index, change(true, 4));
-        let mut addition = pin!(leader.shard.voters().add_voter(&learner));
+        let mut addition = pin!(leader.shard.voters().apply(&learner));
         assert!(poll_once(addition.as_mut()).await.is_pending());
         assert_eq!(leader.status().last_index, before, "nothing is proposed yet");
         leader.run(addition, &[2, 3, 4]).await.unwrap();

@@ -21,7 +21,6 @@ use group_coordinator::*;
 
 use super::client::{self, Client, GROUP};
 use super::show;
-use crate::transcripts::transcripts;
 use crate::world::{self, World};
 
 struct Script {
@@ -52,14 +51,11 @@ impl Words<'_> {
 }
 
 fn run(text: &str) -> String {
-    let (mut settings, mut script, mut out) = (Settings::default(), None, String::new());
-    for line in text.lines().filter(|line| line.is_empty() || line.starts_with(['#', '>'])) {
-        writeln!(out, "{line}").unwrap();
-        let Some(command) = line.strip_prefix("> ") else { continue };
-        let words = Words(command.split_whitespace().collect());
+    let (mut settings, mut script) = (Settings::default(), None);
+    testkit::transcript::replay(text, |words, out| {
+        let words = Words(words.to_vec());
         if let ["set", key, value] = words.0[..] {
-            set(&mut settings, key, value.parse().unwrap());
-            continue;
+            return set(&mut settings, key, value.parse().unwrap());
         }
         let script = script.get_or_insert_with(|| Script {
             world: World::new(settings.clone()),
@@ -71,9 +67,8 @@ fn run(text: &str) -> String {
         });
         script.command(&words);
         script.world.coordinator.assert_invariants();
-        script.report(words.has("lost"), &mut out);
-    }
-    out
+        script.report(words.has("lost"), out);
+    })
 }
 
 fn set(settings: &mut Settings, key: &str, value: i32) {
@@ -273,8 +268,8 @@ impl Script {
     }
 }
 
-transcripts!(
-    run, "modern";
+testkit::transcripts!(
+    run, "modern/transcripts";
     a_partition_is_revoked_before_it_is_reassigned,
     assignments_are_at_least_an_interval_apart,
     stale_epochs_are_fenced_and_lost_responses_are_repeated,

@@ -15,7 +15,7 @@ const EPOCH_MARGIN: i32 = 16;
 
 /// The end of a sealed partition, as reported by its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct End {
+pub struct End {
     /// The log end offset: everything before it is committed, and nothing follows.
     pub offset: i64,
     /// The epoch of the leader that reported it.
@@ -35,7 +35,7 @@ pub(super) struct Seen {
 
 /// The next step of a reassignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// Do nothing yet.
     Wait,
     /// Stop accepting batches.

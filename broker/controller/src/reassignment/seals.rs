@@ -6,8 +6,7 @@
 //! one, up to a factor of [`TIMEOUT_FACTOR_MAX`], so a reassignment on a slow disk also completes. No
 //! partition is sealed for more than a third of the time.
 //!
-//! Lives on: the metadata shard of the metadata leader. A new leader does not know of earlier
-//! timeouts.
+//! A new metadata leader does not know of earlier timeouts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -138,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_seal_times_out_and_the_reassignment_backs_off() {
-        let (mut seals, begin) = (Seals::default(), Instant::now());
+        let (mut seals, begin) = (Seals::default(), Instant::from_nanos(0));
         let mut at = begin;
         let mut sealed_for = Vec::new();
         for entry in 11..16 {
@@ -168,7 +167,7 @@ mod tests {
 
     #[test]
     fn seal_timeouts_of_one_reassignment_do_not_affect_the_next() {
-        let (mut seals, now) = (Seals::default(), Instant::now());
+        let (mut seals, now) = (Seals::default(), Instant::from_nanos(0));
         let sealed = reassignment(Some(11));
         seals.follow(&image(Some(sealed)), now);
         seals.record_timeout(ID, &sealed, now);

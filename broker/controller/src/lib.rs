@@ -1,0 +1,40 @@
+//! The decisions of the controller, which is the leader of the metadata group.
+//!
+//! There is no I/O and no clock here: the image, the time and the progress of the Raft group are
+//! arguments, and the results are metadata records or membership changes. `cluster` gathers the
+//! arguments and commits the results. The image may change in between, so whatever returns a
+//! [`Change`] runs under the metadata write lock, and validates earlier findings again.
+//!
+//! - `admission.rs`: a node joins the metadata group as a learner;
+//! - `registration.rs`, `unregistration.rs`: a cluster's first records, and those of each node;
+//! - `sessions.rs`: heartbeats and fencing;
+//! - `voters.rs`: adding and removing metadata voters;
+//! - `upgrade.rs`: finalizing a format version;
+//! - `redundancy.rs`: the intended numbers of voters and replicas;
+//! - `retirement.rs`: Raft groups without partitions;
+//! - [`reassignment`]: when a partition is sealed, unsealed, or adopted by its new group.
+#![forbid(unsafe_code)]
+
+mod admission;
+mod change;
+pub mod reassignment;
+mod redundancy;
+mod registration;
+mod retirement;
+mod sessions;
+mod unregistration;
+mod upgrade;
+mod voters;
+
+pub use admission::{Join, JoinStep, Joiners};
+pub use change::{Change, ChangeError};
+pub use redundancy::{QuorumSize, intent_record, restore_replication};
+pub use registration::{form_cluster, register};
+pub use retirement::{GroupRetirement, retire_groups};
+pub use sessions::{Fencing, HEARTBEAT_INTERVAL_MAX, Sessions};
+pub use unregistration::{UnregisterError, unregister};
+pub use upgrade::{FormatSupport, Trigger, Upgrade, UpgradeError};
+pub use voters::{
+    PendingVoterChange, VOTER_CHANGE_MAX, VoterChange, VoterChangeError, VoterStep,
+    reason_to_stay_learner,
+};

@@ -1,0 +1,4 @@
+//! The integration tests of the controller.
+
+mod transcripts;
+mod world;
