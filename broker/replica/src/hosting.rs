@@ -8,11 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::{
-    Image, ImageDelta, METADATA_GROUP, MetadataRecord, NodeId, RaftGroupId, decode_records,
-};
+use metadata::{Image, ImageDelta, METADATA_GROUP, MetadataRecord, RaftGroupId, decode_records};
 use raft_group::{
-    EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, ReplicaId, Transport,
+    EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, Transport,
 };
 use runtime::sync::Notify;
 use runtime::task::{self, Class};

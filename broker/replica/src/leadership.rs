@@ -28,10 +28,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use local_store::wal::FRAME_ALIGNMENT;
-use metadata::{Image, METADATA_GROUP, NodeId, Offset, RaftGroupId};
-use raft_group::{
-    Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
-};
+use metadata::{Image, METADATA_GROUP, Offset, RaftGroupId};
+use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex};
 use runtime::Mutant;
 use runtime::time::{Instant, sleep, timeout};
 
