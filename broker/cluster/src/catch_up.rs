@@ -112,7 +112,7 @@ impl PartitionCopy {
                 .log_start_offset()
                 .max(partition.log.retention().next_start_offset().min(end)),
             end,
-            producers: state.producers.snapshot(end),
+            producers: state.producers().snapshot(end),
             remote: RemoteMark::of(partition),
         }
     }
@@ -330,7 +330,7 @@ impl ReplicaCopier<'_> {
                     self.shard.replicas.reassigned().reset_partition(&partition, begin).await?;
             }
         }
-        if remote_epochs.latest().is_some() && !partition.state.borrow().leads {
+        if remote_epochs.latest().is_some() && !partition.state.borrow().leads() {
             partition.state.borrow_mut().merge_epochs(&remote_epochs);
         }
         let mut copied = CopyBuffer::after(&partition.state.borrow());
@@ -353,7 +353,7 @@ impl ReplicaCopier<'_> {
             state.advance_log_start(copy.log_start);
             partition.log.delete_before(copy.log_start);
         }
-        state.announce();
+        partition.wake(state.announce());
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! The peer calls that keep independently compacted replicas consistent: how far the others have
-//! compacted, and reads that say what their source has purged. `broker/replica/src/purge.rs` has
+//! compacted, and reads that say what their source has purged. `broker/partition/src/purge.rs` has
 //! the rules.
 //!
 //! Lives on: the shards that own the partition.
@@ -84,7 +84,7 @@ pub(crate) async fn handle_copy_batches(
     let ReadBatches { topic, index, .. } = decode_call(&body)?;
     let gone = || CallFailure::new(UNAVAILABLE, "the partition does not exist here");
     let partition = shard.replicas.partition(PartitionId { topic, index }).ok_or_else(gone)?;
-    let purged = || partition.state.borrow().purge.offset();
+    let purged = || partition.state.borrow().purge().offset();
     // A copied log reflects the tombstones that its source purged before it is compacted itself.
     let compacted = compacted_offset(&partition.log).max(purged());
     let mut response = shard.replica_reader().read_for_copy(body).await?;
@@ -166,7 +166,7 @@ impl<'a> Destination<'a> {
     /// Fails with [`CopyError::Stale`] if `chunk` must not be added to the log.
     pub fn check(&self, chunk: &Chunk, from: NodeId) -> Result<(), CopyError> {
         let Some(preceding) = self.preceding else { return Ok(()) };
-        let purge = self.partition.state.borrow().purge;
+        let purge = self.partition.state.borrow().purge();
         // An older release does not wait for this copy, which might then restart for ever.
         let is_exempt = chunk.is_estimate && purge.is_copied(preceding);
         match purge.is_stale(preceding, chunk.source) && !is_exempt {
@@ -192,14 +192,14 @@ impl<'a> Destination<'a> {
     }
 
     fn update(&self, format: FormatVersion, change: impl FnOnce(&mut Purge)) {
-        let before = self.partition.state.borrow().purge;
+        let before = self.partition.state.borrow().purge();
         let mut purge = before;
         change(&mut purge);
         if purge != before {
             if format >= FormatVersion::V7 {
                 purge.start_storing();
             }
-            self.partition.state.borrow_mut().purge = purge;
+            *self.partition.state.borrow_mut().purge_mut() = purge;
         }
     }
 }

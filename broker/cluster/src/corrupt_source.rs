@@ -51,8 +51,10 @@ pub(crate) async fn find_resume_point(
     body: Bytes,
 ) -> Result<Vec<Bytes>, CallFailure> {
     let (topic, index, offset) = decode_call(&body)?;
-    let partition =
-        shard.replicas.partition(PartitionId { topic, index }).filter(|it| !it.resetting.get());
+    let partition = shard
+        .replicas
+        .partition(PartitionId { topic, index })
+        .filter(|it| !it.files.are_resetting());
     let partition = partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?;
     let point = partition.log.resume_point(offset).await;
     let point = point.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
@@ -65,7 +67,7 @@ pub(crate) fn may_skip_corruption(
     partition: &Partition,
     is_confirmed: bool,
 ) -> bool {
-    let Some(cluster) = shard.cluster().filter(|_| partition.state.borrow().is_adding) else {
+    let Some(cluster) = shard.cluster().filter(|_| partition.state.borrow().is_adding()) else {
         return true;
     };
     let now = Instant::now();

@@ -33,7 +33,7 @@ impl RemoteMark {
         let state = partition.state.borrow();
         let mark =
             |it: &remote_log::RemoteLog| RemoteMark { version: it.version(), start: it.start() };
-        state.remote.as_deref().map(mark).unwrap_or_default()
+        state.remote().map(mark).unwrap_or_default()
     }
 
     /// Whether the partition was ever tiered.
@@ -61,9 +61,9 @@ impl PeerCall for RemoteSegments {
     async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
         let partition = shard.replicas.partition(self.id)?;
         let state = partition.state.borrow();
-        let epochs = state.epochs.entries().iter().map(|it| (it.epoch, it.start_offset));
+        let epochs = state.epochs().entries().iter().map(|it| (it.epoch, it.start_offset));
         let epochs = epochs.take_while(|(_, start)| *start < state.log_start_offset());
-        Some((state.remote.as_ref()?.update_after(self.last), epochs.collect()))
+        Some((state.remote()?.update_after(self.last), epochs.collect()))
     }
 }
 
@@ -95,15 +95,14 @@ pub(crate) async fn copy_remote_log(
         let response = shard.calls().call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
         let silent = || CopyError::Invalid("the source did not describe its uploads".to_owned());
         if let Some(end) = response.ok_or_else(silent)? {
-            partition.state.borrow_mut().remote.get_or_insert_default().begin(end);
+            partition.state.borrow_mut().remote_mut().begin(end);
         }
     }
     let mut epochs = LeaderEpochs::default();
     if RemoteMark::of(partition).includes(mark) || Mutant::CopyForgetsRemoteSegments.is_on() {
         return Ok(epochs);
     }
-    let last =
-        partition.state.borrow().remote.as_ref().and_then(|it| it.segments().back().copied());
+    let last = partition.state.borrow().remote().and_then(|it| it.segments().back().copied());
     let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
     if let Some(Some((update, starts))) = shard.calls().call(source, call, CALL_TIMEOUT).await {
         shard.replicas.tiering().adopt(partition, update);

@@ -135,7 +135,7 @@ impl Repairer<'_> {
         let (Some(partition), Some(source)) = (self.shard.replicas.partition(id), source) else {
             return nothing_to_do;
         };
-        if partition.resetting.get() || partition.is_offline() {
+        if !partition.files.are_usable() {
             return nothing_to_do;
         }
         if !self.shard.replicas.checkpointer().is_settled() {
@@ -185,7 +185,7 @@ impl Repairer<'_> {
             return Err(CopyError::NoSpace);
         }
         let began = Instant::now();
-        let epoch = partition.state.borrow().epochs.epoch_of(offsets.start).unwrap_or(0);
+        let epoch = partition.state.borrow().epochs().epoch_of(offsets.start).unwrap_or(0);
         let mut copied = CopyBuffer::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
         let (reader, destination) =

@@ -48,7 +48,7 @@ impl PeerCall for ProgressCall {
             let partition = cluster.replicas.partition(id)?;
             let (state, cursor) =
                 (partition.state.borrow(), copier.as_ref().and_then(|it| it.cursor(id)));
-            state.leads.then(|| Progress {
+            state.leads().then(|| Progress {
                 high_watermark: state.high_watermark(),
                 last_stable_offset: state.last_stable_offset(),
                 source_end: cursor.as_ref().and_then(|it| it.source_end.get()),

@@ -82,6 +82,11 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
+    /// Whether a feature must check each produced batch before it is appended.
+    pub fn wants_append_check(&self) -> bool {
+        self.key_schema.is_some() || self.value_schema.is_some()
+    }
+
     pub fn resolve(overrides: &TopicOverrides, broker: &BrokerValues) -> TopicConfig {
         let view = View { overrides, broker };
         let policy = view.list("cleanup.policy");

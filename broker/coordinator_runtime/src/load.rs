@@ -138,7 +138,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     ) -> Result<S, LoadError> {
         let partition =
             shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
-        let group = partition.state.borrow().group;
+        let group = partition.state.borrow().group();
         // Entries of earlier terms must be applied first, or the end offset would be too low.
         shard.replicas.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
         let partition =
@@ -236,7 +236,7 @@ async fn read_local<S: Coordinator>(
     offset: i64,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    if shard.replicas.partition(partition).is_some_and(|it| !it.state.borrow().leads) {
+    if shard.replicas.partition(partition).is_some_and(|it| !it.state.borrow().leads()) {
         return Err(ReadError::NotLeader);
     }
     shard.replicas.reader().read_committed_batches(partition, offset, bytes_max).await

@@ -39,7 +39,7 @@ async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
             end_offset: state.high_watermark(),
         };
         let topic = partition.id.topic;
-        partitions.push(PartitionSample { topic, is_leader: state.leads, stats });
+        partitions.push(PartitionSample { topic, is_leader: state.leads(), stats });
     }
     let mut groups = group_positions::read(&shard).await;
     share_positions::read(&shard, &mut groups).await;

@@ -112,11 +112,11 @@ impl<'a> Lookup<'a> {
 
     async fn batch_at(&self, partition: &Rc<Partition>, offset: i64, end: i64) -> Option<Bytes> {
         let mut cached = Vec::new();
-        if partition.state.borrow().tail.read(offset, end, 0, true, &mut cached).is_some() {
+        if partition.state.borrow().tail().read(offset, end, 0, true, &mut cached).is_some() {
             return cached.pop();
         }
         let (left, reads) = (self.deadline - Instant::now(), self.times.reads.clone());
-        let has_files = !partition.is_offline() && !partition.resetting.get();
+        let has_files = partition.files.are_usable();
         if left.is_zero() || reads.get() >= READS_MAX || !has_files {
             return None;
         }

@@ -55,9 +55,9 @@ pub(crate) async fn offsets(
         yield_if_needed().await;
         let (id, state) = (partition.id, partition.state.borrow());
         let is_internal = image.topic_by_id(id.topic).is_none_or(|topic| topic.internal);
-        if state.leads && !state.is_untouched() && !is_internal {
+        if state.leads() && !state.is_untouched() && !is_internal {
             let empty = || (OffsetCatalog { partitions: Vec::new(), written_ms: 0 }, Vec::new());
-            let (catalog, uploaded_ends) = catalogs.entry(state.group).or_insert_with(empty);
+            let (catalog, uploaded_ends) = catalogs.entry(state.group()).or_insert_with(empty);
             uploaded_ends.push(state.remote_end().unwrap_or(0));
             catalog.partitions.push(PartitionOffsets {
                 topic: id.topic.0,

@@ -121,7 +121,8 @@ impl AbortLookup<'_> {
         id: PartitionId,
         query: &AbortQuery,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let partition = self.shard.partition(id).filter(|partition| !partition.resetting.get());
+        let partition =
+            self.shard.partition(id).filter(|partition| !partition.files.are_resetting());
         self.in_replica(&*partition.ok_or(ReadError::UnknownPartition)?, query).await
     }
 
@@ -141,7 +142,7 @@ impl AbortLookup<'_> {
             if known < offsets.end {
                 return Err(ReadError::NotAvailable);
             }
-            (state.transactions.overlapping(offsets.clone()), state.transactions.listed_from())
+            (state.transactions().overlapping(offsets.clone()), state.transactions().listed_from())
         };
         if offsets.start >= listed_from {
             return Ok(listed);

@@ -14,9 +14,9 @@ use runtime::Mutant;
 
 use crate::append::{AppendPart, AppendResponse, Appended};
 use crate::append_error::AppendError;
-use crate::partition::{ProduceJoin, ProduceTicket};
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
+use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// The circumstances in which a batch was assigned its offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

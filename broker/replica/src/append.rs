@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::{Durability, TopicConfig};
 use metadata::{Offset, PartitionId};
+use partition::{AppendOutcome, BatchSource, MissingBatch};
 use raft_group::{ProposeError, WindowFull};
 use record::{BatchHeader, BatchRejection, Stored, Validated};
 use runtime::Mutant;
@@ -37,12 +38,12 @@ use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
 use crate::large_batch::{Validation, validate_large};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
-use crate::partition::{AppendOutcome, BatchSource, MissingBatch, ProduceJoin, ProduceTicket};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
 use crate::schema_ids::{Unconfirmed, check_schema_ids, confirm_schema_ids};
 use crate::shard::{Partition, ReplicaShard};
 use crate::traffic::data_records;
+use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// A request whose many large batches take longer than this to validate yields to other tasks.
 const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
@@ -281,7 +282,7 @@ impl Appender<'_> {
             if queues.takes(partition, &state, Some(part.records.len())) {
                 return queues.is_full();
             }
-            (state.group, raft_durability(&state.config))
+            (state.group(), raft_durability(state.config()))
         };
         match self.shard.raft.open_window(group, durability) {
             Ok(window) => {
@@ -347,13 +348,13 @@ impl Appender<'_> {
         if origin != Origin::Coordinator && self.shard.disk().lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
-        let config = partition.state.borrow().config.clone();
+        let config = partition.state.borrow().config().clone();
         if config.read_only {
             return Err(AppendError::ReadOnly);
         }
         let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
         let replica_acks = self.shard.acknowledger().required_replica_acks(
-            partition.state.borrow().group,
+            partition.state.borrow().group(),
             &config,
             all,
         )?;
@@ -401,13 +402,13 @@ impl Appender<'_> {
         let memory = config.durability == Durability::Memory && !validated.header.is_control();
         let mut state = partition.state.borrow_mut();
         let stored = validated.bytes(&part.records);
-        if !self.shard.leadership().bind_metadata(partition, state.group)? {
+        if !self.shard.leadership().bind_metadata(partition, state.group())? {
             return Ok(Attempt::NoRoom);
         }
         // Coordinators load their partitions early in a start, before corrupt extents are evicted.
         let size = (request.origin != Origin::Coordinator).then_some(stored.len());
         let queues = self.shard.extent_queues();
-        let open = || self.shard.raft.open_window(state.group, raft_durability(config));
+        let open = || self.shard.raft.open_window(state.group(), raft_durability(config));
         let mut window = match (!queues.takes(partition, &state, size)).then(open).transpose() {
             Ok(window) => window,
             Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
@@ -429,10 +430,10 @@ impl Appender<'_> {
         {
             return Err(AppendError::TooEarly);
         }
-        let known = state.producers.counts();
+        let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
         self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
-        self.shard.producers().count_added(known, state.producers.counts());
+        self.shard.producers().count_added(known, state.producers().counts());
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
                 let header =
@@ -440,7 +441,7 @@ impl Appender<'_> {
                 let at = window.append_all(&[&header, stored]).expect("room was checked");
                 let copy = window.bytes_mut(at.start + header.len()..at.end);
                 validated.patch(copy);
-                record::stamp(copy, base_offset, state.leader_epoch);
+                record::stamp(copy, base_offset, state.leader_epoch());
             }
             (AppendOutcome::Appended { base_offset, .. }, None) => {
                 queues.push(partition, &state, &part.records, validated, base_offset);
@@ -450,7 +451,7 @@ impl Appender<'_> {
         // The original of a duplicate batch is already in the log or in this window. A queued batch
         // has one replica, and needs no index.
         let index = window.map_or(0, |it| it.ticket().index.0 - u64::from(it.is_empty()));
-        let replica_acks = replica_acks.map(|replica_acks| (state.group, replica_acks, index));
+        let replica_acks = replica_acks.map(|replica_acks| (state.group(), replica_acks, index));
         let log_start_offset = state.earliest_offset();
         let (base_offset, last_offset, log_append_time_ms) = match outcome {
             AppendOutcome::Appended { base_offset, last_offset } => {
@@ -468,7 +469,10 @@ impl Appender<'_> {
         };
         let committed = last_offset < state.high_watermark();
         if !committed && !matches!(replica_acks, Some((_, ReplicaAcks::Held, _))) {
-            state.waiters.wait_commit(last_offset, ProduceTicket::take(request.join));
+            partition
+                .waiters
+                .borrow_mut()
+                .wait_commit(last_offset, ProduceTicket::take(request.join));
         }
         if let Some((group, replica_acks, index)) = replica_acks
             && !(committed && replica_acks == ReplicaAcks::Held)

@@ -1,9 +1,9 @@
 //! Why an append fails, and which failures a client retries.
 
 use metadata::Offset;
+use partition::SequenceError;
 use record::BatchRejection;
 
-use crate::partition::SequenceError;
 use crate::schema_ids::InvalidSchemaId;
 
 /// The reason why an append failed.

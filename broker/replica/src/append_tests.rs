@@ -204,8 +204,9 @@ fn a_batch_after_one_lost_with_leadership_waits_for_it() {
         assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
         bench.lose_leadership();
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        assert!(!partition.state.borrow().leads);
-        partition.state.borrow_mut().leads = true;
+        assert!(!partition.state.borrow().leads());
+        let epoch = partition.state.borrow().leader_epoch();
+        partition.state.borrow_mut().lead(epoch);
         assert!(matches!(bench.append_sequence(1).await, Err(AppendError::TooEarly)));
         // The batch commits nevertheless.
         bench.run_until(|| bench.log_end(0) == 1).await;
@@ -218,9 +219,9 @@ fn a_memory_durability_batch_waits_for_earlier_disk_durability_batches() {
     on_a_shard(|bench| async move {
         let (_, first) = bench.append(&[0], 10).await;
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        let mut config = (*partition.state.borrow().config).clone();
+        let mut config = (**partition.state.borrow().config()).clone();
         config.durability = config::Durability::Memory;
-        partition.state.borrow_mut().config = Arc::new(config);
+        partition.state.borrow_mut().reconfigure(Arc::new(config));
         let (_, second) = bench.append(&[0], 10).await;
         assert_eq!((first, second), (Some(vec![0]), Some(vec![1])));
         bench.run_until(|| partition.state.borrow().high_watermark() == 2).await;

@@ -7,6 +7,7 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use metadata::{METADATA_GROUP, RaftGroupId};
+use partition::cached_bytes;
 use raft_group::{
     Accepted, Apply, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
     WindowTicket,
@@ -17,7 +18,6 @@ use runtime::Mutant;
 use crate::entry::{self, Item, ItemKind};
 use crate::extents::apply_reference;
 use crate::leadership::Held;
-use crate::partition::cached_bytes;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -51,7 +51,7 @@ fn apply_items(shard: &Rc<ReplicaShard>, group: RaftGroupId, payload: &Bytes, ea
         let Some(partition) = shard.partition(item.partition) else {
             continue;
         };
-        if partition.state.borrow().group == group
+        if partition.state.borrow().group() == group
             && apply_item(shard, &partition, item, early)
             && !touched.last().is_some_and(|last: &Rc<Partition>| Rc::ptr_eq(last, &partition))
         {
@@ -59,7 +59,7 @@ fn apply_items(shard: &Rc<ReplicaShard>, group: RaftGroupId, payload: &Bytes, ea
         }
     }
     for partition in touched.drain(..) {
-        partition.state.borrow_mut().announce();
+        partition.wake(partition.state.borrow().announce());
     }
     shard.touched.replace(touched);
 }
@@ -89,9 +89,9 @@ pub(crate) fn apply_item(
             }
             let bytes = item.body.len();
             let body = unpinned(item.body);
-            let known = state.producers.counts();
+            let known = state.producers().counts();
             let news = state.commit(&header, body, shard.producer_bound.clock_ms());
-            shard.producers().count_added(known, state.producers.counts());
+            shard.producers().count_added(known, state.producers().counts());
             if news {
                 shard.tail_grew(cached_bytes(bytes));
                 shard.segment_flush.mark_dirty(partition);
@@ -110,7 +110,7 @@ pub(crate) fn apply_item(
         ItemKind::LogStart => {
             let to = item.body.as_ref().try_into().map(i64::from_le_bytes);
             let to = to.unwrap_or_else(|_| panic!("log start of {:?} is malformed", partition.id));
-            state.commit_log_start(to);
+            partition.wake(state.commit_log_start(to));
             if !Mutant::DeletionForgotten.is_on() {
                 partition.log.delete_before(to);
             }

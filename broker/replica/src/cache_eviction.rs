@@ -42,7 +42,7 @@ impl Flusher<'_> {
             let Some((partition, bytes)) = cached.writes.borrow_mut().pop_front() else { return };
             cached.bytes.set(cached.bytes.get() - bytes);
             let Some(partition) = partition.upgrade() else { continue };
-            let freed = partition.state.borrow_mut().tail.evict(bytes);
+            let freed = partition.state.borrow_mut().evict_cache(bytes);
             self.shard.tail_shrank(freed);
         }
     }

@@ -298,7 +298,7 @@ impl<'a> Checkpointer<'a> {
         let Some(checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
         let (mut amended, mut log_starts) = (Vec::new(), BTreeMap::new());
         for partition in
-            self.shard.owned().into_iter().filter(|partition| !partition.resetting.get())
+            self.shard.owned().into_iter().filter(|partition| !partition.files.are_resetting())
         {
             if let Some(log) = checkpoint.logs.get(&log_name(partition.id))
                 && !OfflineCheckpoint::matches(&log.blob)
@@ -408,7 +408,7 @@ pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogC
     let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
     extra.drives = crate::drives::ReplicaDrives::of(partition);
     let mut extra = extra.encode();
-    if let Some(spill) = &*partition.spill.borrow() {
+    if let Some(spill) = partition.files.spill() {
         let segments = within_segments(partition.log.synced_state());
         let start = partition.state.borrow().log_start_offset().min(state.end_offset);
         extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();

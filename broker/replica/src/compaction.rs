@@ -13,7 +13,7 @@
 //! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
 //! because people use it as an erasure deadline.
 //!
-//! Tombstones and markers are removed only as far as the other replicas allow (`purge.rs`). A round
+//! Tombstones and markers are removed only as far as the other replicas allow (`Purge`). A round
 //! first settles that for all due partitions, so that one checkpoint records their purge offsets.
 
 use std::collections::BTreeSet;
@@ -24,13 +24,14 @@ use std::time::Duration;
 use config::NodeConfig;
 use local_store::log::{Compacted, CompactionBounds, LogError};
 use metadata::{FormatVersion, Image, PartitionId};
+use partition::PeerCompaction;
 use record::BatchHeader;
 use runtime::task::{self, Class};
 use runtime::time::Instant;
 
 use crate::checkpointing::CheckpointFailure;
 use crate::cleaner_buffer::with_cleaner_buffer;
-use crate::purge::{PeerCompaction, compacted_offset};
+use crate::files::compacted_offset;
 use crate::settings::sleep_for_setting;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -124,7 +125,7 @@ impl Compactor<'_> {
     /// Makes the purge offsets of `passes` durable. Without that, they purge no further than before.
     async fn checkpoint_purge_offsets(self, passes: &[Pass]) -> Result<(), CheckpointFailure> {
         let is_pending = |pass: &Pass| {
-            pass.partition.state.borrow().purge.durable(pass.purge_offset) < pass.purge_offset
+            pass.partition.state.borrow().purge().durable(pass.purge_offset) < pass.purge_offset
         };
         if !passes.iter().any(is_pending) || !self.shard.checkpointer().is_settled() {
             return Ok(());
@@ -132,7 +133,7 @@ impl Compactor<'_> {
         self.shard.flusher().flush_throttled().await?;
         self.shard.checkpointer().checkpoint_now().await?;
         for pass in passes.iter().filter(|pass| is_pending(pass)) {
-            pass.partition.state.borrow_mut().purge.checkpointed(pass.purge_offset);
+            pass.partition.state.borrow_mut().purge_mut().checkpointed(pass.purge_offset);
         }
         Ok(())
     }
@@ -221,7 +222,7 @@ impl Compactor<'_> {
         if !is_compacted(partition) {
             return Ok(None);
         }
-        let ratio = partition.state.borrow().config.min_cleanable_dirty_ratio;
+        let ratio = partition.state.borrow().config().min_cleanable_dirty_ratio;
         let dirty = partition.log.dirty(self.shard.clock_ms()).await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
@@ -243,7 +244,8 @@ impl Compactor<'_> {
         let absence_ms_max = (image.format_version() >= FormatVersion::V7)
             .then(|| self.shard.node.replica_absence_ms_max.load(Ordering::Relaxed));
         let (compacted, now_ms) = (compacted_offset(&partition.log), self.shard.clock_ms());
-        let purge = &mut partition.state.borrow_mut().purge;
+        let mut state = partition.state.borrow_mut();
+        let purge = state.purge_mut();
         if is_replicated && absence_ms_max.is_some() {
             purge.start_storing();
         }
@@ -258,7 +260,7 @@ impl Compactor<'_> {
             }
             let bounds = {
                 let state = partition.state.borrow();
-                let purge_offset = state.purge.durable(*purge_offset);
+                let purge_offset = state.purge().durable(*purge_offset);
                 CompactionBounds { stable_offset: state.flushed_stable_offset(), purge_offset }
             };
             partition.log.compact(self.shard.clock_ms(), bounds, map_bytes).await
@@ -268,7 +270,7 @@ impl Compactor<'_> {
         self.shard.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {
             // Otherwise readers would still get the removed records from the tail cache.
-            let held = partition.state.borrow_mut().tail.trim(compacted.cleaned_offset);
+            let held = partition.state.borrow_mut().trim_cache(compacted.cleaned_offset);
             self.shard.tail_shrank(held);
         }
         Ok(compacted)
@@ -278,20 +280,20 @@ impl Compactor<'_> {
 /// Whether the cleaner may work on the partition.
 fn is_compacted(partition: &Partition) -> bool {
     let state = partition.state.borrow();
-    state.config.cleanup_policy.compact
+    state.config().cleanup_policy.compact
         && !state.is_untouched()
-        && !partition.resetting.get()
+        && !partition.files.are_resetting()
         && !partition.is_offline()
 }
 
 /// Whether the next checkpoint records a newly closed segment of the partition.
 fn rolls(partition: &Partition, now_ms: i64) -> bool {
     let state = partition.state.borrow();
-    let last = state.tail.iter_unflushed().last();
+    let last = state.tail().iter_unflushed().last();
     let last = last.and_then(|batch| BatchHeader::parse_prefix(&batch.bytes).ok());
     partition.log.has_rolled_since_checkpoint()
         || last.is_some_and(|last| {
-            partition.log.would_roll(&last, state.tail.unflushed_bytes(), now_ms)
+            partition.log.would_roll(&last, state.tail().unflushed_bytes(), now_ms)
         })
 }
 
@@ -305,16 +307,16 @@ fn pause(settings: &NodeConfig, image: &Image) -> Duration {
 /// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
 fn lag_ms_max(partition: &Partition) -> Option<i64> {
     let state = partition.state.borrow();
-    let applies = state.config.cleanup_policy.compact
-        && !partition.resetting.get()
+    let applies = state.config().cleanup_policy.compact
+        && !partition.files.are_resetting()
         && !partition.is_offline();
-    Some(state.config.max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
+    Some(state.config().max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
 }
 
 /// The timestamp of the oldest batch that is not in a segment yet.
 fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
     let state = partition.state.borrow();
-    let oldest = state.tail.iter_unflushed().next()?;
+    let oldest = state.tail().iter_unflushed().next()?;
     BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
 }
 
@@ -349,9 +351,9 @@ mod tests {
                 partition.log.roll_active(1_000).await.unwrap();
             }
             bench.run_with(shard.checkpointer().checkpoint_now()).await.unwrap();
-            let mut config = (*partition.state.borrow().config).clone();
+            let mut config = (**partition.state.borrow().config()).clone();
             (config.cleanup_policy.compact, config.min_cleanable_dirty_ratio) = (true, 0.99);
-            partition.state.borrow_mut().config = Arc::new(config);
+            partition.state.borrow_mut().reconfigure(Arc::new(config));
             // Room for nine keys.
             let settings = NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.settings()).clone() };
             shard.settings.replace(Rc::new(settings));

@@ -4,9 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use local_store::log::{AbortedTransaction, OpenTransactions, TxnIndexCheck};
+use partition::PartitionState;
 use record::{BatchBuilder, BatchError, BatchHeader, BatchView, EndTxnMarker};
-
-use crate::partition::PartitionState;
 
 /// The buffer is written at this size: such writes bypass the page cache and reuse their memory.
 const ENOUGH_BYTES: usize = 256 << 10;
@@ -30,8 +29,8 @@ pub struct CopyBuffer {
 impl CopyBuffer {
     /// An empty buffer that starts at the partition's high watermark.
     pub fn after(state: &PartitionState) -> CopyBuffer {
-        let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
-        let open = state.transactions.open().clone();
+        let epoch = state.epochs().latest().map_or(0, |latest| latest.epoch);
+        let open = state.transactions().open().clone();
         CopyBuffer { open, ..CopyBuffer::at(state.high_watermark(), epoch) }
     }
 

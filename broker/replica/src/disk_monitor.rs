@@ -219,7 +219,7 @@ impl DiskSpace<'_> {
             || (partition.drive.borrow().is_full() && !partition.is_offline())
             || self.shard.wal.lacks_space()
             || (self.shard.cluster().is_some()
-                && self.shard.events().majority_lacks_space(partition.state.borrow().group))
+                && self.shard.events().majority_lacks_space(partition.state.borrow().group()))
     }
 
     /// Bytes that can be written without the risk of stalling the WAL, and every group on it.

@@ -9,13 +9,13 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use partition::PeerCompaction;
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 
 use crate::aborted::AbortQuery;
 use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
-use crate::purge::PeerCompaction;
 use crate::read::ReadError;
 use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;

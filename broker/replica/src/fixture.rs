@@ -91,7 +91,7 @@ impl Bench {
 
     pub fn leads(&self, index: i32) -> bool {
         let partition = self.shard.partition(PartitionId { topic: TOPIC, index });
-        partition.is_some_and(|partition| partition.state.borrow().leads)
+        partition.is_some_and(|partition| partition.state.borrow().leads())
     }
 
     /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.

@@ -19,7 +19,7 @@
 //! skips both steps. So does a node that recovers from a lost majority, since any newer metadata is
 //! lost.
 //!
-//! [`PartitionState::leads`]: crate::partition::PartitionState
+//! [`PartitionState::leads`]: partition::PartitionState::leads
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use local_store::wal::FRAME_ALIGNMENT;
 use metadata::{Image, METADATA_GROUP, NodeId, Offset, RaftGroupId};
+use partition::PartitionState;
 use raft_group::{
     Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
 };
@@ -37,7 +38,6 @@ use runtime::time::{Instant, sleep, timeout};
 
 use crate::append_error::AppendError;
 use crate::apply::apply_entry;
-use crate::partition::PartitionState;
 use crate::shard::{Partition, ReplicaShard};
 
 /// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
@@ -126,11 +126,11 @@ impl LeaderTracker<'_> {
     pub(crate) fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
         let is_out_of_sync = || {
             let image = self.shard.image.borrow();
-            image.groups.get(&state.group).is_some_and(|it| !it.in_sync().contains(&image.node))
+            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
         };
         // Beyond the high watermark, the fetch ends with an error of its own.
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
-        self.is_leaderless(state.group)
+        self.is_leaderless(state.group())
             || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
@@ -141,7 +141,7 @@ impl LeaderTracker<'_> {
     /// Wakes the fetches that wait on a group which has become leaderless, so that they fail.
     pub fn wake_fetches(self, group: RaftGroupId) {
         for partition in self.shard.owned_in(group) {
-            partition.state.borrow_mut_untracked().waiters.wake_fetches();
+            partition.waiters.borrow_mut().wake_fetches();
         }
     }
 
@@ -254,7 +254,7 @@ impl LeaderTracker<'_> {
     /// is not the leader, loses leadership or times out.
     pub async fn write_metadata_barrier(self, group: RaftGroupId) -> Option<RaftIndex> {
         let queues = self.shard.extent_queues();
-        let drained = queues.wait_drained(|state| state.sealed && state.group == group);
+        let drained = queues.wait_drained(|state| state.is_sealed() && state.group() == group);
         timeout(BARRIER_TIMEOUT, drained).await.ok()?;
         let index = self.shard.image().index;
         let ticket = match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes())
@@ -306,7 +306,9 @@ impl LeaderTracker<'_> {
         tracing::debug!(%group, term, shard = %self.shard.id, "lost group leadership");
         let now = Instant::now();
         for partition in self.shard.owned_in(group) {
-            for missing in partition.state.borrow_mut().become_follower() {
+            let (wake, uncommitted) = partition.state.borrow_mut().become_follower();
+            partition.wake(wake);
+            for missing in uncommitted {
                 self.shard.rejected.borrow_mut().note(partition.id, missing, now);
             }
         }

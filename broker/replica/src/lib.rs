@@ -32,6 +32,7 @@ mod drives;
 pub mod entry;
 mod events;
 mod extents;
+mod files;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 #[cfg(test)]
@@ -44,13 +45,11 @@ mod lookups;
 mod missing_range;
 mod offline;
 mod pace;
-mod partition;
 mod partition_extra;
 mod partition_load;
 mod partitions;
 mod produce_timeouts;
 mod producer_bound;
-mod purge;
 mod read;
 mod read_budget;
 mod reassigned_replicas;
@@ -76,6 +75,7 @@ mod traffic;
 mod transaction_writer;
 mod unconfirmed_strays;
 mod unreplayed;
+mod waiters;
 mod wal_ends;
 mod watch;
 
@@ -95,17 +95,20 @@ pub use drives::{Need, clean_returned_drive, needed_files};
 pub use entry::{Item, ItemKind};
 pub use events::{ClusterEvents, ImageSubscriber, OtherReplicas};
 pub use extents::{ExtentReplay, UnreadableExtent};
+pub use files::compacted_offset;
 pub use hosting::{GroupHost, replica_of};
 pub use leadership::{LeaderTracker, node_of};
 pub use log_start::{DeleteRecordsError, LogStartProposer};
 pub use lookups::{FoundOffset, LookupError, OffsetLookup, timestamp};
 pub use missing_range::store_missing;
 pub use offline::OfflineTransitions;
-pub use partition::{ActiveProducer, ProducerStates, SequenceError, TxnGuard};
+pub use partition::{
+    ActiveProducer, PeerCompaction, Preceding, ProducerStates, Purge, SequenceError, SourceOffsets,
+    TxnGuard,
+};
 pub use partition_load::PartitionLoad;
 pub use partitions::ImageInstaller;
 pub use producer_bound::ProducerLimiter;
-pub use purge::{PeerCompaction, Preceding, Purge, SourceOffsets, compacted_offset};
 pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult};
 pub use read_budget::ReadBudget;
 pub use reassigned_replicas::ReassignedReplicas;

@@ -14,8 +14,8 @@ use runtime::time::{self, Instant};
 
 use crate::entry::{self, ItemKind};
 use crate::lookups::LookupError;
-use crate::partition::{ProduceJoin, ProduceTicket};
 use crate::shard::{Partition, ReplicaShard};
+use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// Least time allowed for the steps that Kafka performs before it consults the request's timeout.
 const LOCAL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
@@ -101,7 +101,7 @@ impl LogStartProposer<'_> {
                 return Ok((partition, to));
             }
             if self.propose_log_start(&partition, to)? {
-                partition.state.borrow_mut().waiters.wait_log_start(to, ProduceTicket::take(join));
+                partition.waiters.borrow_mut().wait_log_start(to, ProduceTicket::take(join));
                 return Ok((partition, to));
             }
             self.shard.raft.window_closed().await;
@@ -137,8 +137,7 @@ impl LogStartProposer<'_> {
     ) -> Result<bool, LookupError> {
         let is_proposed = self.propose_item(partition, ItemKind::LogStart, &to.to_le_bytes())?;
         if is_proposed {
-            let mut state = partition.state.borrow_mut();
-            state.proposed_log_start = state.proposed_log_start.max(to);
+            partition.state.borrow_mut().log_start_proposed(to);
         }
         Ok(is_proposed)
     }
@@ -157,13 +156,13 @@ impl LogStartProposer<'_> {
         if !self
             .shard
             .leadership()
-            .bind_metadata(partition, state.group)
+            .bind_metadata(partition, state.group())
             .map_err(|_| LookupError::NotLeader)?
         {
             return Ok(false);
         }
         let header = entry::item_header(kind, false, partition.id, body.len());
-        match self.shard.raft.open_window(state.group, Durability::Disk) {
+        match self.shard.raft.open_window(state.group(), Durability::Disk) {
             Ok(mut window) => Ok(window.append_all(&[&header, body]).is_ok()),
             Err(ProposeError::Backlog { .. }) => Ok(false),
             Err(_) => Err(LookupError::NotLeader),
@@ -177,7 +176,7 @@ fn deletion_target(partition: &Partition, before: i64) -> Result<i64, LookupErro
     if !state.accepts_batches() {
         return Err(LookupError::NotLeader);
     }
-    if !may_delete(&state.config) {
+    if !may_delete(state.config()) {
         return Err(LookupError::PolicyViolation);
     }
     let to = if before == -1 { state.high_watermark() } else { before };

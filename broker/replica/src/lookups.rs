@@ -7,9 +7,9 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 use metadata::{LeaderEpoch, Offset, PartitionId};
+use partition::{ActiveProducer, PartitionState};
 
 use crate::offline::access::rejects_as_offline;
-use crate::partition::{ActiveProducer, PartitionState};
 use crate::shard::{Partition, ReplicaShard};
 
 /// Special timestamps of ListOffsets.
@@ -142,7 +142,7 @@ impl<'a> OffsetLookup<'a> {
         let partition = self.known(id)?;
         let state = partition.state.borrow();
         check_epoch(&state, current_leader_epoch)?;
-        let (epoch, end) = state.epochs.end_offset_for(leader_epoch.0, state.log_end_offset());
+        let (epoch, end) = state.epochs().end_offset_for(leader_epoch.0, state.log_end_offset());
         Ok((LeaderEpoch(epoch), Offset(end)))
     }
 
@@ -153,7 +153,7 @@ impl<'a> OffsetLookup<'a> {
     pub fn active_producers(self, id: PartitionId) -> Result<Vec<ActiveProducer>, LookupError> {
         let partition = self.known(id)?;
         let state = partition.state.borrow();
-        Ok(state.producers.active())
+        Ok(state.producers().active())
     }
 
     /// Whether a majority confirms that this node leads the partition's group; costs a heartbeat
@@ -162,7 +162,7 @@ impl<'a> OffsetLookup<'a> {
         if self.shard.cluster().is_none() {
             return true;
         }
-        let group = self.shard.partition(id).map(|partition| partition.state.borrow().group);
+        let group = self.shard.partition(id).map(|partition| partition.state.borrow().group());
         match group {
             Some(group) => self.shard.raft.confirm_leadership(group).await,
             None => false,
@@ -186,9 +186,9 @@ fn check_epoch(
     current_leader_epoch: LeaderEpoch,
 ) -> Result<(), LookupError> {
     match current_leader_epoch.0 {
-        _ if !state.leads => Err(LookupError::NotLeader),
-        e if e == -1 || e == state.leader_epoch => Ok(()),
-        e if e < state.leader_epoch => Err(LookupError::FencedEpoch),
+        _ if !state.leads() => Err(LookupError::NotLeader),
+        e if e == -1 || e == state.leader_epoch() => Ok(()),
+        e if e < state.leader_epoch() => Err(LookupError::FencedEpoch),
         _ => Err(LookupError::UnknownEpoch),
     }
 }
@@ -196,15 +196,15 @@ fn check_epoch(
 /// Queries that need no search.
 fn special(state: &PartitionState, timestamp: i64, limit: i64) -> Option<FoundOffset> {
     let at = |offset, leader_epoch| FoundOffset::new(offset, -1, leader_epoch);
-    let stored = |offset| at(offset, state.epochs.epoch_of(offset).unwrap_or(-1));
+    let stored = |offset| at(offset, state.epochs().epoch_of(offset).unwrap_or(-1));
     match timestamp {
-        timestamp::LATEST => Some(at(limit, state.leader_epoch)),
+        timestamp::LATEST => Some(at(limit, state.leader_epoch())),
         timestamp::EARLIEST => Some(stored(state.earliest_offset())),
         timestamp::EARLIEST_LOCAL => Some(stored(state.log_start_offset())),
         timestamp::LATEST_TIERED => {
             Some(state.remote_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
         }
-        timestamp::EARLIEST_PENDING_UPLOAD if state.config.tiering.is_enabled => {
+        timestamp::EARLIEST_PENDING_UPLOAD if state.config().tiering.is_enabled => {
             Some(stored(state.remote_end().unwrap_or(state.log_start_offset())))
         }
         timestamp::EARLIEST_PENDING_UPLOAD => Some(FoundOffset::NONE),

@@ -20,7 +20,7 @@ pub async fn store_missing(
     gap: &BatchHeader,
 ) -> Result<bool, LogError> {
     let _lock = shard.maintenance.acquire(1).await;
-    if partition.state.borrow().tail.is_dirty() {
+    if partition.state.borrow().tail().is_dirty() {
         shard.flusher().flush_to_segments(Pace::Throttled).await?;
     }
     if partition.state.borrow().high_watermark() != gap.base_offset {

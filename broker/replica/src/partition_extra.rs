@@ -3,13 +3,12 @@
 //! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
 
 use metadata::{Extensions, FormatError};
+use partition::{PartitionState, ProducerStates, StoredPurge};
 use remote_log::RemoteLog;
 use serde::{Deserialize, Serialize};
 
 use crate::drives::{DRIVES_TAG, ReplicaDrives};
 use crate::offline::OfflineCheckpoint;
-use crate::partition::{PartitionState, ProducerStates};
-use crate::purge::StoredPurge;
 
 const SHARD_MOVES_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
@@ -45,16 +44,16 @@ impl PartitionExtra {
     /// The part of `state` that belongs to segments ending at `end`. An epoch without batches is
     /// left out, so that an election does not change the entries of all its partitions.
     pub fn of(state: &PartitionState, end: i64) -> PartitionExtra {
-        let starts = state.epochs.entries().iter();
+        let starts = state.epochs().entries().iter();
         let epochs = starts.filter(|e| e.start_offset < end).map(|e| (e.epoch, e.start_offset));
         PartitionExtra {
             epochs: epochs.collect(),
-            producers: state.producers.snapshot(end),
-            shard_moves: state.shard_moves,
-            added_by: state.added_by,
+            producers: state.producers().snapshot(end),
+            shard_moves: state.shard_moves(),
+            added_by: state.added_by(),
             drives: None,
-            remote: state.remote.clone(),
-            purge: state.purge.stored(),
+            remote: state.remote().cloned().map(Box::new),
+            purge: state.purge().stored(),
         }
     }
 

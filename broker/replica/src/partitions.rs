@@ -117,36 +117,35 @@ impl ImageInstaller<'_> {
         let leads = self.shard.leadership().leads_in_image(image, placement.group);
         let Some(partition) = self.shard.partition(placement.id) else {
             let partition = self.shard.logs().open_partition(topic, &placement, leads);
-            partition.state.borrow_mut().sealed = image.is_sealed(placement.id);
+            partition.state.borrow_mut().set_sealed(image.is_sealed(placement.id));
             self.shard.partitions.borrow_mut().insert(placement.id, partition);
             return None;
         };
         let mut state = partition.state.borrow_mut();
-        if state.group != placement.group {
-            state.change_group(placement.group);
+        if state.group() != placement.group {
+            partition.wake(state.change_group(placement.group));
             partition.created_at.set(image.index);
         }
-        state.sealed = image.is_sealed(placement.id);
-        if state.config.read_only && !topic.config.read_only {
+        state.set_sealed(image.is_sealed(placement.id));
+        if state.config().read_only && !topic.config.read_only {
             // No later leader may accept copied batches after a producer's.
             partition.created_at.set(image.index);
         }
         let has_replicas = placement.replicas.len() > 1;
-        if !Arc::ptr_eq(&state.config, &topic.config)
+        if !Arc::ptr_eq(state.config(), &topic.config)
             || has_replicas != partition.log.config().has_replicas
         {
             partition.log.set_config(self.shard.logs().log_config(&topic.config, has_replicas));
-            if topic.config.tiering.is_enabled && !state.config.tiering.is_enabled {
+            if topic.config.tiering.is_enabled && !state.config().tiering.is_enabled {
                 // A later leader with older metadata would take the uploads for leftovers.
                 partition.created_at.set(image.index);
             }
-            state.config = topic.config.clone();
+            state.reconfigure(topic.config.clone());
             self.shard.tiering().track(&state);
         }
-        state.observe_epoch(placement.leader_epoch);
+        partition.wake(state.observe_epoch(placement.leader_epoch));
         if leads {
             state.lead(placement.leader_epoch);
-            state.leads = true;
         }
         None
     }
@@ -158,7 +157,7 @@ impl ImageInstaller<'_> {
     fn stays_as_adding_replica(self, image: &Image, id: PartitionId) -> bool {
         let began_at = image.reassignment_of(id).map_or(u64::MAX, |reassignment| reassignment.id);
         let is_adding = |partition: Rc<Partition>| {
-            partition.state.borrow().is_adding && began_at <= partition.created_at.get()
+            partition.state.borrow().is_adding() && began_at <= partition.created_at.get()
         };
         self.shard.reassigned().is_adding_here(image, id)
             && self.shard.partition(id).is_none_or(is_adding)
@@ -189,10 +188,10 @@ impl ImageInstaller<'_> {
             self.shard.extent_queues().forget(partition);
             let held = {
                 let mut state = partition.state.borrow_mut();
-                state.waiters.close();
+                partition.waiters.borrow_mut().close();
                 // A flush in progress may list the partition as cached again; it must find nothing
                 // to evict.
-                state.tail.clear()
+                state.clear_cache()
             };
             self.shard.tail_shrank(held);
         }
@@ -326,7 +325,7 @@ mod tests {
             let voters = vec![NodeId(2)];
             let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
             bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
-            let leads = shard.partition(ID).is_some_and(|there| there.state.borrow().leads);
+            let leads = shard.partition(ID).is_some_and(|there| there.state.borrow().leads());
             assert!(!leads, "another node has it");
 
             // As happens once its files are gone.

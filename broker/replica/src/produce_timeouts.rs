@@ -15,7 +15,7 @@ use std::time::Duration;
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 
-use crate::partition::ProduceJoin;
+use crate::waiters::ProduceJoin;
 
 /// The interval between sweeps, and thus the precision of a timeout.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,11 +16,11 @@ use std::time::Duration;
 use config::Limits;
 use context::LogRateLimiter;
 use metadata::FormatVersion;
+use partition::{ProducerBudget, ProducerCounts, ProducerStates};
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::append_error::AppendError;
-use crate::partition::{ProducerBudget, ProducerCounts, ProducerStates};
 use crate::shard::{Partition, ReplicaShard};
 
 /// Shortest time between two log lines of one kind.
@@ -88,7 +88,7 @@ impl ProducerLimiter<'_> {
         let has_room = || self.shard.producer_bound.budget.borrow().has_room();
         if has_room()
             || !batch.has_producer_id()
-            || partition.state.borrow().producers.knows(batch.producer_id)
+            || partition.state.borrow().producers().knows(batch.producer_id)
         {
             return Ok(());
         }
@@ -133,7 +133,8 @@ impl ProducerLimiter<'_> {
     /// history. Those within the retry window are the latest, and at most as many as the bound.
     pub(crate) fn bound_copied_producers(self, partition: &Partition) {
         let keep = self.shard.node.config.limits.producer_ids_max.max(COPIED_PRODUCERS_MIN);
-        let producers = &mut partition.state.borrow_mut().producers;
+        let mut state = partition.state.borrow_mut();
+        let producers = state.producers_mut();
         if producers.len() > keep + keep / 8 {
             self.shard.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
             partition.log.evict_all_producers(self.shard.clock_ms());
@@ -150,7 +151,11 @@ impl ProducerLimiter<'_> {
         let idle = self.shard.settings().producer_id_expiration;
         let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
         if !self.is_restored_within(partition, idle.min(self.retry_window())) {
-            partition.state.borrow_mut().producers.expire(self.shard.producer_bound.ago_ms(idle));
+            partition
+                .state
+                .borrow_mut()
+                .producers_mut()
+                .expire(self.shard.producer_bound.ago_ms(idle));
         }
         partition.log.forget_producers(self.shard.clock_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
@@ -162,7 +167,7 @@ impl ProducerLimiter<'_> {
 
     fn is_restored_within(self, partition: &Partition, period: Duration) -> bool {
         let since_ms = self.shard.producer_bound.ago_ms(period);
-        partition.state.borrow().producers.is_restored_after(since_ms)
+        partition.state.borrow().producers().is_restored_after(since_ms)
     }
 
     fn audit_producers_if_due(self) {
@@ -171,7 +176,7 @@ impl ProducerLimiter<'_> {
             return;
         }
         let partitions = self.shard.owned();
-        let count = || partitions.iter().map(|p| p.state.borrow().producers.len()).sum::<usize>();
+        let count = || partitions.iter().map(|p| p.state.borrow().producers().len()).sum::<usize>();
         let mut states = count();
         if budget.is_near_bound(states) {
             self.evict_offset_committers(&partitions);
@@ -179,13 +184,14 @@ impl ProducerLimiter<'_> {
         }
         let last_appends_ms = partitions
             .iter()
-            .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
+            .flat_map(|p| p.state.borrow().producers().seen_ms().collect::<Vec<i64>>());
         let now_ms = self.shard.producer_bound.clock_ms();
         let (mut evicted, mut spared) = (0, 0);
         if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
             for partition in &partitions {
                 if self.is_restored_within(partition, self.retry_window()) {
-                    let producers = &partition.state.borrow().producers;
+                    let state = partition.state.borrow();
+                    let producers = state.producers();
                     spared += producers.seen_ms().filter(|at| *at < before_ms).count();
                 } else {
                     evicted += self.evict_producers(partition, before_ms);
@@ -210,7 +216,7 @@ impl ProducerLimiter<'_> {
     fn evict_offset_committers(self, partitions: &[Rc<Partition>]) {
         let topic = self.shard.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);
         for partition in partitions.iter().filter(|it| Some(it.id.topic) == topic) {
-            partition.state.borrow_mut().producers.evict_transactional();
+            partition.state.borrow_mut().producers_mut().evict_transactional();
         }
     }
 
@@ -221,16 +227,16 @@ impl ProducerLimiter<'_> {
 
     fn bound_fences(self, budget: &mut ProducerBudget, partitions: &[Rc<Partition>]) {
         let mut fences: usize =
-            partitions.iter().map(|p| p.state.borrow().producers.counts().fences).sum();
+            partitions.iter().map(|p| p.state.borrow().producers().counts().fences).sum();
         let written_ms = partitions
             .iter()
-            .flat_map(|p| p.state.borrow().producers.fences_seen_ms().collect::<Vec<i64>>());
+            .flat_map(|p| p.state.borrow().producers().fences_seen_ms().collect::<Vec<i64>>());
         if self.may_drop_fences()
             && let Some(before_ms) =
                 budget.drop_fences_before_ms(budget.states(), fences, written_ms)
         {
             for partition in partitions {
-                let dropped = partition.state.borrow_mut().producers.drop_fences(before_ms);
+                let dropped = partition.state.borrow_mut().producers_mut().drop_fences(before_ms);
                 if dropped > 0 {
                     partition.log.evict_all_producers(self.shard.clock_ms());
                     self.shard.metrics.producer_fence_evictions.add(dropped as u64);
@@ -242,7 +248,7 @@ impl ProducerLimiter<'_> {
     }
 
     fn evict_producers(self, partition: &Partition, before_ms: i64) -> usize {
-        let evicted = partition.state.borrow_mut().producers.evict(before_ms);
+        let evicted = partition.state.borrow_mut().producers_mut().evict(before_ms);
         if evicted > 0 {
             // The log's own table, for Kafka's snapshot files, ages by client timestamps.
             partition.log.evict_all_producers(self.shard.clock_ms());

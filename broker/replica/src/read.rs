@@ -19,13 +19,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use local_store::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
+use partition::{PartitionState, ReadStart};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 
 use crate::offline::access::rejects_as_offline;
-use crate::partition::{PartitionState, ReadStart};
 use crate::read_budget::ReadBudget;
 use crate::shard::{Partition, ReplicaShard};
 use crate::stored_read::StoredRead;
@@ -198,11 +198,11 @@ impl PartitionReader<'_> {
         let first = budget.is_empty();
         let (mut read, limit, start) = {
             let state = partition.state.borrow();
-            if !state.leads && (state.is_adding || !limits.from_any_replica) {
+            if !state.leads() && (state.is_adding() || !limits.from_any_replica) {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            if !state.leads && self.shard.leadership().would_hold_consumer(&state, part.offset) {
+            if !state.leads() && self.shard.leadership().would_hold_consumer(&state, part.offset) {
                 return Err(ReadError::NotLeader);
             }
             let mut read = empty_read(&state);
@@ -211,10 +211,10 @@ impl PartitionReader<'_> {
                 return Ok(read);
             }
             let is_within = part.offset <= read.high_watermark;
-            if state.leads && is_within && part.offset >= read.log_start_offset {
+            if state.leads() && is_within && part.offset >= read.log_start_offset {
                 read.preferred = part.preferred;
             }
-            read.is_ahead = !state.leads && !is_within;
+            read.is_ahead = !state.leads() && !is_within;
             if read.preferred.is_some() || read.is_ahead {
                 return Ok(read);
             }
@@ -223,7 +223,7 @@ impl PartitionReader<'_> {
                 false => read.high_watermark.0,
             };
             let mut start = state.read(part.offset.0, limit, bytes_max, first, &mut read.records);
-            if part.offset.0 < state.tail.empty_end && matches!(start, ReadStart::Cache(_)) {
+            if part.offset.0 < state.tail().empty_end() && matches!(start, ReadStart::Cache(_)) {
                 // `read_stored` leaves out the batches without records.
                 read.records.clear();
                 start = ReadStart::Segments;
@@ -263,7 +263,7 @@ impl PartitionReader<'_> {
             }
         }
         if limits.read_committed
-            && partition.state.borrow().transactions.may_have_aborts_from(part.offset.0)
+            && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
         {
             // Boxed to keep the future of every fetch small.
             Box::pin(self.shard.aborts().for_fetch(&partition, part.offset.0, &mut read)).await?;
@@ -369,7 +369,7 @@ fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatch
     let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
     let mut batches = Vec::new();
     let state = partition.state.borrow();
-    state.tail.read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
+    state.tail().read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
     let next_offset = end_offset(&batches).unwrap_or(offset);
     Some(ReadBatches { bytes: batches.concat().into(), next_offset })
 }
@@ -400,7 +400,7 @@ pub(crate) fn empty_read(state: &PartitionState) -> Read {
 }
 
 fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
-    let epoch = if state.leads { state.leader_epoch } else { state.known_epoch() };
+    let epoch = if state.leads() { state.leader_epoch() } else { state.known_epoch() };
     match part.current_leader_epoch.0 {
         // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
         e if e < 0 => Ok(()),
@@ -421,7 +421,7 @@ pub(crate) fn diverging(
         return Ok(None);
     }
     let log_end_offset = state.log_end_offset();
-    let (epoch, end) = state.epochs.end_offset_for(part.last_fetched_epoch.0, log_end_offset);
+    let (epoch, end) = state.epochs().end_offset_for(part.last_fetched_epoch.0, log_end_offset);
     if epoch < 0 || end < 0 {
         return Err(ReadError::OutOfRange);
     }

@@ -28,7 +28,6 @@ use runtime::time::sleep;
 
 use crate::checkpointing::CheckpointFailure;
 use crate::pace::Pace;
-use crate::partition::{PartitionState, StoredLog};
 use crate::shard::{Partition, ReplicaShard};
 
 /// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
@@ -77,8 +76,7 @@ impl ReassignedReplicas<'_> {
             let partition = self.shard.logs().open_partition(topic, &placement, false);
             let recorded =
                 image.reassignment_of(id).filter(|_| image.format_version() >= FormatVersion::V7);
-            partition.state.borrow_mut().is_adding = true;
-            partition.state.borrow_mut().added_by = recorded.map(|reassignment| reassignment.id);
+            partition.state.borrow_mut().begin_adding(recorded.map(|it| it.id));
             self.shard.partitions.borrow_mut().insert(id, partition);
         }
     }
@@ -87,7 +85,7 @@ impl ReassignedReplicas<'_> {
     /// several syncs, one after the other. Those appends also report any error.
     pub async fn make_dirs(self, partitions: &[Rc<Partition>]) {
         let _lock = self.shard.maintenance.acquire(1).await;
-        let is_usable = |it: &&Rc<Partition>| !it.is_offline() && !it.resetting.get();
+        let is_usable = |it: &&Rc<Partition>| it.files.are_usable();
         let logs: Vec<_> = partitions.iter().filter(is_usable).map(|it| it.log.clone()).collect();
         if self.shard.log_store.make_dirs(&logs).await.is_ok() {
             for together in logs.chunks(DIRS_AT_ONCE) {
@@ -121,7 +119,8 @@ impl ReassignedReplicas<'_> {
     pub async fn started_adding_replicas(self) -> Vec<(PartitionId, i32)> {
         let came = |partition: Rc<Partition>| {
             let state = partition.state.borrow();
-            (state.is_adding && !state.is_untouched()).then(|| (partition.id, state.known_epoch()))
+            (state.is_adding() && !state.is_untouched())
+                .then(|| (partition.id, state.known_epoch()))
         };
         self.shard.owned().into_iter().filter_map(came).collect()
     }
@@ -235,35 +234,19 @@ impl ReassignedReplicas<'_> {
         };
         let gone = gone.await;
         // After an error, the first write truncates the old files.
-        replacement.resetting.set(false);
+        replacement.files.set_resetting(false);
         gone.map(|()| replacement)
     }
 
     fn empty_from(self, partition: &Rc<Partition>, start: i64) -> Rc<Partition> {
-        let (group, config, leader_epoch, is_adding) = {
-            let state = partition.state.borrow();
-            (state.group, state.config.clone(), state.leader_epoch, state.is_adding)
-        };
-        let (log_start_offset, end) = (start, start);
-        let mut stored = StoredLog { leader_epoch, log_start_offset, end, ..StoredLog::default() };
-        if partition.state.borrow().remote_end().is_some() {
-            stored.epochs = partition.state.borrow().epochs.clone();
-        }
         let log_state = LogState::new(start, self.shard.clock_ms());
         let dir = partition.log.dir().to_path_buf();
         let log_config = partition.log.config();
         let log =
             Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
-        let mut state = PartitionState::new(partition.id, group, config, stored);
-        state.is_adding = is_adding;
-        state.added_by = partition.state.borrow().added_by;
-        state.shard_moves = partition.state.borrow().shard_moves;
-        state.remote = partition.state.borrow().remote.clone();
-        // Images update a partition only when they change it.
-        state.sealed = partition.state.borrow().sealed;
-        state.observe_epoch(partition.state.borrow().known_epoch());
+        let state = partition.state.borrow().reset_to(start);
         let replacement = self.shard.logs().new_partition(state, log, partition.created_at.get());
-        replacement.resetting.set(true);
+        replacement.files.set_resetting(true);
         replacement
     }
 }
@@ -293,9 +276,9 @@ mod tests {
             bench.write(0, 1_000).await;
             let id = PartitionId { topic: TOPIC, index: 0 };
             let partition = shard.partition(id).unwrap();
-            let mut config = (*partition.state.borrow().config).clone();
+            let mut config = (**partition.state.borrow().config()).clone();
             config.cleanup_policy.compact = true;
-            partition.state.borrow_mut().config = Arc::new(config);
+            partition.state.borrow_mut().reconfigure(Arc::new(config));
             let mut resetting = Box::pin(shard.reassigned().reset_partition(&partition, 5));
             let replacement = loop {
                 let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;

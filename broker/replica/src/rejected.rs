@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use context::Sharded;
 use metadata::{ImageDelta, PartitionId};
+use partition::MissingBatch;
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
@@ -31,7 +32,6 @@ use runtime::shards::ShardId;
 use runtime::time::Instant;
 
 use crate::append::AppendPart;
-use crate::partition::MissingBatch;
 use crate::shard::ReplicaShard;
 
 /// How long a rejected batch holds back later ones. This is the `request.timeout.ms` of Kafka's

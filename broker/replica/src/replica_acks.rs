@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use metadata::RaftGroupId;
 
-use crate::partition::ProduceTicket;
+use crate::waiters::ProduceTicket;
 
 /// The replica acknowledgements that a batch needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,7 +88,7 @@ impl ReplicaAckWaiters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::ProduceJoin;
+    use crate::waiters::ProduceJoin;
 
     const GROUP: RaftGroupId = RaftGroupId(3);
 

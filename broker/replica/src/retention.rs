@@ -103,7 +103,7 @@ impl Retention<'_> {
                 expired
                     .into_iter()
                     .for_each(|start| partition.log.retention().request_log_start(start));
-            } else if partition.state.borrow().leads {
+            } else if partition.state.borrow().leads() {
                 self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
             } else if expired.is_some()
                 || (self.shard.disk().is_full() && partition.log.bytes() > 0)
@@ -119,7 +119,7 @@ impl Retention<'_> {
     async fn retention_start(self, partition: &Partition) -> Option<i64> {
         // Remote segments are older, and expire first (`remote/retention.rs`).
         let has_remote = partition.state.borrow().remote_end().is_some();
-        if partition.resetting.get() || partition.is_offline() || has_remote {
+        if !partition.files.are_usable() || has_remote {
             return None;
         }
         let start = partition.log.retention().expired_until(self.shard.clock_ms()).await;
@@ -174,7 +174,7 @@ impl Retention<'_> {
         }
         // Segments have no gaps: deleted batches that are not flushed yet must still be written.
         let flushed = start.min(state.flushed_end());
-        let freed = state.tail.trim(flushed);
+        let freed = state.trim_cache(flushed);
         drop(state);
         self.shard.tail_shrank(freed);
     }
@@ -182,7 +182,7 @@ impl Retention<'_> {
     /// Deletes the segments before a partition's log start offset and expires its producers.
     /// Returns whether more segments can be deleted after the next checkpoint.
     pub(crate) async fn retain(self, partition: &Rc<Partition>) -> bool {
-        if partition.resetting.get() || partition.is_offline() {
+        if !partition.files.are_usable() {
             return false;
         }
         let now_ms = self.shard.clock_ms();

@@ -109,7 +109,7 @@ impl Scrubber {
             }
         }
         if end_offset > 0 && self.may_scrub(partition) {
-            let epochs = partition.state.borrow().epochs.clone();
+            let epochs = partition.state.borrow().epochs().clone();
             match restore_epochs(&partition.log, epochs).await {
                 Ok(true) => self.shard.segment_flush.schedule_checkpoint(),
                 Ok(false) => {}
@@ -143,7 +143,7 @@ impl Scrubber {
     }
 
     fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
-        self.shard.still_has(partition) && !partition.resetting.get() && !partition.is_offline()
+        self.shard.still_has(partition) && partition.files.are_usable()
     }
 
     fn report(&mut self, partition: &Rc<Partition>, error: &LogError) {

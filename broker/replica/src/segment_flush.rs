@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use local_store::log::LogError;
+use partition::cached_bytes;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::{BatchHeader, layout};
 use runtime::Mutant;
@@ -31,7 +32,6 @@ use crate::drives::space::isolates_full_drive;
 use crate::extents::{flush_all_extents, flush_extents};
 use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
-use crate::partition::cached_bytes;
 use crate::shard::{Partition, ReplicaShard};
 
 /// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
@@ -178,7 +178,7 @@ impl Drop for FlushInProgress<'_> {
 fn concurrent_flush_count(dirty: &[Rc<Partition>]) -> usize {
     let mut bytes = 0;
     let small = dirty.iter().take(CONCURRENT_WRITES_MAX).take_while(|partition| {
-        bytes += partition.state.borrow().tail.unflushed_bytes();
+        bytes += partition.state.borrow().tail().unflushed_bytes();
         bytes <= CONCURRENT_BYTES_MAX
     });
     small.count().max(1)
@@ -210,7 +210,7 @@ impl Flusher<'_> {
             return Ok(());
         }
         let _lock = self.shard.maintenance.acquire(1).await;
-        if partition.state.borrow().tail.is_dirty() || partition.is_offline() {
+        if partition.state.borrow().tail().is_dirty() || partition.is_offline() {
             self.flush_to_segments(Pace::Throttled).await?;
         }
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
@@ -427,7 +427,7 @@ impl Flusher<'_> {
             let bytes_max = if is_throttled { THROTTLED_WRITE_BYTES } else { WRITE_BYTES };
             // The write's buffer stays resident.
             let bytes_max = bytes_max.min(self.shard.node.memory.per_shard_bytes() / 64);
-            let mut batches = partition.state.borrow().tail.unflushed(bytes_max);
+            let mut batches = partition.state.borrow().tail().unflushed(bytes_max);
             if partition.extents.committed_end() > until {
                 batches.retain(|batch| batch.last_offset < until);
             }
@@ -442,7 +442,7 @@ impl Flusher<'_> {
                 otherwise[layout::PARTITION_LEADER_EPOCH] ^= 1;
                 batches[0] = otherwise.into();
             }
-            let aborted = partition.state.borrow().transactions.aborted_among(&batches);
+            let aborted = partition.state.borrow().transactions().aborted_among(&batches);
             if let Err(error) = log.append(&batches, &aborted).await {
                 return self.shard.offline().contain_failure(partition, error);
             }

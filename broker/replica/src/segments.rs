@@ -19,15 +19,15 @@ use local_store::log::{
     TimestampHit, first_record,
 };
 use metadata::{PartitionId, PartitionPlacement, Topic};
+use partition::{PartitionState, Purge, StoredLog};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 
+use crate::files::compacted_offset;
 use crate::lookups::FoundOffset;
 use crate::offline::OfflineCheckpoint;
-use crate::partition::{PartitionState, StoredLog};
 use crate::partition_extra::PartitionExtra;
-use crate::purge::{Purge, compacted_offset};
 use crate::shard::{Partition, ReplicaShard};
 use crate::wal_ends::WalEnds;
 
@@ -149,15 +149,15 @@ impl LogOpener<'_> {
             end: log_state.end_offset,
             epochs,
             producers,
+            remote: extra.remote,
+            shard_moves: extra.shard_moves,
         };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
-        state.remote = extra.remote;
-        state.observe_epoch(placement.leader_epoch);
-        state.shard_moves = extra.shard_moves;
+        // No request waits yet.
+        let _ = state.observe_epoch(placement.leader_epoch);
         if leads {
             state.lead(placement.leader_epoch);
-            state.leads = true;
         }
         let drives = &self.shard.node.drives;
         let drive = match &recovered {
@@ -172,7 +172,7 @@ impl LogOpener<'_> {
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
-        state.purge = Purge::restore(extra.purge, compacted_offset(&log));
+        *state.purge_mut() = Purge::restore(extra.purge, compacted_offset(&log));
         self.protect_surplus(&log, placement, log_state.end_offset);
         let partition = self.new_partition(state, log, self.shard.image().index);
         partition.drive.replace(drive);
@@ -209,7 +209,7 @@ impl LogOpener<'_> {
         log: Rc<Log>,
         created_at: u64,
     ) -> Rc<Partition> {
-        let (id, state) = (state.id, Tracked::new(state));
+        let (id, state) = (state.id(), Tracked::new(state));
         let mark = self.shard.checkpoints.changes.new_mark((id.topic.0, id.index));
         state.track(&mark);
         if !Mutant::CheckpointMissesLogChanges.is_on() {
@@ -230,10 +230,10 @@ impl LogOpener<'_> {
                 .opener
                 .incarnations
                 .replace(self.shard.opener.incarnations.get() + 1),
-            spill: RefCell::new(None),
+            files: Default::default(),
+            waiters: RefCell::default(),
             load: Default::default(),
             queued: Cell::new(false),
-            resetting: Cell::new(false),
             created_at: Cell::new(created_at),
             append_lock: Semaphore::new(1),
             extents: Default::default(),
@@ -292,7 +292,7 @@ impl Partition {
     /// The size of the batches, including committed ones that are still only in the WAL. Bytes
     /// that are being flushed to a segment count twice.
     pub fn size_bytes(&self) -> u64 {
-        self.log.bytes() + self.state.borrow().tail.unflushed_record_bytes() as u64
+        self.log.bytes() + self.state.borrow().tail().unflushed_record_bytes() as u64
     }
 
     /// `<topic>-<index>`, for log messages.
@@ -317,7 +317,7 @@ impl Partition {
         // Only the batch that contains the log start offset can lack a match, so two suffice.
         let candidates: Vec<Bytes> = {
             let state = self.state.borrow();
-            let batches = state.tail.iter_unflushed().map(|batch| &batch.bytes);
+            let batches = state.tail().iter_unflushed().map(|batch| &batch.bytes);
             batches.filter(|batch| may_fit(batch)).take(2).cloned().collect()
         };
         let mut cached = None;
@@ -334,7 +334,7 @@ impl Partition {
     pub(crate) async fn offset_of_max_timestamp(&self) -> Result<Option<FoundOffset>, LogError> {
         let newest = {
             let state = self.state.borrow();
-            first_of_largest_timestamp(state.tail.iter_unflushed().map(|batch| &batch.bytes))
+            first_of_largest_timestamp(state.tail().iter_unflushed().map(|batch| &batch.bytes))
         };
         let mut cached = None;
         if let Some((largest, batch)) = newest {

@@ -62,7 +62,7 @@ pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, delta: &ImageDelta<'_>) 
     if previous.producer_id_expiration != shard.settings().producer_id_expiration {
         for partition in shard.owned() {
             let has_replicas = partition.log.config().has_replicas;
-            let config = shard.logs().log_config(&partition.state.borrow().config, has_replicas);
+            let config = shard.logs().log_config(partition.state.borrow().config(), has_replicas);
             partition.log.set_config(config);
         }
     }

@@ -15,6 +15,7 @@ use local_store::checkpoint::{ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
 use metadata::{Image, ImageDelta, PartitionId, RaftGroupId, TopicId, visits};
+use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::collections::HashMap;
@@ -28,11 +29,11 @@ use crate::cluster_member::ClusterMember;
 use crate::disk_monitor::DiskMonitor;
 use crate::events::{ClusterEvents, ImageSubscriber};
 use crate::extents::{PartitionExtents, ShardExtents};
+use crate::files::Files;
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
-use crate::offline::{self, OfflineState};
-use crate::partition::PartitionState;
+use crate::offline::OfflineState;
 use crate::produce_timeouts::ProduceTimeouts;
 use crate::producer_bound::ProducerBound;
 use crate::recovery::within_wal_files;
@@ -45,6 +46,7 @@ use crate::segment_flush::SegmentFlush;
 use crate::segments::{self, OpenerState};
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
+use crate::waiters::Waiters;
 use crate::watch::Watches;
 
 /// The most bytes that one batch may decompress to during validation.
@@ -69,13 +71,12 @@ pub struct Partition {
     pub(crate) drive: RefCell<DriveLease>,
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     pub(crate) incarnation: u64,
-    /// Takes the place of `log` for new batches while the replica is offline.
-    pub(crate) spill: RefCell<Option<offline::Spill>>,
+    /// Whether `log` may be used.
+    pub files: Files,
+    /// Produce and fetch requests that wait on this partition.
+    pub waiters: RefCell<Waiters>,
     /// Set while the partition is queued for a flush to segments.
     pub(crate) queued: Cell<bool>,
-    /// Set while the directory still has the files of the partition that this one replaces; they
-    /// must not be accessed (`ReassignedReplicas::reset_partition`).
-    pub resetting: Cell<bool>,
     /// The metadata index that replicas need to apply this partition's entries.
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
@@ -324,7 +325,7 @@ impl ReplicaShard {
     pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
         let image = self.image();
         let owned = image.partitions().of(group).filter_map(|id| self.partition(id));
-        owned.filter(|partition| partition.state.borrow().group == group).collect()
+        owned.filter(|partition| partition.state.borrow().group() == group).collect()
     }
 
     /// Waits until no leader is in doubt, for a fraction of a second at most.

@@ -132,12 +132,12 @@ impl ShardMoves<'_> {
     pub(crate) fn awaits_departure(self, image: &Image, placement: &PartitionPlacement) -> bool {
         let Some(partition) = self.shard.partition(placement.id) else { return false };
         let mut state = partition.state.borrow_mut();
-        if state.is_adding || !placement.replicas.contains(&image.node) {
+        if state.is_adding() || !placement.replicas.contains(&image.node) {
             return false;
         }
-        if state.leads {
+        if state.leads() {
             // The seal has left no batch uncommitted.
-            let _ = state.become_follower();
+            partition.wake(state.become_follower().0);
         }
         true
     }
@@ -226,7 +226,7 @@ impl ShardMoves<'_> {
         log: RecoveredLog,
     ) -> Rc<Partition> {
         let partition = self.shard.logs().open_from(topic, placement, false, Some(log));
-        partition.state.borrow_mut().shard_moves += 1;
+        partition.state.borrow_mut().count_shard_move();
         self.shard.partitions.borrow_mut().insert(partition.id, partition.clone());
         self.shard.producers().bound_copied_producers(&partition);
         self.shard.metrics.shard_moves.add(1);

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::PartitionId;
+use partition::{BatchSource, TxnGuard};
 use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -21,7 +22,6 @@ use runtime::time::sleep;
 
 use crate::append::{AppendPart, AppendResponse, Appended, Origin};
 use crate::append_error::{AppendError, Rejected, VerifyError};
-use crate::partition::{BatchSource, TxnGuard};
 use crate::settings::pause_between_passes;
 use crate::shard::ReplicaShard;
 
@@ -202,7 +202,7 @@ impl TransactionWriter<'_> {
         let partition = self.shard.partition(partition).ok_or_else(absent)?;
         let state = partition.state.borrow();
         match state.accepts_batches() {
-            true if state.config.read_only => Err(AppendError::ReadOnly),
+            true if state.config().read_only => Err(AppendError::ReadOnly),
             true => Ok(state.transaction_guard(producer_id, epoch)?),
             false => Err(AppendError::NotLeader),
         }
@@ -212,7 +212,7 @@ impl TransactionWriter<'_> {
     /// current epochs.
     pub fn lacks_fences(self, partition: PartitionId) -> bool {
         let partition = self.shard.partition(partition);
-        partition.is_some_and(|it| it.state.borrow().producers.dropped_marker_end().is_some())
+        partition.is_some_and(|it| it.state.borrow().producers().dropped_marker_end().is_some())
     }
 
     /// Whether a verification that began with `guard` still holds.
@@ -241,8 +241,8 @@ impl TransactionWriter<'_> {
         for partition in self.shard.owned() {
             task::yield_if_slice_used().await;
             let state = partition.state.borrow();
-            if state.leads && !state.transactions.open().is_empty() {
-                open += state.transactions.open().len();
+            if state.leads() && !state.transactions().open().is_empty() {
+                open += state.transactions().open().len();
                 oldest_ms = oldest_ms.min(state.oldest_transaction_since_ms().unwrap_or(now_ms));
                 lag = lag.max(state.high_watermark() - state.last_stable_offset());
             }

@@ -13,8 +13,8 @@ use metadata::{Offset, PartitionId};
 use runtime::collections::HashMap;
 use runtime::shards::ShardId;
 
-use crate::partition::FetchSignal;
 use crate::shard::ReplicaShard;
+use crate::waiters::FetchSignal;
 
 /// The shard that accepted the fetch, and that shard's sequence number for the watch.
 pub type WatchId = (ShardId, u64);
@@ -62,13 +62,13 @@ impl Watcher<'_> {
                 signal.fire();
                 break;
             };
-            let mut state = partition.state.borrow_mut_untracked();
-            let is_cut_off = !state.leads && self.shard.leadership().is_leaderless(state.group);
+            let state = partition.state.borrow();
+            let is_cut_off = !state.leads() && self.shard.leadership().is_leaderless(state.group());
             if state.high_watermark() != seen.0 || is_cut_off {
                 signal.fire();
                 break;
             }
-            state.waiters.wait_for_change(&signal);
+            partition.waiters.borrow_mut().wait_for_change(&signal);
         }
         self.shard.watches.watches.borrow_mut().insert(id, Watch { signal: signal.clone(), parts });
         let shard = self.shard.clone();
@@ -91,7 +91,7 @@ impl Watcher<'_> {
         };
         for (partition, _) in &parts {
             if let Some(partition) = self.shard.partition(*partition) {
-                partition.state.borrow_mut_untracked().waiters.forget(&signal);
+                partition.waiters.borrow_mut().forget(&signal);
             }
         }
         signal.fire();

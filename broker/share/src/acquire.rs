@@ -125,7 +125,7 @@ async fn confirm(
     let (shard, id) = (&hosted.shard, hosted.id);
     let leads = shard.replicas.lookups().still_leads(id).await && hosted.is_current();
     // A sealed partition may already have a leader in another Raft group.
-    if leads && shard.led(id).is_ok_and(|partition| !partition.state.borrow().sealed) {
+    if leads && shard.led(id).is_ok_and(|partition| !partition.state.borrow().is_sealed()) {
         return (id, Ok(acquired));
     }
     hosted.remove(ReadError::NotLeader.into());

@@ -98,7 +98,7 @@ impl ShareShard {
     /// The partition, if this shard leads it.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
         match self.replicas.partition(id) {
-            Some(partition) if partition.state.borrow().leads => Ok(partition),
+            Some(partition) if partition.state.borrow().leads() => Ok(partition),
             None if !self.replicas.is_elsewhere(id) => Err(ReadError::UnknownPartition),
             _ => Err(ReadError::NotLeader),
         }

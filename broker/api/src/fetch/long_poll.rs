@@ -225,7 +225,7 @@ mod tests {
     async fn remembered(shard: &Rc<ApiShard>, on: u16) -> (usize, usize) {
         let count = move |there: Rc<ReplicaShard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
-            let polls = there.partition(partition).unwrap().state.borrow().waiters.polls();
+            let polls = there.partition(partition).unwrap().waiters.borrow().polls();
             (there.watcher().count(), polls)
         };
         shard.replicas.on(ShardId(on), count).await

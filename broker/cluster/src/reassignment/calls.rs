@@ -205,7 +205,7 @@ impl ReassignmentCalls<'_> {
     /// The state of a partition that this shard leads.
     fn describe_led(self, (topic, index): (TopicId, i32)) -> Result<PartitionCopy, CallFailure> {
         let partition = self.shard.replicas.partition(PartitionId { topic, index });
-        let partition = partition.filter(|partition| partition.state.borrow().leads);
+        let partition = partition.filter(|partition| partition.state.borrow().leads());
         let partition = partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "not the leader"));
         partition.map(|partition| PartitionCopy::of(&partition))
     }

@@ -336,7 +336,7 @@ impl ReassignmentCopier<'_> {
     /// Whether the partition's group has applied `entry` here, including log start offset changes.
     fn has_applied_for(self, id: PartitionId, entry: u64) -> bool {
         let group =
-            self.shard.replicas.partition(id).map(|partition| partition.state.borrow().group);
+            self.shard.replicas.partition(id).map(|partition| partition.state.borrow().group());
         let applied = group.and_then(|group| self.shard.replicas.flusher().applied(group));
         applied.is_some_and(|applied| applied.0 >= entry)
     }
@@ -347,7 +347,7 @@ impl ReassignmentCopier<'_> {
         let group = |reassignment: &ReassignmentRef| {
             let partition = self.shard.replicas.partition(reassignment.partition())?;
             let state = partition.state.borrow();
-            (state.leads && state.sealed).then_some(state.group)
+            (state.leads() && state.is_sealed()).then_some(state.group())
         };
         let groups: Vec<Option<RaftGroupId>> = asked
             .iter()
@@ -369,11 +369,11 @@ impl ReassignmentCopier<'_> {
         let partition = self.shard.replicas.partition(reassignment.partition())?;
         let state = partition.state.borrow();
         let is_whole = state.log_end_offset() == state.high_watermark();
-        let holds = state.leads
-            && state.sealed
+        let holds = state.leads()
+            && state.is_sealed()
             && is_whole
             && has_same_seal(&self.shard.image(), reassignment);
-        let (end, leader_epoch) = (state.high_watermark(), state.leader_epoch);
+        let (end, leader_epoch) = (state.high_watermark(), state.leader_epoch());
         holds.then_some(SealedAt { end, leader_epoch, entry: barrier.0 })
     }
 }

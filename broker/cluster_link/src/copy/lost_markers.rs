@@ -40,11 +40,11 @@ impl Gap {
     ) -> Option<Gap> {
         let partition = replicas.partition(member.cursor.id)?;
         let state = partition.state.borrow();
-        if state.producers.is_empty() {
+        if state.producers().is_empty() {
             return None;
         }
         let gap = Gap::first(records, member.position.end)?;
-        gap.with_open(records, member.position.end, state.producers.active())
+        gap.with_open(records, member.position.end, state.producers().active())
     }
 
     fn first(records: &[u8], mut end: i64) -> Option<Gap> {

@@ -23,7 +23,7 @@ impl ReplicaDrives {
     /// `None` on a node that has only ever had one drive.
     pub fn of(partition: &Partition) -> Option<ReplicaDrives> {
         let segments = partition.drive.borrow().id;
-        let spill = partition.spill.borrow().as_ref().map(|spill| spill.drive.id);
+        let spill = partition.files.spill().map(|spill| spill.drive.id);
         (segments != TopicId::ZERO).then_some(ReplicaDrives { segments, spill })
     }
 }

@@ -96,7 +96,7 @@ async fn move_spills(shard: &Rc<ReplicaShard>) {
 /// The only replica of a partition keeps a spill log with records for as long as it need not write
 /// to it, because the drive may come back.
 fn must_move_spill(shard: &Rc<ReplicaShard>, partition: &Partition) -> bool {
-    let Some(spill) = partition.spill.borrow().clone().filter(|it| !it.drive.is_online()) else {
+    let Some(spill) = partition.files.spill().filter(|it| !it.drive.is_online()) else {
         return false;
     };
     let is_idle = spill.log.state_if_synced().is_some()

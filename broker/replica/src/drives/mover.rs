@@ -62,7 +62,7 @@ async fn move_replica(shard: &Rc<ReplicaShard>, partition: &Rc<Partition>, to: A
     }
     // The last checkpoint may still name a directory that has not been deleted.
     if partition.is_offline()
-        || partition.resetting.get()
+        || partition.files.are_resetting()
         || shard.leftover_dirs.borrow().iter().any(is_old_dir)
         || !drives.note_copied(partition.id, to.id, Some(0))
     {

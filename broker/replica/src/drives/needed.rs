@@ -79,8 +79,7 @@ fn in_use(shard: &Rc<ReplicaShard>, drive: &Drive) -> Vec<(PathBuf, Option<Need>
         if partition.drive().id == drive.id {
             used.push((partition.log.dir().to_path_buf(), None));
         }
-        if let Some(spill) = partition.spill.borrow().as_ref().filter(|it| it.drive.id == drive.id)
-        {
+        if let Some(spill) = partition.files.spill().filter(|it| it.drive.id == drive.id) {
             used.push((spill.log.dir().to_path_buf(), Some(Need::SpillLog)));
         }
     }

@@ -30,7 +30,7 @@ pub(crate) const LOST: &str = "its records were on a drive that was replaced or 
 /// it reopens the log.
 pub(crate) fn prepare_rebuild(shard: &Rc<ReplicaShard>, partition: &Partition) -> Readiness {
     let drives = &shard.node.drives;
-    let Some(spill) = partition.spill.borrow().clone().filter(|_| drives.is_several()) else {
+    let Some(spill) = partition.files.spill().filter(|_| drives.is_several()) else {
         return Readiness::Ready;
     };
     let returned = drives.find(Some(partition.drive().id));

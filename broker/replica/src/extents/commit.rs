@@ -7,12 +7,12 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use local_store::log::LogError;
 use metadata::PartitionId;
+use partition::cached_bytes;
 use raft_group::Committed;
 
 use super::reference::ExtentRef;
 use crate::apply::apply_item;
 use crate::entry::{Item, ItemKind};
-use crate::partition::cached_bytes;
 use crate::shard::{Partition, ReplicaShard};
 
 /// The most logs that are synced concurrently.
@@ -23,7 +23,7 @@ pub(crate) fn apply_reference(shard: &Rc<ReplicaShard>, committed: &Committed) -
     let reference = ExtentRef::decode(&committed.payload)
         .unwrap_or_else(|e| panic!("{e}: written by another version?"));
     let id = reference.partition;
-    let is_in_group = |it: &Rc<Partition>| it.state.borrow().group == committed.raft_group;
+    let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == committed.raft_group;
     let Some(partition) = shard.partition(id).filter(is_in_group) else { return 0 };
     let mut bytes = 0;
     for (header, _) in &reference.headers {
@@ -42,7 +42,7 @@ pub(crate) fn apply_reference(shard: &Rc<ReplicaShard>, committed: &Committed) -
         let item = Item { kind: ItemKind::Batch, memory: false, partition: id, body };
         apply_item(shard, &partition, item, false);
     }
-    partition.state.borrow_mut().announce();
+    partition.wake(partition.state.borrow().announce());
     shard.extent_queues().release(bytes);
     shard.extents.replayed_bytes.update(|replayed| replayed + bytes as u64);
     bytes
@@ -83,9 +83,9 @@ pub(crate) async fn flush_extents(
     let end = partition.extents.committed_end();
     let (batches, aborted) = {
         let state = partition.state.borrow();
-        let unflushed = state.tail.iter_unflushed().take_while(|batch| batch.last_offset < end);
+        let unflushed = state.tail().iter_unflushed().take_while(|batch| batch.last_offset < end);
         let batches: Vec<Bytes> = unflushed.map(|batch| batch.bytes.clone()).collect();
-        let aborted = state.transactions.aborted_among(&batches);
+        let aborted = state.transactions().aborted_among(&batches);
         (batches, aborted)
     };
     let stored = async {

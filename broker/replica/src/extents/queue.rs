@@ -11,13 +11,13 @@ use config::Durability;
 use context::Sharded;
 use local_store::log::Extents;
 use metadata::FormatVersion;
+use partition::PartitionState;
 use raft_group::WindowFull;
 use record::Validated;
 use runtime::task::Class;
 
 use super::state::QueuedBatch;
 use super::writer::run_writer;
-use crate::partition::PartitionState;
 use crate::shard::{Partition, ReplicaShard};
 
 /// A batch below this fraction of the minimum extent never starts a queue.
@@ -69,20 +69,20 @@ impl ExtentQueues<'_> {
     pub(super) fn may_write(self, partition: &Partition, state: &PartitionState) -> bool {
         let image = self.shard.image.borrow();
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
-        let is_eligible = *image.voters(state.group) == [image.node]
+        let is_eligible = *image.voters(state.group()) == [image.node]
             && image.format_version() >= FormatVersion::V6
-            && state.config.durability == Durability::Disk
+            && state.config().durability == Durability::Disk
             && !self.shard.node.drives.is_several()
             && !self.shard.disk().is_full()
             && !partition.is_offline()
-            && !partition.resetting.get();
+            && !partition.files.are_resetting();
         if !is_eligible {
             return false;
         }
         let extents = Extents::of(&partition.log);
         // Small segments would cause a checkpoint after every flush.
         if extents.awaits_checkpoint()
-            && state.config.segment_bytes >= self.shard.node.space().backlog_bytes_max as u64
+            && state.config().segment_bytes >= self.shard.node.space().backlog_bytes_max as u64
         {
             self.shard.extents.awaits_checkpoint.set(true);
         }
@@ -102,7 +102,7 @@ impl ExtentQueues<'_> {
             records: records.clone(),
             validated: validated.clone(),
             base_offset,
-            leader_epoch: state.leader_epoch,
+            leader_epoch: state.leader_epoch(),
             leadership_generation: state.leadership_generation(),
         };
         self.shard.extents.queued_bytes.update(|bytes| bytes + batch.bytes().len());

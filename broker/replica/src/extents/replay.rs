@@ -86,7 +86,7 @@ impl ExtentReplay<'_> {
         let replay = &self.shard.extents.replay;
         let (group, end) = {
             let state = partition.state.borrow();
-            (state.group, state.high_watermark())
+            (state.group(), state.high_watermark())
         };
         let mut references =
             replay.references.borrow_mut().remove(&(partition.id, group)).unwrap_or_default();

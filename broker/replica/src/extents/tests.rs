@@ -86,7 +86,7 @@ fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
         assert!(metrics.produce_extent_bytes.get() > 2 * LARGE as u64);
         assert_eq!(partition(&bench).log.end_offset(), 0, "the log takes them at the flush");
 
-        let cached = partition(&bench).state.borrow().tail.batches_from(0);
+        let cached = partition(&bench).state.borrow().tail().batches_from(0);
         for (offset, batch) in (0..).zip(&cached) {
             assert_eq!(stored(&bench, offset).await.unwrap(), batch);
         }
@@ -123,7 +123,7 @@ fn a_restart_keeps_referenced_batches_and_drops_an_unreferenced_tail() {
         |_| (),
         |bench| async move {
             assert_eq!(produce(&bench, &[(1, LARGE)]).await, [1], "a retry is deduplicated");
-            let cached = partition(&bench).state.borrow().tail.batches_from(0);
+            let cached = partition(&bench).state.borrow().tail().batches_from(0);
             assert_eq!(cached.len(), 3);
             partition(&bench).log.append(&[], &[]).await.unwrap();
             assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached[..2].concat());
@@ -140,7 +140,7 @@ fn a_lost_extent_keeps_its_offsets_and_is_not_served() {
         |dir| std::fs::remove_dir_all(dir).unwrap(),
         |bench| async move {
             bench.shard.extent_replay().finish().await.unwrap();
-            assert_eq!(partition(&bench).state.borrow().tail.start(), None);
+            assert_eq!(partition(&bench).state.borrow().tail().start(), None);
             assert!(matches!(stored(&bench, 1).await, Err(LogError::Corrupt { .. })));
             assert!(stored(&bench, 0).await.is_ok() && stored(&bench, 2).await.is_ok());
             assert_eq!(produce(&bench, &[(3, 10)]).await, [3]);

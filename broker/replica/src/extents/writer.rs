@@ -137,7 +137,7 @@ impl Writer<'_> {
     async fn write_extent(&self, run: Run) -> bool {
         let extents = Extents::of(&self.partition.log);
         let (written_end, position) = extents.end();
-        let earlier = self.partition.state.borrow().tail.batches_from(written_end);
+        let earlier = self.partition.state.borrow().tail().batches_from(written_end);
         let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
         let (extent, batches) = self.copy(run, position % ALIGNMENT);
         match extents.write(&earlier, extent, |start| self.refer(run, start, batches)).await {
@@ -172,7 +172,7 @@ impl Writer<'_> {
 
     /// Proposes the reference to a durable extent. Returns whether it did.
     fn refer(&self, run: Run, start: SegmentPosition, batches: Vec<Bytes>) -> bool {
-        let group = self.partition.state.borrow().group;
+        let group = self.partition.state.borrow().group();
         let payload = ExtentRef::encode(self.partition.id, start, &batches);
         if !self.is_current()
             || self.partition.is_offline()
@@ -214,7 +214,7 @@ impl Writer<'_> {
 
     /// Returns false if the window has no room.
     fn try_append_inline(&self) -> Result<bool, ProposeError> {
-        let group = self.partition.state.borrow().group;
+        let group = self.partition.state.borrow().group();
         let mut window = self.shard.raft.open_window(group, Durability::Disk)?;
         let stages = self.partition.extents.stages();
         let batch = &stages.queued[0];

@@ -33,7 +33,7 @@ pub(crate) fn check_online_replicas(
         return Ok(());
     }
     let Some(placement) = image.placement_by_id(partition.id) else { return Ok(()) };
-    let required = partition.state.borrow().config.min_insync_replicas;
+    let required = partition.state.borrow().config().min_insync_replicas;
     let required = usize::try_from(required).unwrap_or(1).min(placement.replicas.len());
     match placement.in_sync.len() < required {
         true => Err(AppendError::NotEnoughReplicas),

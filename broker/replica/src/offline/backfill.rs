@@ -20,13 +20,13 @@ use local_store::checkpoint::Checkpoint;
 use local_store::log::LogError;
 use local_store::wal::{FRAME_ALIGNMENT, WalReader};
 use metadata::PartitionId;
+use partition::PartitionState;
 use raft_group::{EntryKind, FrameKind};
 use record::BatchHeader;
 use runtime::task::yield_if_needed;
 use runtime::time::timeout;
 
 use crate::entry::{self, ItemKind};
-use crate::partition::PartitionState;
 use crate::recovery::wal_options;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -54,7 +54,7 @@ impl Selector {
         let Ok(header) = BatchHeader::parse(&batch) else { return };
         let last = header.last_offset();
         let is_wanted = (state.log_start_offset()..state.flushed_end()).contains(&last);
-        if !is_wanted || state.epochs.epoch_of(last) != Some(header.partition_leader_epoch) {
+        if !is_wanted || state.epochs().epoch_of(last) != Some(header.partition_leader_epoch) {
             return;
         }
         if header.base_offset == self.next {
@@ -96,7 +96,7 @@ pub(crate) async fn backfill_spills(shard: &Rc<ReplicaShard>) -> Result<(), LogE
 
 /// The first flushed offset that the partition's spill log lacks.
 fn missing_from(partition: &Partition) -> Option<i64> {
-    let end = partition.spill.borrow().as_ref()?.log.end_offset();
+    let end = partition.files.spill()?.log.end_offset();
     (end < partition.state.borrow().flushed_end()).then_some(end)
 }
 
@@ -105,7 +105,7 @@ async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
         let mut batches = Vec::new();
         {
             let state = partition.state.borrow();
-            state.tail.read(next, state.flushed_end(), BUFFER_BYTES_MAX, true, &mut batches);
+            state.tail().read(next, state.flushed_end(), BUFFER_BYTES_MAX, true, &mut batches);
         }
         if batches.is_empty() {
             break;
@@ -116,7 +116,7 @@ async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
 }
 
 async fn spill(partition: &Partition, batches: &[Bytes]) -> Result<(), LogError> {
-    let aborted = partition.state.borrow().transactions.aborted_among(batches);
+    let aborted = partition.state.borrow().transactions().aborted_among(batches);
     partition.flush_log().append(batches, &aborted).await.map(drop)
 }
 

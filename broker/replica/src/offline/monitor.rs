@@ -68,7 +68,7 @@ async fn run_report_loop(shard: Rc<ReplicaShard>) {
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
     let states = partitions.iter().map(|partition| partition.state.borrow());
-    states.filter(|state| !state.is_adding).map(|state| (state.id, state.group)).collect()
+    states.filter(|state| !state.is_adding()).map(|state| (state.id(), state.group())).collect()
 }
 
 /// Transfers groups to voters with fewer offline replicas in them; returns whether there were any.

@@ -5,7 +5,7 @@
 //! log. The replica keeps spilling meanwhile and switches over under the maintenance lock. A crash
 //! at any point restarts from the last checkpoint, which still describes an offline replica.
 //!
-//! Stale segments of a compacted log (`purge.rs`) are copied again from the start. One chunk does not
+//! Stale segments of a compacted log (`Purge`) are copied again from the start. One chunk does not
 //! show that the source has all their records, so they remain as a stray until the rebuild is complete
 //! (`unconfirmed_strays.rs`).
 
@@ -193,7 +193,7 @@ async fn discard_expired(
 async fn extend(shard: &Rc<ReplicaShard>, partition: &Partition) -> Result<(), CopyError> {
     let (log, spill) = (&partition.log, partition.flush_log());
     let end = log.end_offset();
-    let epoch = partition.state.borrow().epochs.epoch_of(end).unwrap_or(0);
+    let epoch = partition.state.borrow().epochs().epoch_of(end).unwrap_or(0);
     let mut copied = CopyBuffer::at(end, epoch);
     let (spill_start, mut corrupt_until) = (spill.log_start_offset(), None);
     if end >= spill_start {

@@ -51,12 +51,12 @@ impl Partition {
     /// Whether this replica is offline. Its `log` must then be left alone: it is closed, or it is
     /// being rebuilt.
     pub fn is_offline(&self) -> bool {
-        self.spill.borrow().is_some()
+        self.files.are_offline()
     }
 
     /// The log that committed batches are flushed to.
     pub(crate) fn flush_log(&self) -> Rc<Log> {
-        self.spill.borrow().as_ref().map_or(&self.log, |spill| &spill.log).clone()
+        self.files.spill().map_or_else(|| self.log.clone(), |spill| spill.log)
     }
 }
 
@@ -117,7 +117,8 @@ impl OfflineTransitions<'_> {
         self.shard.offline.failures.set(self.shard.offline.failures.get() + 1);
         self.shard.metrics.replica_failures.add(1);
         self.shard.segment_flush.mark_dirty(partition);
-        partition.state.borrow_mut().waiters.wake_fetches();
+        partition.state.mark_changed();
+        partition.waiters.borrow_mut().wake_fetches();
     }
 
     /// Restores the offline state from a checkpoint; `spilled` is the state of the spill log.
@@ -150,7 +151,7 @@ impl OfflineTransitions<'_> {
 
     fn attach_spill(self, partition: &Partition, spill: Spill) {
         partition.log.take_offline();
-        partition.spill.replace(Some(spill));
+        partition.files.replace_spill(Some(spill));
         self.shard.offline.ids.borrow_mut().insert(partition.id);
         self.shard.offline.changed.notify_one();
         self.shard.offline.added.notify_one();
@@ -165,7 +166,7 @@ impl OfflineTransitions<'_> {
 
     /// Like `OfflineTransitions::detach_spill`, but keeps the spill log's files.
     pub(crate) fn take_spill(self, partition: &Partition) -> Option<Spill> {
-        let spill = partition.spill.take()?;
+        let spill = partition.files.replace_spill(None)?;
         self.shard.offline.ids.borrow_mut().remove(&partition.id);
         self.shard.offline.changed.notify_one();
         Some(spill)
@@ -174,9 +175,9 @@ impl OfflineTransitions<'_> {
     /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
     /// stored on another replica. The caller holds the maintenance lock.
     pub(crate) fn restart_spill(self, partition: &Partition, offset: i64) {
-        let mut spill = partition.spill.borrow_mut();
-        if let Some(spill) = spill.as_mut() {
-            self.retire(std::mem::replace(spill, Spill::create(self.shard, partition, offset)));
+        if let Some(old) = partition.files.spill() {
+            partition.files.replace_spill(Some(Spill::create(self.shard, partition, offset)));
+            self.retire(old);
         }
     }
 
@@ -184,7 +185,7 @@ impl OfflineTransitions<'_> {
     /// batches may exist nowhere else (`unused_spills.rs`).
     pub(crate) fn abandon_spill(self, partition: &Partition, offset: i64) {
         let spill = Spill::create(self.shard, partition, offset);
-        partition.spill.replace(Some(spill)).inspect(|old| old.log.take_offline());
+        partition.files.replace_spill(Some(spill)).inspect(|old| old.log.take_offline());
         self.shard.segment_flush.schedule_checkpoint();
     }
 

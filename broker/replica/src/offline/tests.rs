@@ -48,7 +48,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
 
 /// The timestamps of all batches, which the tests use as record numbers.
 async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
-    let freed = partition.state.borrow_mut().tail.evict(usize::MAX);
+    let freed = partition.state.borrow_mut().evict_cache(usize::MAX);
     bench.shard.tail_shrank(freed);
     let bytes = bench.shard.reader().read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
     record::batches(&bytes).map(|batch| batch.unwrap().header.max_timestamp).collect()

@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::FormatVersion;
+use partition::PartitionState;
 use remote_log::{RemoteChange, RemoteUpdate};
 use runtime::time::sleep;
 
 use super::tiering::Tiering;
 use crate::entry::ItemKind;
-use crate::partition::PartitionState;
 use crate::shard::Partition;
 
 /// How often a leader checks whether its proposal is decided.
@@ -20,7 +20,7 @@ impl Tiering<'_> {
     pub(crate) fn apply(self, partition: &Rc<Partition>, body: &[u8]) {
         let change = postcard::from_bytes(body)
             .unwrap_or_else(|e| panic!("remote change of {:?}: {e}", partition.id));
-        let released = partition.state.borrow_mut().remote.get_or_insert_default().apply(change);
+        let released = partition.state.borrow_mut().remote_mut().apply(change);
         if let Some(offset) = released {
             self.release_local(partition, offset);
         }
@@ -38,7 +38,7 @@ impl Tiering<'_> {
 
     /// Adopts the remote log of a replica that is ahead. Returns false if the update no longer fits.
     pub fn adopt(self, partition: &Rc<Partition>, update: RemoteUpdate) -> bool {
-        let fits = partition.state.borrow_mut().remote.get_or_insert_default().adopt(update);
+        let fits = partition.state.borrow_mut().remote_mut().adopt(update);
         self.track(&partition.state.borrow());
         fits
     }
@@ -66,7 +66,7 @@ impl Tiering<'_> {
             let (version, log_start) = {
                 let state = partition.state.borrow();
                 // A deletion that is ahead of this change in the Raft log is not applied yet.
-                (state.remote_version(), state.earliest_offset().max(state.proposed_log_start))
+                (state.remote_version(), state.earliest_offset().max(state.proposed_log_start()))
             };
             match proposed {
                 Some(proposed) if version >= proposed => return true,
@@ -130,6 +130,6 @@ impl Tiering<'_> {
     /// Whether this shard still leads the partition in that epoch.
     pub(super) fn leads_in(self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
         let state = partition.state.borrow();
-        state.leads && state.leader_epoch == leader_epoch && self.shard.still_has(partition)
+        state.leads() && state.leader_epoch() == leader_epoch && self.shard.still_has(partition)
     }
 }

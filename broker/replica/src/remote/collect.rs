@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use metadata::FormatVersion;
+use partition::PartitionState;
 use remote_log::{Layout, SegmentName, StoreError};
 use runtime::{Mutant, task};
 
@@ -27,7 +28,6 @@ use super::bucket::Bucket;
 use super::duplicate::OwnRecords;
 use super::findings::Finding;
 use super::tiering::Tiering;
-use crate::partition::PartitionState;
 use crate::shard::Partition;
 
 /// What the name of a segment in the bucket tells a leader.
@@ -51,12 +51,12 @@ fn own_end(state: &PartitionState, format: FormatVersion) -> i64 {
 }
 
 fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> Kind {
-    let tiering = state.config.tiering;
+    let tiering = state.config().tiering;
     let is_given_up = !tiering.is_enabled && tiering.deletes_on_disable;
     let obsolete_end = if is_given_up { state.high_watermark() } else { state.earliest_offset() };
-    if state.remote.as_ref().is_some_and(|remote| remote.contains(name)) {
+    if state.remote().is_some_and(|remote| remote.contains(name)) {
         Kind::Listed
-    } else if name.leader_epoch > state.leader_epoch {
+    } else if name.leader_epoch > state.leader_epoch() {
         Kind::Later
     } else if Mutant::UnknownSegmentsDeleted.is_on() {
         Kind::Obsolete
@@ -179,7 +179,7 @@ impl Tiering<'_> {
     ) -> Vec<SegmentName> {
         let mut absent: Vec<_> = {
             let state = partition.state.borrow();
-            let listed = state.remote.iter().flat_map(|remote| remote.segments());
+            let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
             listed.map(|it| it.name).filter(|name| !present.contains(name)).collect()
         };
         if let Some(first) = absent.iter().position(|name| self.can_rewind(partition, *name))
@@ -192,7 +192,7 @@ impl Tiering<'_> {
 
     /// Whether no later leader of the partition existed when the call began.
     async fn is_sole_leader(self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
-        let group = partition.state.borrow().group;
+        let group = partition.state.borrow().group();
         self.shard.raft.confirm_leadership(group).await
             && self.shard.image().reassignment_of(partition.id).is_none()
             && self.leads_in(partition, leader_epoch)
@@ -218,8 +218,7 @@ impl Tiering<'_> {
                 continue;
             };
             let dir = name.dir(&dir);
-            let is_listed =
-                partition.state.borrow().remote.as_ref().is_some_and(|it| it.contains(name));
+            let is_listed = partition.state.borrow().remote().is_some_and(|it| it.contains(name));
             if dirs.contains(&dir) && !is_listed {
                 bucket.delete_kept(&dir).await?;
                 self.shard.metrics.remote_deleted_segments.add(1);

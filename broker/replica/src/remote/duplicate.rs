@@ -106,7 +106,7 @@ impl<'a> OwnRecords<'a> {
     async fn read_remote(&mut self, offset: i64) -> Result<Option<ReadBatches>, StoreError> {
         let listed = {
             let state = self.partition.state.borrow();
-            state.remote.as_ref().and_then(|remote| remote.find(offset)).map(|it| it.name)
+            state.remote().and_then(|remote| remote.find(offset)).map(|it| it.name)
         };
         let Some(name) = listed else { return Ok(None) };
         if self.index.as_ref().is_none_or(|index| index.name != name) {

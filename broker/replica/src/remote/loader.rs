@@ -181,7 +181,7 @@ impl Tiering<'_> {
             let value = fetch(shard.tiering()).await;
             let is_awaited = cache(caches).borrow_mut().finish(key, value, Instant::now());
             if let Some(partition) = shard.partition(id).filter(|_| is_awaited) {
-                partition.state.borrow_mut().waiters.wake_fetches();
+                partition.waiters.borrow_mut().wake_fetches();
             }
             caches.loaded.notify_waiters();
         });
@@ -245,9 +245,8 @@ impl Tiering<'_> {
 
     /// The partition, if it still lists the segment. Otherwise the leader may have deleted that.
     fn listing(self, id: PartitionId, name: SegmentName) -> Option<Rc<Partition>> {
-        let lists = |it: &Rc<Partition>| {
-            it.state.borrow().remote.as_ref().is_some_and(|it| it.contains(name))
-        };
+        let lists =
+            |it: &Rc<Partition>| it.state.borrow().remote().is_some_and(|it| it.contains(name));
         self.shard.partition(id).filter(lists)
     }
 

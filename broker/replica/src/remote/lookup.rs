@@ -29,7 +29,7 @@ impl Tiering<'_> {
         let at_least = match wanted {
             timestamp::MAX => {
                 let state = partition.state.borrow();
-                let segments = state.remote.iter().flat_map(|remote| remote.segments());
+                let segments = state.remote().into_iter().flat_map(|remote| remote.segments());
                 let cold = segments.take_while(|it| it.name.base_offset < state.log_start_offset());
                 let floor = local.map_or(0, |found| found.timestamp);
                 cold.map(|segment| segment.max_timestamp).fold(floor, i64::max)
@@ -52,7 +52,8 @@ impl Tiering<'_> {
         loop {
             let (segment, start) = {
                 let state = partition.state.borrow();
-                let segments = state.remote.iter().flat_map(|remote| remote.segments_from(from));
+                let segments =
+                    state.remote().into_iter().flat_map(|remote| remote.segments_from(from));
                 let mut cold =
                     segments.take_while(|it| it.name.base_offset < state.log_start_offset());
                 let segment = cold.find(|segment| segment.max_timestamp >= at_least);

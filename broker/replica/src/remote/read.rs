@@ -30,7 +30,7 @@ impl Tiering<'_> {
         let (state, offset) = (partition.state.borrow(), part.offset.0);
         let local_start = state.log_start_offset();
         let is_cold = |remote: &&RemoteLog| (remote.start()..local_start).contains(&offset);
-        let remote = state.remote_segments().filter(|it| state.leads && is_cold(it))?;
+        let remote = state.remote_segments().filter(|it| state.leads() && is_cold(it))?;
         let next = remote.segments_from(offset).next().map(|it| it.name.base_offset);
         let next = next.map_or(local_start, |next| next.min(local_start));
         (next > offset).then_some(ReadPart {

@@ -44,7 +44,7 @@ impl<'a> Reindex<'a> {
         while !self.outcomes.is_settled_at(offset) {
             let (local_start, next) = {
                 let state = partition.state.borrow();
-                let next = state.remote.as_ref().and_then(|remote| remote.find(offset));
+                let next = state.remote().and_then(|remote| remote.find(offset));
                 (state.log_start_offset(), next.map(|next| next.name))
             };
             if offset >= local_start {

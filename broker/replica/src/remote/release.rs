@@ -44,8 +44,10 @@ impl Tiering<'_> {
     ) -> Result<(), StoreError> {
         let names: Vec<_> = {
             let state = partition.state.borrow();
-            let in_both =
-                state.remote.iter().flat_map(|it| it.segments_from(state.log_start_offset()));
+            let in_both = state
+                .remote()
+                .into_iter()
+                .flat_map(|it| it.segments_from(state.log_start_offset()));
             in_both
                 .map(|it| it.name)
                 .take_while(|it| it.end_offset <= to)
@@ -77,7 +79,7 @@ impl Tiering<'_> {
             self.commit_local_start(partition, leader_epoch, end).await;
         }
         let is_listed = |name: &SegmentName| {
-            partition.state.borrow().remote.as_ref().is_some_and(|it| it.contains(*name))
+            partition.state.borrow().remote().is_some_and(|it| it.contains(*name))
         };
         let Some(name) = lost?.filter(is_listed) else { return Ok(()) };
         if self.can_rewind(partition, name) && self.rewind(partition, leader_epoch, name).await {
@@ -112,7 +114,12 @@ impl Tiering<'_> {
         let offset = first.base_offset;
         let dropped: Vec<_> = {
             let state = partition.state.borrow();
-            state.remote.iter().flat_map(|it| it.segments_from(offset)).map(|it| it.name).collect()
+            state
+                .remote()
+                .into_iter()
+                .flat_map(|it| it.segments_from(offset))
+                .map(|it| it.name)
+                .collect()
         };
         let change = |version, _| RemoteChange::Rewind { version, offset };
         let is_committed = self.commit(partition, leader_epoch, change).await;

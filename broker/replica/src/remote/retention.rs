@@ -68,12 +68,12 @@ impl Tiering<'_> {
         backlog: &Backlog,
     ) -> Option<i64> {
         let (now_ms, state) = (self.shard.clock_ms(), partition.state.borrow());
-        let (Some(remote), config) = (state.remote_segments(), &state.config) else { return None };
+        let (Some(remote), config) = (state.remote_segments(), state.config()) else { return None };
         let total =
             Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
         let expired = total
             .expired_until(remote.segments().iter(), remote.bytes() + backlog.later_bytes, now_ms)
-            .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start);
+            .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start());
         let tiering = config.tiering;
         let local = Limits {
             ms: tiering.local_retention_ms,

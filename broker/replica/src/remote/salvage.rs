@@ -43,7 +43,7 @@ pub(super) async fn read(
     let own = partition.log.resume_point(offset).await.or(Err(ReadError::Storage))?;
     let others = shard.events().resume_points_elsewhere(partition.id, offset).await?;
     let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
-    if partition.is_offline() || partition.resetting.get() {
+    if !partition.files.are_usable() {
         return Err(ReadError::Storage);
     }
     if first.offset > offset {

@@ -11,13 +11,13 @@ use std::time::Duration;
 use context::Sharded;
 use local_store::log::Backlog;
 use metadata::{FormatVersion, Image, PartitionId};
+use partition::PartitionState;
 use remote_log::{RemoteChange, SegmentName};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use super::retention::is_roll_due;
 use super::tiering::Tiering;
-use crate::partition::PartitionState;
 use crate::settings::pause_between_passes;
 use crate::shard::Partition;
 
@@ -101,8 +101,8 @@ impl Mark {
     fn of(partition: &Partition, image: &Image) -> Mark {
         let state = partition.state.borrow();
         Mark {
-            leader_epoch: state.leader_epoch,
-            dropped_segments: state.remote.as_ref().map_or(0, |remote| remote.dropped()),
+            leader_epoch: state.leader_epoch(),
+            dropped_segments: state.remote().map_or(0, |remote| remote.dropped()),
             confirmations: image.remote_ownership.as_ref().map_or(0, |it| it.confirmations),
             format: image.format_version(),
         }
@@ -112,7 +112,7 @@ impl Mark {
 /// Whether tiering was turned off and the remote segments are still listed.
 fn is_clear_due(partition: &Partition) -> bool {
     let state = partition.state.borrow();
-    let tiering = state.config.tiering;
+    let tiering = state.config().tiering;
     !tiering.is_enabled && tiering.deletes_on_disable && state.remote_end().is_some()
 }
 
@@ -129,11 +129,11 @@ pub(super) fn upload_start(partition: &Partition) -> i64 {
 impl Tiering<'_> {
     /// Includes a partition in the checks if it is or was tiered.
     pub(crate) fn track(self, state: &PartitionState) {
-        if !state.config.tiering.is_enabled && state.remote.is_none() {
+        if !state.config().tiering.is_enabled && state.remote().is_none() {
             return;
         }
         let schedule = &self.shard.tiering.schedule;
-        schedule.partitions.borrow_mut().entry(state.id).or_insert_with(Progress::new);
+        schedule.partitions.borrow_mut().entry(state.id()).or_insert_with(Progress::new);
         if !schedule.is_running.replace(true) {
             self.shard.spawn(Class::Background, |shard| async move {
                 shard.tiering().run_check_loop().await;
@@ -172,9 +172,9 @@ impl Tiering<'_> {
                     }
                     continue;
                 };
-                if partition.state.borrow().leads && self.shard.checkpointer().is_settled() {
+                if partition.state.borrow().leads() && self.shard.checkpointer().is_settled() {
                     lag_bytes += self.check(&partition).await.unwrap_or(0);
-                    if let Some(remote) = &partition.state.borrow().remote {
+                    if let Some(remote) = partition.state.borrow().remote() {
                         segments += remote.segments().len() as u64;
                         bytes += remote.bytes();
                     }
@@ -183,7 +183,7 @@ impl Tiering<'_> {
             metrics.remote_segments.set(segments);
             metrics.remote_bytes.set(bytes);
             metrics.remote_upload_lag_bytes.set(lag_bytes);
-            let leads = |id| self.shard.partition(id).is_some_and(|it| it.state.borrow().leads);
+            let leads = |id| self.shard.partition(id).is_some_and(|it| it.state.borrow().leads());
             self.shard.tiering.findings.publish(leads, &self.shard.node.problems, metrics);
         }
     }
@@ -197,7 +197,7 @@ impl Tiering<'_> {
         let uploads = self.uploads(partition);
         let (config, end) = {
             let state = partition.state.borrow();
-            (state.config.clone(), state.high_watermark())
+            (state.config().clone(), state.high_watermark())
         };
         let (idle, needs_job) = self.update(partition.id, |progress| {
             progress.release_to = release_to;
@@ -233,7 +233,7 @@ impl Tiering<'_> {
 
     /// The local segments that are not uploaded; `None` if they cannot be used now.
     async fn backlog(self, partition: &Rc<Partition>) -> Option<Backlog> {
-        if partition.is_offline() || partition.resetting.get() {
+        if !partition.files.are_usable() {
             return None;
         }
         let start = upload_start(partition);
@@ -247,10 +247,10 @@ impl Tiering<'_> {
     pub(super) fn uploads(self, partition: &Partition) -> bool {
         let (image, state) = (self.shard.image(), partition.state.borrow());
         let topic = image.topic_by_id(partition.id.topic);
-        let tiering = state.config.tiering;
+        let tiering = state.config().tiering;
         tiering.is_enabled
             && !tiering.is_copy_disabled
-            && !state.config.cleanup_policy.compact
+            && !state.config().cleanup_policy.compact
             && topic.is_some_and(|it| !it.internal && *it.name != *registry_log::TOPIC)
     }
 
@@ -292,7 +292,7 @@ impl Tiering<'_> {
     }
 
     async fn run_job(self, partition: &Rc<Partition>) -> Outcome {
-        let (id, epoch) = (partition.id, partition.state.borrow().leader_epoch);
+        let (id, epoch) = (partition.id, partition.state.borrow().leader_epoch());
         let Some((bucket, dir)) = self.locate(id).filter(|_| self.leads_in(partition, epoch))
         else {
             return Outcome::Idle;

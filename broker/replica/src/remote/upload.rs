@@ -80,7 +80,7 @@ impl Tiering<'_> {
         let (shard, uploaded) = (self.shard.clone(), partition.clone());
         let is_wanted = move || {
             let state = uploaded.state.borrow();
-            let tiering = state.config.tiering;
+            let tiering = state.config().tiering;
             shard.tiering().leads_in(&uploaded, leader_epoch)
                 && tiering.is_enabled
                 && !tiering.is_copy_disabled

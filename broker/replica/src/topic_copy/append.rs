@@ -26,10 +26,10 @@ use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
 use crate::entry::{self, ItemKind};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
-use crate::partition::{ProduceJoin, ProduceTicket};
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
 use crate::traffic::data_records;
+use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// How long an append waits for room in the Raft log.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -169,7 +169,7 @@ impl CopyAppender<'_> {
         if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader.into());
         }
-        if !partition.state.borrow().config.read_only {
+        if !partition.state.borrow().config().read_only {
             return Err(CopyAppendError::Writable);
         }
         Ok(partition)
@@ -234,17 +234,17 @@ impl CopyAppender<'_> {
         }
         let state = partition.state.borrow();
         let acks =
-            self.shard.acknowledger().required_replica_acks(state.group, &state.config, true);
+            self.shard.acknowledger().required_replica_acks(state.group(), state.config(), true);
         Ok(acks?.filter(|acks| *acks != ReplicaAcks::Held))
     }
 
     /// Copies a batch into the open window. Returns the entry's index, or `None` without room.
     fn put_batch(self, partition: &Partition, batch: &[u8]) -> Result<Option<u64>, AppendError> {
         let mut state = partition.state.borrow_mut();
-        if !self.shard.leadership().bind_metadata(partition, state.group)? {
+        if !self.shard.leadership().bind_metadata(partition, state.group())? {
             return Ok(None);
         }
-        let mut window = match self.shard.raft.open_window(state.group, Durability::Disk) {
+        let mut window = match self.shard.raft.open_window(state.group(), Durability::Disk) {
             Ok(window) => window,
             Err(ProposeError::Backlog { .. }) => return Ok(None),
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
@@ -253,7 +253,7 @@ impl CopyAppender<'_> {
         let source = view(batch);
         let (header, mut head) =
             (copied::stored_header(&source.header), copied::stored_head(&source));
-        record::stamp(&mut head, header.base_offset, state.leader_epoch);
+        record::stamp(&mut head, header.base_offset, state.leader_epoch());
         let item = entry::item_header(ItemKind::Batch, false, partition.id, batch.len());
         match window.append_all(&[&item, &head, source.records_bytes()]) {
             Ok(_) => {}
@@ -262,9 +262,9 @@ impl CopyAppender<'_> {
                 return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
             }
         }
-        let known = state.producers.counts();
+        let known = state.producers().counts();
         state.extend(&header, batch, self.shard.producer_bound.clock_ms());
-        self.shard.producers().count_added(known, state.producers.counts());
+        self.shard.producers().count_added(known, state.producers().counts());
         partition.traffic.count_in(data_records(&header), batch.len());
         partition.load.count_in(batch.len());
         Ok(Some(window.ticket().index.0))
@@ -285,13 +285,13 @@ impl CopyAppender<'_> {
         log_start: i64,
         replica_acks: Option<(ReplicaAcks, u64)>,
     ) -> PlacedCopy {
-        let (join, mut state) = (ProduceJoin::new(), partition.state.borrow_mut());
-        let (end, group) = (state.log_end_offset(), state.group);
+        let (join, state) = (ProduceJoin::new(), partition.state.borrow());
+        let (end, group) = (state.log_end_offset(), state.group());
         if state.high_watermark() < end {
-            state.waiters.wait_commit(end - 1, ProduceTicket::take(&join));
+            partition.waiters.borrow_mut().wait_commit(end - 1, ProduceTicket::take(&join));
         }
         if state.earliest_offset() < log_start {
-            state.waiters.wait_log_start(log_start, ProduceTicket::take(&join));
+            partition.waiters.borrow_mut().wait_log_start(log_start, ProduceTicket::take(&join));
         }
         if let Some((acks, index)) = replica_acks {
             self.shard.acknowledger().wait_replica_acks(group, acks, index, &join);

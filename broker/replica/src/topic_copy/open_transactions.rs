@@ -39,12 +39,12 @@ pub(crate) async fn abort_copied_transactions(shard: &Rc<ReplicaShard>) {
 
 fn abort_markers(partition: &Partition) -> Vec<TxnMarker> {
     let state = partition.state.borrow();
-    let highest = state.transactions.open().highest_producer();
-    if !state.leads || state.config.read_only || highest < Some(PRODUCER_ID_MIN) {
+    let highest = state.transactions().open().highest_producer();
+    if !state.leads() || state.config().read_only || highest < Some(PRODUCER_ID_MIN) {
         return Vec::new();
     }
     // Unlike the committed state, the producers include markers that are still in flight.
-    let producers = state.producers.active().into_iter();
+    let producers = state.producers().active().into_iter();
     let open =
         producers.filter(|it| it.producer_id >= PRODUCER_ID_MIN && it.transaction_start.is_some());
     let markers = open.map(|producer| TxnMarker {

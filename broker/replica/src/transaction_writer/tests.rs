@@ -133,9 +133,9 @@ fn a_checkpoint_has_the_transactions_that_are_open_at_the_end_of_the_segments() 
         let open: Vec<_> = at_flush.iter().map(|producer| producer.transaction_start).collect();
         assert_eq!(open, [None, Some(1), Some(2)]);
         bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
-        state.state.borrow_mut().tail.trim(5);
+        state.state.borrow_mut().trim_cache(5);
         state.state.borrow_mut().release_aborted(5);
-        assert_eq!(state.state.borrow().transactions.listed_from(), 5);
+        assert_eq!(state.state.borrow().transactions().listed_from(), 5);
         assert_eq!(visible(&bench, 0).await, (2, vec![(1, 0), (2, 1)]), "from the index");
     });
 }
@@ -211,7 +211,7 @@ fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
         let verification = async {
             let writer = bench.shard.transactions();
             writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
-            assert_eq!(partition.state.borrow_mut().producers.drop_fences(i64::MAX), 1);
+            assert_eq!(partition.state.borrow_mut().producers_mut().drop_fences(i64::MAX), 1);
             Ok(())
         };
         let late = send(&bench, (1, 0), verification).await;

@@ -16,8 +16,8 @@ use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
 
-use super::fences::{Dropped, Fences, shrink};
-use super::producer::{
+use crate::fences::{Dropped, Fences, shrink};
+use crate::producer::{
     ActiveProducer, BATCHES_MAX, Producer, SequenceCheck, SequenceError, TxnState,
 };
 
@@ -80,7 +80,7 @@ impl ProducerStates {
     ///
     /// # Errors
     /// [`SequenceError`]. An unknown producer may start at any sequence, as in Kafka since 2.5.
-    pub fn check(&self, batch: &BatchHeader) -> Result<SequenceCheck, SequenceError> {
+    pub(crate) fn check(&self, batch: &BatchHeader) -> Result<SequenceCheck, SequenceError> {
         let producer = self.get(batch.producer_id);
         producer.map_or(Ok(SequenceCheck::Append), |producer| producer.check_sequence(batch))
     }
@@ -92,7 +92,7 @@ impl ProducerStates {
 
     /// Records a data batch that has its offsets. `committed_end` is the first uncommitted offset,
     /// and `now_ms` is the broker's wall clock.
-    pub fn append(&mut self, batch: &BatchHeader, committed_end: i64, now_ms: i64) {
+    pub(crate) fn append(&mut self, batch: &BatchHeader, committed_end: i64, now_ms: i64) {
         let continues = |producer: &Producer| {
             producer.epoch == batch.producer_epoch
                 && match producer.txn {
@@ -108,7 +108,7 @@ impl ProducerStates {
 
     /// Records a marker that has its offset. With `ends_guards`, verifications that began before it
     /// become invalid.
-    pub fn end_transaction(
+    pub(crate) fn end_transaction(
         &mut self,
         batch: &BatchHeader,
         coordinator_epoch: i32,
@@ -139,7 +139,7 @@ impl ProducerStates {
     }
 
     /// Gives up the states before offset `end`; nothing will go back further.
-    pub fn release_undo(&mut self, end: i64) {
+    pub(crate) fn release_undo(&mut self, end: i64) {
         self.undo.drain(..self.undo.partition_point(|undo| undo.offset < end));
         if self.undo.is_empty() {
             self.undo = VecDeque::new();
@@ -161,7 +161,7 @@ impl ProducerStates {
 
     /// Undoes the batches at and after `end`, which were proposed and may never be committed.
     /// Returns each producer's first such batch, in no particular order.
-    pub fn forget_from(&mut self, end: i64) -> Vec<MissingBatch> {
+    pub(crate) fn forget_from(&mut self, end: i64) -> Vec<MissingBatch> {
         let first_lost = |(id, p): (&i64, &Producer)| {
             let first_sequence = p.batches.iter().find(|b| b.last_offset >= end)?.first_sequence;
             Some(MissingBatch { producer_id: *id, epoch: p.epoch, first_sequence })

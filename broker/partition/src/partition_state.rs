@@ -4,11 +4,18 @@
 //! Source: Kafka's `UnifiedLog` for the meaning of the offsets. Pure state; the shard performs the
 //! effects.
 //!
-//! Invariants (checked in release builds):
-//! - `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`
-//! - `destaged_end <= high_watermark`
+//! Invariants:
+//! - `log_start_offset <= high_watermark <= log_end_offset` and `flushed_end <= high_watermark`,
+//!   asserted in release builds after each event that moves an offset.
+//! - `log_start_offset <= last_stable_offset`, by its definition. Its upper bound, the high
+//!   watermark, is not asserted: open transactions are also restored from checkpoints and from other
+//!   replicas, and bad bytes from there must not cause a panic.
 //! - The tail cache ends at the high watermark.
 //! - The leader epoch never decreases.
+
+mod queries;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -17,15 +24,32 @@ use config::TopicConfig;
 use local_store::log::{AbortedTransaction, LeaderEpochs};
 use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
+use remote_log::RemoteLog;
 use runtime::Mutant;
 
-use super::admission::{self, BatchSource};
-use super::producer::{BatchSequence, SequenceCheck, SequenceError};
-use super::producer_state::{MissingBatch, ProducerStates};
-use super::tail_cache::{TailBatch, TailCache};
-use super::transactions::Transactions;
-use super::waiters::Waiters;
+use crate::admission::{self, BatchSource};
+use crate::lifecycle::Lifecycle;
+use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
+use crate::producer_state::{MissingBatch, ProducerStates};
 use crate::purge::Purge;
+use crate::tail_cache::{TailBatch, TailCache};
+use crate::transactions::Transactions;
+
+/// The waiting requests that an event concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "requests wait until they time out unless they are woken"]
+pub enum Wake {
+    /// None of them.
+    Nobody,
+    /// Fetches, because state that they report has changed.
+    Fetches,
+    /// Fetches, and the appends that end below this high watermark.
+    Committed(i64),
+    /// Fetches, and the deletions up to this log start offset.
+    LogStart(i64),
+    /// All, which then find that the partition or its leadership is gone.
+    All,
+}
 
 /// The result of proposing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +78,10 @@ pub struct StoredLog {
     pub epochs: LeaderEpochs,
     /// Idempotent producers at `end`.
     pub producers: ProducerStates,
+    /// The uploaded segments.
+    pub remote: Option<Box<RemoteLog>>,
+    /// How often the replica has moved between shards of this node.
+    pub shard_moves: u64,
 }
 
 /// Where a read of a partition finds its bytes.
@@ -72,40 +100,18 @@ pub enum ReadStart {
 /// The in-memory state of one replica of a partition.
 #[derive(Debug)]
 pub struct PartitionState {
-    /// The partition's id.
-    pub id: PartitionId,
-    /// The Raft group that replicates the partition.
-    pub group: RaftGroupId,
-    /// Resolved configs, replaced when they change.
-    pub config: Arc<TopicConfig>,
-    /// Kafka's leader epoch, stamped into every batch.
-    pub leader_epoch: i32,
-    /// Idempotent producer state, including batches that are proposed but not committed.
-    pub producers: ProducerStates,
-    /// Open and recently aborted transactions, as of the high watermark.
-    pub transactions: Transactions,
-    /// Committed batches that have not been evicted.
-    pub tail: TailCache,
-    /// The start offset of each leader epoch.
-    pub epochs: LeaderEpochs,
-    /// Produce and fetch requests that wait on this partition.
-    pub waiters: Waiters,
-    /// This node leads the group and has published that to every shard, so it serves as leader.
-    pub leads: bool,
-    /// The partition is about to change its Raft group and accepts no batches.
-    pub sealed: bool,
-    /// A reassignment is copying the partition to this node, which is not yet a replica.
-    pub is_adding: bool,
-    /// The id of that reassignment, if the format version lets a checkpoint record it.
-    pub added_by: Option<u64>,
-    /// How often the replica has moved between shards of this node.
-    pub shard_moves: u64,
-    /// How far tombstones and markers may have been removed.
-    pub purge: Purge,
-    /// The uploaded segments; `None` unless the partition has ever had one.
-    pub remote: Option<Box<remote_log::RemoteLog>>,
-    /// The highest log start offset that this node has proposed since it became leader.
-    pub(crate) proposed_log_start: i64,
+    id: PartitionId,
+    group: RaftGroupId,
+    config: Arc<TopicConfig>,
+    lifecycle: Lifecycle,
+    leader_epoch: i32,
+    producers: ProducerStates,
+    transactions: Transactions,
+    tail: TailCache,
+    epochs: LeaderEpochs,
+    shard_moves: u64,
+    purge: Purge,
+    remote: Option<Box<RemoteLog>>,
     /// The leader epoch in the metadata image, even if another node leads.
     known_epoch: i32,
     /// How often leadership was lost, and the high watermark at the last loss.
@@ -126,7 +132,15 @@ impl PartitionState {
         config: Arc<TopicConfig>,
         stored: StoredLog,
     ) -> PartitionState {
-        let StoredLog { leader_epoch, log_start_offset, end, epochs, producers } = stored;
+        let StoredLog {
+            leader_epoch,
+            log_start_offset,
+            end,
+            epochs,
+            producers,
+            remote,
+            shard_moves,
+        } = stored;
         assert!(
             log_start_offset <= end,
             "log start offset {log_start_offset} exceeds log end offset {end}"
@@ -140,15 +154,10 @@ impl PartitionState {
             producers,
             tail: TailCache::default(),
             epochs,
-            waiters: Waiters::default(),
-            leads: false,
-            sealed: false,
-            is_adding: false,
-            added_by: None,
-            shard_moves: 0,
+            lifecycle: Lifecycle::Follower,
+            shard_moves,
             purge: Purge::default(),
-            remote: None,
-            proposed_log_start: 0,
+            remote,
             known_epoch: 0,
             lost: (0, 0),
             log_start_offset,
@@ -159,50 +168,22 @@ impl PartitionState {
         }
     }
 
-    /// True if the log has never held records, so a checkpoint can omit it.
-    pub fn is_untouched(&self) -> bool {
-        self.log_end_offset == 0 && self.log_start_offset == 0
-    }
-
-    /// First offset of the local log. Clients see [`PartitionState::earliest_offset`].
-    pub fn log_start_offset(&self) -> i64 {
-        self.log_start_offset
-    }
-
-    /// The log start offset that every replica is known to get from the Raft log.
-    pub fn replicated_log_start(&self) -> i64 {
-        self.replicated_log_start
-    }
-
-    /// First offset that is not committed.
-    pub fn high_watermark(&self) -> i64 {
-        self.high_watermark
-    }
-
-    /// The last stable offset, which equals the high watermark while no transaction is open.
-    pub fn last_stable_offset(&self) -> i64 {
-        let unstable = self.transactions.open().first_unstable_offset();
-        let unstable = unstable.filter(|_| !Mutant::OpenTransactionIsStable.is_on());
-        unstable.map_or(self.high_watermark, |offset| offset.max(self.log_start_offset))
-    }
-
-    /// The offset the next batch gets.
-    pub fn log_end_offset(&self) -> i64 {
-        self.log_end_offset
-    }
-
-    /// First offset that has not been flushed to a segment.
-    pub fn flushed_end(&self) -> i64 {
-        self.flushed_end
-    }
-
-    /// Whether the batch's outcome is independent of earlier rejected batches: it is the next batch
-    /// of a known producer, a duplicate, or from a fenced epoch.
-    pub fn continues(&self, batch: &BatchHeader) -> bool {
-        match self.producers.check(batch) {
-            Ok(SequenceCheck::Append) => self.producers.knows(batch.producer_id),
-            Err(SequenceError::OutOfOrder { .. }) => false,
-            Ok(SequenceCheck::Duplicate(_)) | Err(_) => true,
+    /// The state of an empty log at `start` that replaces this one. It does not lead.
+    pub fn reset_to(&self, start: i64) -> PartitionState {
+        let stored = StoredLog {
+            leader_epoch: self.leader_epoch,
+            log_start_offset: start,
+            end: start,
+            epochs: self.remote_end().map(|_| self.epochs.clone()).unwrap_or_default(),
+            producers: ProducerStates::default(),
+            remote: self.remote.clone(),
+            shard_moves: self.shard_moves,
+        };
+        PartitionState {
+            // Images update a partition only when they change it.
+            lifecycle: self.lifecycle.follow(),
+            known_epoch: self.known_epoch().max(0),
+            ..PartitionState::new(self.id, self.group, self.config.clone(), stored)
         }
     }
 
@@ -226,6 +207,7 @@ impl PartitionState {
         let batch = BatchHeader { base_offset: self.log_end_offset, ..*batch };
         self.remember(&batch, source, now_ms);
         self.log_end_offset = batch.next_offset();
+        self.assert_offsets_in_order();
         Ok(AppendOutcome::Appended {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset(),
@@ -240,7 +222,7 @@ impl PartitionState {
             let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
             self.tail.push(TailBatch { base_offset, last_offset, bytes });
             if batch.records_count == 0 {
-                self.tail.empty_end = last_offset + 1;
+                self.tail.mark_empty_until(last_offset + 1);
             }
         }
         is_new
@@ -292,6 +274,7 @@ impl PartitionState {
         self.transactions.apply(batch, bytes);
         self.epochs.assign(batch.partition_leader_epoch, base_offset);
         self.high_watermark = last_offset + 1;
+        self.assert_offsets_in_order();
         true
     }
 
@@ -306,22 +289,32 @@ impl PartitionState {
         };
         self.remember(batch, source, now_ms);
         self.log_end_offset = batch.next_offset();
+        self.assert_offsets_in_order();
     }
 
-    /// Notifies waiters of the high watermark. Called once per commit window.
-    pub fn announce(&mut self) {
-        self.waiters.advanced(self.high_watermark);
+    /// The effect of the batches that were committed. Taken once per commit window, not per batch.
+    pub fn announce(&self) -> Wake {
+        Wake::Committed(self.high_watermark)
     }
 
-    /// Applies a log start offset from the Raft log and completes the requests that wait for it.
-    pub fn commit_log_start(&mut self, to: i64) {
+    /// Applies a log start offset from the Raft log.
+    pub fn commit_log_start(&mut self, to: i64) -> Wake {
         if let Some(remote) = &mut self.remote {
             remote.advance_start(to);
             self.epochs.truncate_from_start(self.earliest_offset());
         }
         self.advance_log_start(to);
         self.replicated_log_start = self.replicated_log_start.max(to);
-        self.waiters.log_start_moved(to);
+        Wake::LogStart(to)
+    }
+
+    /// Records that the leader has proposed `to` as the log start offset.
+    pub fn log_start_proposed(&mut self, to: i64) {
+        if let Lifecycle::Leader { proposed_log_start }
+        | Lifecycle::SealedLeader { proposed_log_start } = &mut self.lifecycle
+        {
+            *proposed_log_start = to.max(*proposed_log_start);
+        }
     }
 
     /// Advances the log start offset, which deletes the offsets below it. Returns whether it moved.
@@ -333,28 +326,28 @@ impl PartitionState {
             self.log_start_offset = to;
             self.epochs.truncate_from_start(self.earliest_offset());
         }
+        self.assert_offsets_in_order();
         moved
     }
 
     /// Gives up leadership. Uncommitted batches may be replaced, so they are forgotten; any that
     /// survive arrive through [`PartitionState::commit`], as on any follower. Returns each
     /// producer's first uncommitted batch.
-    pub fn become_follower(&mut self) -> Vec<MissingBatch> {
-        self.leads = false;
-        self.proposed_log_start = 0;
+    pub fn become_follower(&mut self) -> (Wake, Vec<MissingBatch>) {
+        self.lifecycle = self.lifecycle.follow();
         self.lost = (self.lost.0 + 1, self.high_watermark);
         if !Mutant::LostLeadKeepsItsTail.is_on() {
             self.log_end_offset = self.high_watermark;
         }
         self.epochs.truncate_from_end(self.high_watermark);
-        self.waiters.close();
-        self.producers.forget_from(self.high_watermark)
+        self.assert_offsets_in_order();
+        (Wake::All, self.producers.forget_from(self.high_watermark))
     }
 
     /// Adopts another replica's producer state at `end`, if this log also ends there. A leader
     /// keeps its own state, which also covers batches in flight.
     pub fn adopt_producers(&mut self, end: i64, producers: ProducerStates) {
-        if !self.leads && self.high_watermark == end && self.log_end_offset == end {
+        if !self.leads() && self.high_watermark == end && self.log_end_offset == end {
             self.transactions.adopt(&producers);
             self.producers = producers;
         }
@@ -363,11 +356,12 @@ impl PartitionState {
     /// Moves a follower forward to `end` without the batches in between. Returns the bytes that
     /// the tail cache held, or `None` if this replica leads or has reached `end` already.
     pub fn skip_to(&mut self, end: i64) -> Option<usize> {
-        if self.leads || self.log_end_offset >= end {
+        if self.leads() || self.log_end_offset >= end {
             return None;
         }
         self.transactions.copied(self.high_watermark..end, &[]);
         (self.high_watermark, self.log_end_offset, self.flushed_end) = (end, end, end);
+        self.assert_offsets_in_order();
         Some(self.tail.clear())
     }
 
@@ -382,50 +376,42 @@ impl PartitionState {
         self.epochs.truncate_from_start(self.earliest_offset());
     }
 
-    /// Whether this replica currently accepts batches.
-    pub fn accepts_batches(&self) -> bool {
-        self.leads && (!self.sealed || Mutant::SealedTakesBatches.is_on())
+    /// Makes a newly opened replica an adding one. `reassignment` is the id that checkpoints record.
+    pub fn begin_adding(&mut self, reassignment: Option<u64>) {
+        self.lifecycle = Lifecycle::Adding { reassignment };
+    }
+
+    /// Follows the metadata, which seals a partition before it changes its Raft group, and unseals
+    /// it if the reassignment is cancelled. Only for a node that is a replica.
+    pub fn set_sealed(&mut self, is_sealed: bool) {
+        self.lifecycle = if is_sealed { self.lifecycle.seal() } else { self.lifecycle.unseal() };
     }
 
     /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
-    pub fn change_group(&mut self, group: RaftGroupId) {
-        if self.leads {
-            let _ = self.become_follower();
-        }
-        self.group = group;
-        self.sealed = false;
-        (self.is_adding, self.added_by) = (false, None);
+    pub fn change_group(&mut self, group: RaftGroupId) -> Wake {
+        let wake = if self.leads() { self.become_follower().0 } else { Wake::Nobody };
+        (self.group, self.lifecycle) = (group, Lifecycle::Follower);
+        wake
     }
 
-    /// The leadership generation, which grows with each loss of leadership. A batch belongs to the
-    /// generation in which it was proposed.
-    pub fn leadership_generation(&self) -> u64 {
-        self.lost.0
+    /// Adopts the topic's changed configs.
+    pub fn reconfigure(&mut self, config: Arc<TopicConfig>) {
+        self.config = config;
     }
 
-    /// Whether a batch proposed in this generation and ending at `last_offset` is known to be
-    /// committed.
-    pub fn has_committed(&self, leadership_generation: u64, last_offset: i64) -> bool {
-        let (current_generation, lost_at) = self.lost;
-        match current_generation - leadership_generation {
-            0 => last_offset < self.high_watermark,
-            1 => last_offset < lost_at || Mutant::LostLeadAcknowledges.is_on(),
-            _ => false,
-        }
+    /// Records that another shard of this node has taken the replica over.
+    pub fn count_shard_move(&mut self) {
+        self.shard_moves += 1;
     }
 
     /// Records the leader epoch from the metadata image, whichever node leads. Wakes waiting
     /// fetches, which may have to go to another node.
-    pub fn observe_epoch(&mut self, leader_epoch: i32) {
-        if leader_epoch > self.known_epoch {
-            self.known_epoch = leader_epoch;
-            self.waiters.wake_fetches();
+    pub fn observe_epoch(&mut self, leader_epoch: i32) -> Wake {
+        if leader_epoch <= self.known_epoch {
+            return Wake::Nobody;
         }
-    }
-
-    /// The newest epoch that this shard knows of.
-    pub fn known_epoch(&self) -> i32 {
-        self.known_epoch.max(self.leader_epoch)
+        self.known_epoch = leader_epoch;
+        Wake::Fetches
     }
 
     /// Starts leading in `leader_epoch`, which begins at the log end offset.
@@ -437,6 +423,7 @@ impl PartitionState {
             self.leader_epoch = self.leader_epoch.max(leader_epoch);
             self.epochs.assign(self.leader_epoch, self.log_end_offset);
         }
+        self.lifecycle = self.lifecycle.lead();
     }
 
     /// Records that the segments hold everything below `end`. After an interrupted catch-up, `end`
@@ -446,27 +433,61 @@ impl PartitionState {
         self.flushed_end = self.flushed_end.max(end);
         self.tail.mark_flushed(end);
         self.producers.release_undo(end);
+        self.assert_offsets_in_order();
     }
 
-    /// Finds where `offset` is read from; cache hits are pushed to `out`. `limit` is exclusive.
-    pub fn read(
-        &self,
-        offset: i64,
-        limit: i64,
-        bytes_max: usize,
-        at_least_one: bool,
-        out: &mut Vec<Bytes>,
-    ) -> ReadStart {
-        if offset < self.log_start_offset || offset > self.log_end_offset {
-            return ReadStart::OutOfRange;
-        }
-        if offset >= limit {
-            return ReadStart::AtEnd;
-        }
-        match self.tail.read(offset, limit, bytes_max, at_least_one, out) {
-            Some(n) => ReadStart::Cache(n),
-            None => ReadStart::Segments,
-        }
+    /// Forgets the aborts before `durable_end`, except those in the tail cache.
+    pub fn release_aborted(&mut self, durable_end: i64) {
+        let cached_from = self.tail.start().unwrap_or(self.high_watermark);
+        self.transactions.release(durable_end.min(cached_from));
+    }
+
+    /// Drops the oldest flushed batches until `bytes` are freed. Returns the bytes freed.
+    pub fn evict_cache(&mut self, bytes: usize) -> usize {
+        self.tail.evict(bytes)
+    }
+
+    /// Drops the cached batches that lie wholly below `offset`. Returns the bytes freed.
+    pub fn trim_cache(&mut self, offset: i64) -> usize {
+        self.tail.trim(offset)
+    }
+
+    /// Drops all cached batches, flushed or not. Returns the bytes freed.
+    pub fn clear_cache(&mut self) -> usize {
+        self.tail.clear()
+    }
+
+    /// The producers, whose public methods can only evict state.
+    pub fn producers_mut(&mut self) -> &mut ProducerStates {
+        &mut self.producers
+    }
+
+    /// The purge state, which has events of its own and moves no offset of the log.
+    pub fn purge_mut(&mut self) -> &mut Purge {
+        &mut self.purge
+    }
+
+    /// The remote log, which has events of its own. Creates an empty one if there is none.
+    pub fn remote_mut(&mut self) -> &mut RemoteLog {
+        self.remote.get_or_insert_default()
+    }
+
+    fn assert_offsets_in_order(&self) {
+        let PartitionState {
+            id,
+            log_start_offset,
+            flushed_end,
+            high_watermark,
+            log_end_offset,
+            ..
+        } = self;
+        assert!(
+            log_start_offset <= high_watermark
+                && flushed_end <= high_watermark
+                && high_watermark <= log_end_offset,
+            "{id:?}: offsets are out of order: log start offset {log_start_offset}, flushed end \
+             {flushed_end}, high watermark {high_watermark}, log end offset {log_end_offset}"
+        );
     }
 
     /// Records a batch, which has its offsets, in the state of its producer.

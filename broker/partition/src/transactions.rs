@@ -16,8 +16,7 @@ use local_store::log::{AbortedTransaction, OpenTransactions};
 use record::BatchHeader;
 use runtime::Mutant;
 
-use super::partition_state::PartitionState;
-use super::producer_state::ProducerStates;
+use crate::producer_state::ProducerStates;
 
 /// The committed transaction state of a partition.
 #[derive(Debug)]
@@ -66,7 +65,7 @@ impl Transactions {
     }
 
     /// Forgets the aborts before `offset`, which are durable in the segments.
-    fn release(&mut self, offset: i64) {
+    pub(super) fn release(&mut self, offset: i64) {
         self.aborted.drain(..self.aborted.partition_point(|it| it.last_offset < offset));
         self.aborted.shrink_to(2 * self.aborted.len());
         self.listed_from = self.listed_from.max(offset);
@@ -110,25 +109,5 @@ impl Transactions {
             }
         }
         found
-    }
-}
-
-impl PartitionState {
-    /// When the oldest open transaction began, on the broker's wall clock in ms.
-    pub fn oldest_transaction_since_ms(&self) -> Option<i64> {
-        let producer = self.producers.get(self.transactions.open.oldest_producer()?)?;
-        Some(producer.open_transaction()?.since_ms)
-    }
-
-    /// The offset before which the segments alone show the outcome of every transaction.
-    pub fn flushed_stable_offset(&self) -> i64 {
-        let unflushed = self.transactions.aborted_from(self.flushed_end());
-        unflushed.map(|aborted| aborted.first_offset).fold(self.last_stable_offset(), i64::min)
-    }
-
-    /// Forgets the aborts before `durable_end`, except those in the tail cache.
-    pub fn release_aborted(&mut self, durable_end: i64) {
-        let cached_from = self.tail.start().unwrap_or(self.high_watermark());
-        self.transactions.release(durable_end.min(cached_from));
     }
 }

@@ -5,13 +5,17 @@
 //! [`FetchSignal`], which any of its partitions may fire, once per commit window.
 //!
 //! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
-//! poll ends (`broker/replica/src/watch.rs`), whichever comes first. So an idle partition holds only the signals
-//! of current polls, however many have waited before.
+//! poll ends (`watch.rs`), whichever comes first. So an idle partition holds only the signals of
+//! current polls, however many have waited before.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
+
+use partition::Wake;
+
+use crate::shard::Partition;
 
 /// Most long polls per partition. Beyond it, the oldest is woken early and registers again.
 pub const FETCH_SIGNALS_MAX: usize = 10_000;
@@ -137,6 +141,20 @@ pub struct Waiters {
     fetch: VecDeque<Rc<FetchSignal>>,
 }
 
+impl Partition {
+    /// Performs an effect of the partition's state machine. The state may be borrowed.
+    pub fn wake(&self, wake: Wake) {
+        let mut waiters = self.waiters.borrow_mut();
+        match wake {
+            Wake::Nobody => {}
+            Wake::Fetches => waiters.wake_fetches(),
+            Wake::Committed(high_watermark) => waiters.advanced(high_watermark),
+            Wake::LogStart(offset) => waiters.log_start_moved(offset),
+            Wake::All => waiters.close(),
+        }
+    }
+}
+
 impl Waiters {
     /// Completes `ticket` once everything up to `last_offset` is committed.
     pub fn wait_commit(&mut self, last_offset: i64, ticket: ProduceTicket) {
@@ -150,7 +168,7 @@ impl Waiters {
     }
 
     /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
-    pub fn log_start_moved(&mut self, offset: i64) {
+    fn log_start_moved(&mut self, offset: i64) {
         self.log_start.retain(|(to, _)| *to > offset);
         self.wake_fetches();
     }
@@ -189,7 +207,7 @@ impl Waiters {
     }
 
     /// The high watermark moved to `high_watermark`: completes commits below it and wakes fetches.
-    pub fn advanced(&mut self, high_watermark: i64) {
+    fn advanced(&mut self, high_watermark: i64) {
         while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
             self.produce.pop_front();
         }

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use runtime::collections::HashMap;
 
-use super::producer::Producer;
+use crate::producer::Producer;
 
 /// What remains of the dropped fences.
 #[derive(Clone, Copy, Debug, Default)]

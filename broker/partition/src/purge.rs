@@ -8,7 +8,7 @@
 //! 1. A replica purges only what all replicas have compacted. It stops waiting for one that is
 //!    unregistered, or has been absent for too long.
 //! 2. Every copied chunk comes with its source's purge offset. A log that ends below that offset is
-//!    stale, and is rebuilt instead of continued (`offline/rebuild.rs`). This also covers a replica
+//!    stale, and is rebuilt instead of continued. This also covers a replica
 //!    that went back in time after it had compacted.
 //!
 //! Invariants:
@@ -17,7 +17,6 @@
 //!   purged tombstone deletes are gone before a copy can miss the tombstone.
 //! - From format version 7 on, a replicated log checkpoints the offset before it purges up to it.
 
-use local_store::log::Log;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +58,7 @@ struct CopiedPrefix {
 
 /// The part of [`Purge`] that a checkpoint holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredPurge {
+pub struct StoredPurge {
     offset: i64,
     /// The time of the first pass in a row that found a replica absent.
     absent_since_ms: Option<i64>,
@@ -87,20 +86,15 @@ pub struct Purge {
     checkpointed_offset: i64,
 }
 
-/// The offset below which `log` is compacted; 0 if compaction has changed none of its records.
-pub fn compacted_offset(log: &Log) -> i64 {
-    Some(log.cleaned_offset()).filter(|offset| *offset > log.log_start_offset()).unwrap_or(0)
-}
-
 impl Purge {
     /// The state after a start. Without a stored one, anything that is compacted may be purged.
-    pub(crate) fn restore(stored: Option<StoredPurge>, compacted: i64) -> Purge {
+    pub fn restore(stored: Option<StoredPurge>, compacted: i64) -> Purge {
         let state = stored.unwrap_or(StoredPurge { offset: compacted, ..StoredPurge::default() });
         Purge { state, is_stored: stored.is_some(), checkpointed_offset: state.offset }
     }
 
     /// What the next checkpoint records.
-    pub(crate) fn stored(&self) -> Option<StoredPurge> {
+    pub fn stored(&self) -> Option<StoredPurge> {
         self.is_stored.then_some(self.state)
     }
 
@@ -117,7 +111,7 @@ impl Purge {
     /// Raises the purge offset ahead of a pass over a log that is compacted up to `compacted`, and
     /// returns how far that pass may purge. `absence_ms_max` is `None` while a replica may run a
     /// release that cannot tell that it is stale.
-    pub(crate) fn raise(
+    pub fn raise(
         &mut self,
         compacted: i64,
         peers: PeerCompaction,
@@ -139,12 +133,12 @@ impl Purge {
     }
 
     /// The part of `allowed` that a crash cannot take back.
-    pub(crate) fn durable(&self, allowed: i64) -> i64 {
+    pub fn durable(&self, allowed: i64) -> i64 {
         if self.is_stored { allowed.min(self.checkpointed_offset) } else { allowed }
     }
 
     /// Records that a checkpoint is durable which began after `offset` was allowed.
-    pub(crate) fn checkpointed(&mut self, offset: i64) {
+    pub fn checkpointed(&mut self, offset: i64) {
         self.checkpointed_offset = self.checkpointed_offset.max(offset);
     }
 

@@ -40,13 +40,12 @@ pub struct TailCache {
     flushed: usize,
     bytes: usize,
     flushed_bytes: usize,
-    /// The offset after the last batch without records, which consumers must not be sent.
-    pub empty_end: i64,
+    empty_end: i64,
 }
 
 impl TailCache {
     /// Appends a batch after the last one.
-    pub fn push(&mut self, batch: TailBatch) {
+    pub(crate) fn push(&mut self, batch: TailBatch) {
         if let Some(last) = self.batches.back() {
             assert_eq!(
                 last.last_offset + 1,
@@ -58,6 +57,16 @@ impl TailCache {
         }
         self.bytes += cached_bytes(batch.bytes.len());
         self.batches.push_back(batch);
+    }
+
+    /// Records that a batch without records ends before `end`.
+    pub(crate) fn mark_empty_until(&mut self, end: i64) {
+        self.empty_end = end;
+    }
+
+    /// The offset after the last batch without records, which consumers must not be sent.
+    pub fn empty_end(&self) -> i64 {
+        self.empty_end
     }
 
     /// First offset held; absent when empty.
@@ -138,7 +147,7 @@ impl TailCache {
     }
 
     /// Records that everything below `end` is in segments.
-    pub fn mark_flushed(&mut self, end: i64) {
+    pub(crate) fn mark_flushed(&mut self, end: i64) {
         while let Some(b) = self.batches.get(self.flushed) {
             if b.last_offset >= end {
                 break;
@@ -149,7 +158,7 @@ impl TailCache {
     }
 
     /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
-    pub fn evict(&mut self, bytes: usize) -> usize {
+    pub(crate) fn evict(&mut self, bytes: usize) -> usize {
         let mut freed = 0;
         while freed < bytes && self.flushed > 0 {
             freed += self.pop_front();
@@ -159,7 +168,7 @@ impl TailCache {
     }
 
     /// Drops batches that lie wholly below the new log start; returns the bytes freed.
-    pub fn trim(&mut self, log_start_offset: i64) -> usize {
+    pub(crate) fn trim(&mut self, log_start_offset: i64) -> usize {
         let mut freed = 0;
         while self.batches.front().is_some_and(|b| b.last_offset < log_start_offset) {
             freed += self.pop_front();
@@ -169,7 +178,7 @@ impl TailCache {
     }
 
     /// Drops all batches, flushed or not. Returns the bytes freed.
-    pub fn clear(&mut self) -> usize {
+    pub(crate) fn clear(&mut self) -> usize {
         std::mem::take(self).bytes
     }
 

@@ -10,9 +10,9 @@
 
 use record::BatchHeader;
 
-use super::partition_state::PartitionState;
-use super::producer::{Producer, SequenceCheck, SequenceError};
-use super::producer_state::ProducerStates;
+use crate::partition_state::PartitionState;
+use crate::producer::{Producer, SequenceCheck, SequenceError};
+use crate::producer_state::ProducerStates;
 
 /// Where a partition's log ended when a verification began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,14 +116,14 @@ impl PartitionState {
         producer_id: i64,
         epoch: i16,
     ) -> Result<Option<TxnGuard>, SequenceError> {
-        let producer = self.producers.get(producer_id);
+        let producer = self.producers().get(producer_id);
         producer.map_or(Ok(()), |producer| producer.check_epoch(producer_id, epoch))?;
-        let (leader_epoch, log_end_offset) = (self.leader_epoch, self.log_end_offset());
+        let (leader_epoch, log_end_offset) = (self.leader_epoch(), self.log_end_offset());
         Ok((!is_ongoing(producer, epoch)).then_some(TxnGuard { leader_epoch, log_end_offset }))
     }
 
     /// Whether a verification that began with `guard` still holds.
     pub fn is_guard_valid(&self, producer_id: i64, guard: TxnGuard) -> bool {
-        self.leads && guard.is_valid(&self.producers, producer_id, self.leader_epoch)
+        self.leads() && guard.is_valid(self.producers(), producer_id, self.leader_epoch())
     }
 }

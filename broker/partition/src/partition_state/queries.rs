@@ -1,0 +1,253 @@
+//! What the shard can read of a partition's state. Nothing here changes it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use config::TopicConfig;
+use local_store::log::LeaderEpochs;
+use metadata::{PartitionId, RaftGroupId};
+use record::BatchHeader;
+use remote_log::RemoteLog;
+use runtime::Mutant;
+
+use super::{PartitionState, ReadStart};
+use crate::lifecycle::Lifecycle::{Adding, Follower, Leader, SealedFollower, SealedLeader};
+use crate::producer::{SequenceCheck, SequenceError};
+use crate::producer_state::ProducerStates;
+use crate::purge::Purge;
+use crate::tail_cache::TailCache;
+use crate::transactions::Transactions;
+
+impl PartitionState {
+    /// The partition's id.
+    pub fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    /// The Raft group that replicates the partition.
+    pub fn group(&self) -> RaftGroupId {
+        self.group
+    }
+
+    /// Resolved configs, replaced when they change.
+    pub fn config(&self) -> &Arc<TopicConfig> {
+        &self.config
+    }
+
+    /// Kafka's leader epoch, stamped into every batch.
+    pub fn leader_epoch(&self) -> i32 {
+        self.leader_epoch
+    }
+
+    /// Idempotent producer state, including batches that are proposed but not committed.
+    pub fn producers(&self) -> &ProducerStates {
+        &self.producers
+    }
+
+    /// Open and recently aborted transactions, as of the high watermark.
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
+    /// Committed batches that have not been evicted.
+    pub fn tail(&self) -> &TailCache {
+        &self.tail
+    }
+
+    /// The start offset of each leader epoch.
+    pub fn epochs(&self) -> &LeaderEpochs {
+        &self.epochs
+    }
+
+    /// How often the replica has moved between shards of this node.
+    pub fn shard_moves(&self) -> u64 {
+        self.shard_moves
+    }
+
+    /// How far tombstones and markers may have been removed.
+    pub fn purge(&self) -> Purge {
+        self.purge
+    }
+
+    /// Whether this replica serves as leader.
+    pub fn leads(&self) -> bool {
+        matches!(self.lifecycle, Leader { .. } | SealedLeader { .. })
+    }
+
+    /// Whether the partition is about to change its Raft group.
+    pub fn is_sealed(&self) -> bool {
+        matches!(self.lifecycle, SealedFollower | SealedLeader { .. })
+    }
+
+    /// Whether a reassignment is copying the partition to this node, which is not yet a replica.
+    pub fn is_adding(&self) -> bool {
+        matches!(self.lifecycle, Adding { .. })
+    }
+
+    /// The id of that reassignment, if the format version lets a checkpoint record it.
+    pub fn added_by(&self) -> Option<u64> {
+        match self.lifecycle {
+            Adding { reassignment } => reassignment,
+            Follower | SealedFollower | Leader { .. } | SealedLeader { .. } => None,
+        }
+    }
+
+    /// The highest log start offset that this node has proposed since it became leader.
+    pub fn proposed_log_start(&self) -> i64 {
+        match self.lifecycle {
+            Leader { proposed_log_start } | SealedLeader { proposed_log_start } => {
+                proposed_log_start
+            }
+            Adding { .. } | Follower | SealedFollower => 0,
+        }
+    }
+
+    /// Whether this replica currently accepts batches.
+    pub fn accepts_batches(&self) -> bool {
+        match self.lifecycle {
+            Leader { .. } => true,
+            SealedLeader { .. } => Mutant::SealedTakesBatches.is_on(),
+            Adding { .. } | Follower | SealedFollower => false,
+        }
+    }
+
+    /// True if the log has never held records, so a checkpoint can omit it.
+    pub fn is_untouched(&self) -> bool {
+        self.log_end_offset == 0 && self.log_start_offset == 0
+    }
+
+    /// First offset of the local log. Clients see [`PartitionState::earliest_offset`].
+    pub fn log_start_offset(&self) -> i64 {
+        self.log_start_offset
+    }
+
+    /// The log start offset that every replica is known to get from the Raft log.
+    pub fn replicated_log_start(&self) -> i64 {
+        self.replicated_log_start
+    }
+
+    /// First offset that is not committed.
+    pub fn high_watermark(&self) -> i64 {
+        self.high_watermark
+    }
+
+    /// The last stable offset, which equals the high watermark while no transaction is open.
+    pub fn last_stable_offset(&self) -> i64 {
+        let unstable = self.transactions.open().first_unstable_offset();
+        let unstable = unstable.filter(|_| !Mutant::OpenTransactionIsStable.is_on());
+        unstable.map_or(self.high_watermark, |offset| offset.max(self.log_start_offset))
+    }
+
+    /// The offset the next batch gets.
+    pub fn log_end_offset(&self) -> i64 {
+        self.log_end_offset
+    }
+
+    /// First offset that has not been flushed to a segment.
+    pub fn flushed_end(&self) -> i64 {
+        self.flushed_end
+    }
+
+    /// Whether the batch's outcome is independent of earlier rejected batches: it is the next batch
+    /// of a known producer, a duplicate, or from a fenced epoch.
+    pub fn continues(&self, batch: &BatchHeader) -> bool {
+        match self.producers.check(batch) {
+            Ok(SequenceCheck::Append) => self.producers.knows(batch.producer_id),
+            Err(SequenceError::OutOfOrder { .. }) => false,
+            Ok(SequenceCheck::Duplicate(_)) | Err(_) => true,
+        }
+    }
+
+    /// The leadership generation, which grows with each loss of leadership. A batch belongs to the
+    /// generation in which it was proposed.
+    pub fn leadership_generation(&self) -> u64 {
+        self.lost.0
+    }
+
+    /// Whether a batch proposed in this generation and ending at `last_offset` is known to be
+    /// committed.
+    pub fn has_committed(&self, leadership_generation: u64, last_offset: i64) -> bool {
+        let (current_generation, lost_at) = self.lost;
+        match current_generation - leadership_generation {
+            0 => last_offset < self.high_watermark,
+            1 => last_offset < lost_at || Mutant::LostLeadAcknowledges.is_on(),
+            _ => false,
+        }
+    }
+
+    /// The newest epoch that this shard knows of.
+    pub fn known_epoch(&self) -> i32 {
+        self.known_epoch.max(self.leader_epoch)
+    }
+
+    /// Finds where `offset` is read from; cache hits are pushed to `out`. `limit` is exclusive.
+    pub fn read(
+        &self,
+        offset: i64,
+        limit: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+        out: &mut Vec<Bytes>,
+    ) -> ReadStart {
+        if offset < self.log_start_offset || offset > self.log_end_offset {
+            return ReadStart::OutOfRange;
+        }
+        if offset >= limit {
+            return ReadStart::AtEnd;
+        }
+        match self.tail.read(offset, limit, bytes_max, at_least_one, out) {
+            Some(n) => ReadStart::Cache(n),
+            None => ReadStart::Segments,
+        }
+    }
+
+    /// When the oldest open transaction began, on the broker's wall clock in ms.
+    pub fn oldest_transaction_since_ms(&self) -> Option<i64> {
+        let producer = self.producers.get(self.transactions.open().oldest_producer()?)?;
+        Some(producer.open_transaction()?.since_ms)
+    }
+
+    /// The offset before which the segments alone show the outcome of every transaction.
+    pub fn flushed_stable_offset(&self) -> i64 {
+        let unflushed = self.transactions.aborted_from(self.flushed_end());
+        unflushed.map(|aborted| aborted.first_offset).fold(self.last_stable_offset(), i64::min)
+    }
+
+    /// The uploaded segments; `None` unless the partition has ever had one.
+    pub fn remote(&self) -> Option<&RemoteLog> {
+        self.remote.as_deref()
+    }
+
+    /// The remote log, if it has segments.
+    pub fn remote_segments(&self) -> Option<&RemoteLog> {
+        self.remote.as_deref().filter(|remote| remote.end().is_some())
+    }
+
+    /// The log start offset that clients see: the first offset in either tier.
+    pub fn earliest_offset(&self) -> i64 {
+        // A replica that is catching up may know a start beyond its own end.
+        let remote = self.remote_segments().map(|it| it.start().min(self.high_watermark()));
+        remote.unwrap_or(self.log_start_offset())
+    }
+
+    /// The offset after the last uploaded record, if any is retained.
+    pub fn remote_end(&self) -> Option<i64> {
+        self.remote.as_ref()?.end()
+    }
+
+    /// See [`RemoteLog::begun_end`].
+    pub fn begun_end(&self) -> Option<i64> {
+        self.remote.as_ref()?.begun_end()
+    }
+
+    /// Whether the partition has remote segments or may get some. Its log start offset then moves
+    /// only through the Raft log, even on a sole replica.
+    pub fn is_tiered(&self) -> bool {
+        self.config.tiering.is_enabled || self.remote_end().is_some()
+    }
+
+    /// The number of committed changes of the remote log.
+    pub fn remote_version(&self) -> u64 {
+        self.remote.as_ref().map_or(0, |remote| remote.version())
+    }
+}
