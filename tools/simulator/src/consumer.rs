@@ -1,16 +1,15 @@
 //! Consumers with manual assignment, with and without fetch sessions.
 //!
 //! The run tracks which records may be deleted (DeleteRecords, retention) or corrupt
-//! ([`Run::corrupted`]). Otherwise, anything but the next record is an anomaly.
+//! ([`crate::shared::RunState::corrupted`]). Otherwise, anything but the next record is an anomaly.
 
-use crate::shared::{Deletions, RETRY_PAUSE, Run, payload, text, topic_name};
-use crate::wire::Connection;
-use checker::{Assignment, Observation, OpId, OpKind, Outcome, PartitionId};
+use crate::run::{NodeClient, Run};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
+use crate::workload::{RecordReader, Requester, list_log_start, observe_log_start, resume_at};
+use checker::{Assignment, Observation, OpKind, Outcome};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
-use record::{BatchView, Codec, Decompressor, Records};
+use protocol::messages::{BrokerId, FetchRequest};
 use runtime::time::sleep;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,7 +21,7 @@ pub struct Consumer {
     run: Rc<Run>,
     pub process: u32,
     assignment: Assignment,
-    connection: Connection,
+    client: NodeClient,
     pub next: Positions,
     with_session: bool,
     session: (i32, i32),
@@ -32,11 +31,8 @@ pub struct Consumer {
     pub ends: Positions,
     /// The largest leader epoch seen in a batch.
     epochs: BTreeMap<(String, i32), i32>,
-    decompressor: Decompressor,
+    fetched: RecordReader,
 }
-
-/// The ListOffsets timestamp of the log start offset.
-const EARLIEST: i64 = -2;
 
 /// Reads everything until the run is quiet.
 pub async fn consume(run: Rc<Run>) {
@@ -54,7 +50,7 @@ impl Consumer {
     pub async fn new(run: Rc<Run>, next: Positions, assignment: Assignment) -> Consumer {
         Consumer {
             process: run.process(),
-            connection: run.connect().await,
+            client: NodeClient::connect(&run).await,
             with_session: run.below(2) == 0,
             run,
             assignment,
@@ -63,7 +59,7 @@ impl Consumer {
             reported: Positions::new(),
             ends: Positions::new(),
             epochs: BTreeMap::new(),
-            decompressor: Decompressor::default(),
+            fetched: RecordReader::default(),
         }
     }
 
@@ -75,10 +71,10 @@ impl Consumer {
         let op = self.run.begin(self.process, OpKind::Poll);
         let rebalanced = self.assignment == Assignment::Subscribed;
         self.run.history.borrow_mut().polled_as(op, self.assignment, rebalanced);
-        let Ok(response) = self.connection.call(&request).await else {
+        let Ok(response) = self.client.connection.call(&request).await else {
             self.run.end(op, Outcome::Info);
             self.forget_session();
-            self.connection = self.run.connect().await;
+            self.client.reset(true).await;
             return false;
         };
         if response.error_code != 0 {
@@ -110,15 +106,20 @@ impl Consumer {
                     self.handle_error(&at, found.error_code).await;
                     continue;
                 }
-                let name = format!("{}-{}", at.0, at.1);
-                let partition = self.run.history.borrow_mut().partition(&name);
+                let partition = self.run.partition_id(&at);
                 let observed =
                     Observation::HighWatermark { partition, offset: found.high_watermark };
                 self.run.history.borrow_mut().observe(op, observed);
-                self.check_log_start(op, &at, found.log_start_offset, &deleted);
+                let deleted = deleted.get(&at).map_or(0, |deletion| deletion.done);
+                observe_log_start(&self.run, op, &at, found.log_start_offset, deleted);
+                self.check_log_start_allowed(&at, found.log_start_offset);
                 self.ends.insert(at.clone(), found.high_watermark);
                 self.run.ends.borrow_mut().insert(at.clone(), found.high_watermark);
-                self.take(op, &at, partition, &found.records.unwrap_or_default());
+                if let Some(next) = self.next.get_mut(&at) {
+                    self.fetched.take(&self.run, op, &at, &found, next);
+                    let epoch = self.epochs.entry(at).or_default();
+                    *epoch = self.fetched.leader_epoch.max(*epoch);
+                }
             }
         }
         self.run.end(op, Outcome::Ok);
@@ -152,46 +153,20 @@ impl Consumer {
 
     /// `next` was out of range: resumes at the log start offset, which must be greater.
     async fn reset_position(&mut self, at: &(String, i32), next: i64) {
-        let part = ListOffsetsPartition::default()
-            .with_partition_index(at.1)
-            .with_current_leader_epoch(-1)
-            .with_timestamp(EARLIEST);
-        let topic =
-            ListOffsetsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let deleted = self.run.deletions.borrow().clone();
-        let op = self.run.begin(self.process, OpKind::Observe);
-        let Ok(response) = self.connection.call(&request).await else {
-            self.run.end(op, Outcome::Info);
-            self.connection = self.run.connect().await;
-            return;
-        };
-        let reported = &response.topics[0].partitions[0];
-        if reported.error_code != 0 {
-            return self.run.end(op, Outcome::Fail);
+        match list_log_start(&mut self.client, self.process, at, -1).await {
+            Ok(Some(start)) => {
+                self.check_log_start_allowed(at, start);
+                self.next.insert(at.clone(), resume_at(&self.run, at, start, next));
+            }
+            failed => self.client.reset(failed.is_err()).await,
         }
-        self.check_log_start(op, at, reported.offset, &deleted);
-        self.run.end(op, Outcome::Ok);
-        if reported.offset <= next {
-            let text = format!("{at:?} begins at {}, but {next} was out of range", reported.offset);
-            self.run.violation(text);
-        }
-        self.run.mark("a consumer resumed at the log start offset");
-        self.next.insert(at.clone(), reported.offset.max(next));
     }
 
-    /// Records a log start offset and checks it against the deletions; `known` is their state when
-    /// the request was sent.
-    fn check_log_start(&self, op: OpId, at: &(String, i32), start: i64, known: &Deletions) {
-        let name = format!("{}-{}", at.0, at.1);
-        let partition = self.run.history.borrow_mut().partition(&name);
-        let observed = Observation::LogStart { partition, offset: start };
-        self.run.history.borrow_mut().observe(op, observed);
-        let least = known.get(at).map_or(0, |deletion| deletion.done);
-        let most = self.run.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
-        if start < least || (start > most && !self.run.is_retained(at)) {
-            let text = format!("{name} begins at {start}; deleted up to {least}, requested {most}");
+    /// Checks that the log start offset does not exceed what DeleteRecords or retention allows.
+    fn check_log_start_allowed(&self, at: &(String, i32), start: i64) {
+        let most = self.run.deletion(at).requested;
+        if start > most && !self.run.is_retained(at) {
+            let text = format!("{at:?} begins at {start}, but deletion was requested up to {most}");
             self.run.violation(text);
         }
     }
@@ -247,56 +222,6 @@ impl Consumer {
             .with_session_epoch(epoch)
             .with_rack_id(text(""))
             .with_topics(topics.collect())
-    }
-
-    /// Adds the records from the current position to the history and advances the position.
-    fn take(&mut self, op: OpId, at: &(String, i32), partition: PartitionId, bytes: &[u8]) {
-        let Some(mut next) = self.next.get(at).copied() else { return };
-        for batch in record::batches(bytes) {
-            let Ok(batch) = batch else {
-                break;
-            };
-            let epoch = self.epochs.entry(at.clone()).or_default();
-            *epoch = (*epoch).max(batch.header.partition_leader_epoch);
-            if self.take_batch(op, partition, &batch, next).is_none() {
-                let offset = batch.header.base_offset;
-                let observed = Observation::Corrupt { partition, offset };
-                self.run.history.borrow_mut().observe(op, observed);
-            }
-            next = next.max(batch.header.next_offset());
-        }
-        self.next.insert(at.clone(), next);
-    }
-
-    /// Returns `None` if the batch is invalid.
-    fn take_batch(
-        &mut self,
-        op: OpId,
-        partition: PartitionId,
-        batch: &BatchView<'_>,
-        from: i64,
-    ) -> Option<()> {
-        batch.verify_crc().ok()?;
-        let plain = match batch.header.attributes.codec().ok()? {
-            Codec::None => batch.records_bytes(),
-            codec => self.decompressor.decompress(codec, batch.records_bytes()).ok()?,
-        };
-        let mut history = self.run.history.borrow_mut();
-        let mut records = Records::new(&batch.header, plain);
-        while let Some(read) = records.next() {
-            let read = read.ok()?;
-            let offset = records.offset_of(&read);
-            if offset < from {
-                continue;
-            }
-            let value = read.value.unwrap_or_default();
-            let number = value.first_chunk().map(|n| u64::from_be_bytes(*n));
-            match number.filter(|n| payload(*n, self.run.plan.value_bytes) == value) {
-                Some(number) => history.read(op, partition, offset, number),
-                None => history.observe(op, Observation::Corrupt { partition, offset }),
-            }
-        }
-        Some(())
     }
 
     /// After healing: polls until every position is at its end.

@@ -14,7 +14,7 @@
 //! readable.
 
 use crate::faults::start;
-use crate::shared::Run;
+use crate::run::Run;
 use runtime::sim::{BitFlip, Crash, NodeHandle};
 use runtime::time::{sleep, timeout};
 use std::path::PathBuf;

@@ -2,9 +2,9 @@
 
 use crate::faults::{check_last_exit, start_with};
 use crate::plan::Plan;
-use crate::producer::{build, send_once};
-use crate::shared::Run;
+use crate::run::Run;
 use crate::topics::create_topic;
+use crate::workload::{build, send_once};
 use record::ProducerFields;
 use runtime::sim::{Crash, DiskFaults, World};
 use runtime::time::{sleep, timeout};

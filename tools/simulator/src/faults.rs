@@ -2,7 +2,7 @@
 
 use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
-use crate::shared::Run;
+use crate::run::Run;
 use config::NodeConfig;
 use millrace::node::{NodeContext, shard_main};
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};

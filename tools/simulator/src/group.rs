@@ -2,8 +2,10 @@
 
 use crate::consumer::{Consumer, Positions};
 use crate::requests;
-use crate::shared::{RETRY_PAUSE, Run, text, topic_name};
+use crate::run::{NodeClient, Run};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
 use crate::wire::{Connection, Lost};
+use crate::workload::Requester;
 use checker::{Assignment, Observation, OpKind, Outcome};
 use protocol::messages::*;
 use protocol::{ErrorCode, StrBytes};
@@ -95,17 +97,7 @@ async fn join(run: &Run, connection: &mut Connection) -> Result<Joined, Retry> {
     let synced = connection.call(&sync).await?;
     accepted(synced.error_code)?;
     let owned = requests::assigned(&synced);
-    for at in &owned {
-        let member = response.member_id.to_string();
-        let key = (response.generation_id, at.clone());
-        let other = run.owners.borrow_mut().insert(key, member.clone());
-        if let Some(other) = other.filter(|other| *other != member) {
-            let generation = response.generation_id;
-            run.violation(format!(
-                "{at:?}: owned by {other} and {member} in generation {generation}"
-            ));
-        }
-    }
+    run.owners.assign(run, response.generation_id, &response.member_id, &owned);
     Ok(Joined { member: response.member_id, generation: response.generation_id, owned })
 }
 
@@ -211,12 +203,12 @@ pub async fn fetch_committed(run: &Run) {
 /// retried until it gets a response, so the committed offset is always known.
 pub async fn commit_standalone(run: Rc<Run>) {
     let at = ("t0".to_owned(), 0);
-    let mut connection = run.connect().await;
+    let mut client = NodeClient::connect(&run).await;
     // The first FindCoordinator request creates the offsets topic.
     let find =
         FindCoordinatorRequest::default().with_coordinator_keys(vec![text(STANDALONE_GROUP)]);
     let code = |response: &FindCoordinatorResponse| response.coordinators[0].error_code;
-    if let Err(error) = until_done(&run, &mut connection, &find, code).await {
+    if let Err(error) = until_done(&mut client, &find, code).await {
         return run.violation(format!("a coordinator was not found: {error:?}"));
     }
     while !run.quiet.get() {
@@ -227,7 +219,7 @@ pub async fn commit_standalone(run: Rc<Run>) {
         let what = match committed {
             -1 if run.below(2) == 0 => {
                 run.mark("a committed offset was deleted");
-                until_done(&run, &mut connection, &delete_offset(&at), |response| {
+                until_done(&mut client, &delete_offset(&at), |response| {
                     let part = response.topics.first().and_then(|topic| topic.partitions.first());
                     part.map_or(response.error_code, |part| part.error_code)
                 })
@@ -237,15 +229,12 @@ pub async fn commit_standalone(run: Rc<Run>) {
                 run.mark("a group was deleted");
                 let request = DeleteGroupsRequest::default()
                     .with_groups_names(vec![GroupId(text(STANDALONE_GROUP))]);
-                until_done(&run, &mut connection, &request, |response| {
-                    response.results[0].error_code
-                })
-                .await
+                until_done(&mut client, &request, |response| response.results[0].error_code).await
             }
             _ => {
                 let no_member = StrBytes::default();
                 let request = requests::commit(STANDALONE_GROUP, -1, &no_member, &at, committed);
-                until_done(&run, &mut connection, &request, |response| {
+                until_done(&mut client, &request, |response| {
                     response.topics[0].partitions[0].error_code
                 })
                 .await
@@ -255,7 +244,7 @@ pub async fn commit_standalone(run: Rc<Run>) {
             return run.violation(format!("a group without members got {error:?}"));
         }
         sleep(Duration::from_millis(run.below(1_000))).await;
-        let reported = standalone_offset(&run, &mut connection, &at).await;
+        let reported = standalone_offset(&mut client, &at).await;
         if reported != committed {
             let text =
                 format!("a group without members has {reported}, but {committed} was committed");
@@ -279,36 +268,25 @@ fn delete_offset(at: &(String, i32)) -> OffsetDeleteRequest {
 
 /// Retries a request until it succeeds or the group does not exist.
 async fn until_done<T: protocol::ApiRequest>(
-    run: &Run,
-    connection: &mut Connection,
+    client: &mut NodeClient,
     request: &T,
     code: impl Fn(&T::Response) -> i16,
 ) -> Result<(), Option<ErrorCode>> {
-    loop {
-        match connection.call(request).await {
-            Err(Lost) => *connection = run.connect().await,
-            Ok(response) => match ErrorCode::from_code(code(&response)) {
-                Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => return Ok(()),
-                Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
-                error => return Err(error),
-            },
-        }
+    match client.until(request, code).await {
+        Ok(_) | Err(Some(ErrorCode::GroupIdNotFound)) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
-async fn standalone_offset(run: &Run, connection: &mut Connection, at: &(String, i32)) -> i64 {
+async fn standalone_offset(client: &mut NodeClient, at: &(String, i32)) -> i64 {
     let request = requests::committed(STANDALONE_GROUP, std::slice::from_ref(at));
     loop {
-        match connection.call(&request).await {
-            Err(Lost) => *connection = run.connect().await,
-            Ok(response) => {
-                let group = &response.groups[0];
-                let part = group.topics.first().and_then(|topic| topic.partitions.first());
-                match part.filter(|part| group.error_code == 0 && part.error_code == 0) {
-                    Some(part) => return part.committed_offset,
-                    None => sleep(RETRY_PAUSE).await,
-                }
-            }
+        let response = client.send_to_any(&request).await;
+        let group = &response.groups[0];
+        let part = group.topics.first().and_then(|topic| topic.partitions.first());
+        match part.filter(|part| group.error_code == 0 && part.error_code == 0) {
+            Some(part) => return part.committed_offset,
+            None => sleep(RETRY_PAUSE).await,
         }
     }
 }

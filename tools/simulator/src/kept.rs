@@ -5,8 +5,9 @@
 //! test next to the fix; these seeds are a cheap addition.
 
 use crate::cluster::{self, Feature, Features};
-use crate::scenario::{self, Verdict};
+use crate::scenario;
 use crate::seeds;
+use crate::shared::Verdict;
 
 /// A seed and the bug that it found.
 pub struct RegressionSeed {

@@ -38,6 +38,8 @@ mod requests;
 #[cfg(simulation)]
 mod rollback;
 #[cfg(simulation)]
+mod run;
+#[cfg(simulation)]
 mod scale;
 #[cfg(simulation)]
 mod scenario;
@@ -53,6 +55,8 @@ mod starts;
 mod topics;
 #[cfg(simulation)]
 mod wire;
+#[cfg(simulation)]
+mod workload;
 
 #[cfg(simulation)]
 fn main() -> std::process::ExitCode {

@@ -5,12 +5,14 @@
 
 use crate::cluster::choice;
 use crate::faults::start_with;
-use crate::producer::{build, send_once};
-use crate::shared::{RETRY_PAUSE, Run};
+use crate::run::Run;
+use crate::shared::RETRY_PAUSE;
 use crate::topics::create_topic;
+use crate::workload::{build, send_once};
 use record::ProducerFields;
 use runtime::sim::{Backup, Crash};
 use runtime::time::{sleep, timeout};
+use std::rc::Rc;
 use std::time::Duration;
 
 const FIRST_DRIVE: &str = "/data";
@@ -23,7 +25,7 @@ const BATCHES_AFTER: i64 = 20;
 /// Long enough for a start, a flush, and the removal of deleted files.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-pub async fn run(run: &Run) -> Result<(), String> {
+pub async fn run(run: &Rc<Run>) -> Result<(), String> {
     let shards = 1 + choice(run.world.seed(), "rollback shards", 3) as usize;
     let scenario = Rollback { run, shards };
     match choice(run.world.seed(), "rollback", 8) {
@@ -36,7 +38,7 @@ pub async fn run(run: &Run) -> Result<(), String> {
 }
 
 struct Rollback<'a> {
-    run: &'a Run,
+    run: &'a Rc<Run>,
     shards: usize,
 }
 

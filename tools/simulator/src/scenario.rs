@@ -5,13 +5,13 @@ use crate::faults::{self, start};
 use crate::group;
 use crate::plan::{Client, Plan};
 use crate::producer::produce;
-use crate::shared::Run;
+use crate::run::Run;
+use crate::shared::Verdict;
 use crate::topics::{self, create_topic};
-use checker::{Anomaly, Assignment};
+use checker::Assignment;
 use runtime::sim::{DiskFaults, World};
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout};
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,18 +22,6 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(300);
 /// The files of deleted partitions must be gone within this time.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The result of a run.
-#[derive(Debug)]
-pub struct Verdict {
-    pub trace_hash: u64,
-    pub virtual_time: Duration,
-    pub crashes: u64,
-    pub acknowledged: u64,
-    pub marks: BTreeMap<&'static str, u64>,
-    /// `None` if the run passed.
-    pub failure: Option<String>,
-}
-
 /// Runs a seed.
 pub fn run(seed: u64) -> Verdict {
     let world = World::with_seed(seed);
@@ -42,25 +30,8 @@ pub fn run(seed: u64) -> Verdict {
     let node = world.add_node("node", disk);
     let run = Run::new(world.clone(), node, plan);
     let finished = world.run(live(run.clone()));
-    let history = run.history.take().finish();
     faults::check_last_exit(&run);
-    let mut report = checker::check(&history);
-    // A run is short: a client may try an operation once, lose the connection and never retry. The
-    // total of acknowledged records over many seeds shows that clients make progress.
-    report.anomalies.retain(|anomaly| !matches!(anomaly, Anomaly::NeverOk { .. }));
-    let mut failures = run.violations.take();
-    failures.extend(finished.err());
-    if !report.is_valid() {
-        failures.push(report.describe(&history, 5));
-    }
-    Verdict {
-        trace_hash: world.trace_hash(),
-        virtual_time: world.now() - runtime::time::Instant::from_nanos(0),
-        crashes: run.crashes.get(),
-        acknowledged: run.acknowledged.get(),
-        marks: run.marks.take(),
-        failure: (!failures.is_empty()).then(|| format!("{}\n{:?}", failures.join("\n"), run.plan)),
-    }
+    run.verdict(finished, &format!("{:?}", run.plan))
 }
 
 async fn live(run: Rc<Run>) -> Result<(), String> {

@@ -1,7 +1,8 @@
 //! The command line: selects the seeds, runs them and prints the results.
 
 use crate::cluster::{Feature, Features};
-use crate::scenario::{self, Verdict};
+use crate::scenario;
+use crate::shared::Verdict;
 use crate::{cluster, kept, log, mutants, scale};
 use clap::Parser;
 use std::collections::BTreeMap;

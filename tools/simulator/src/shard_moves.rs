@@ -1,7 +1,7 @@
 //! Requests that move partitions between shards, and the client that sends them to a single node.
 
 use crate::cluster::choice;
-use crate::shared::Run;
+use crate::run::Run;
 use crate::wire::Lost;
 use protocol::ErrorCode;
 use protocol::balancing::{self, Query};

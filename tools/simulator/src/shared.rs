@@ -1,22 +1,21 @@
-//! The state that the clients of one run share: the history, counters and record values.
+//! The state that the tasks of one run share, on one node or a cluster: the history, counters and
+//! record values.
 
-use crate::last_copy::{Host, LastCopies, Watched};
-use crate::plan::{Client, Plan, ProducerFeature};
-use crate::wire::{Connection, Lost};
-use checker::{HistoryBuilder, OpId, OpKind, Outcome};
-use millrace::node::NodeContext;
+use crate::last_copy::LastCopies;
+use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome, PartitionId};
 use protocol::StrBytes;
 use protocol::messages::TopicName;
-use runtime::sim::{NodeHandle, World};
-use runtime::time::sleep;
+use runtime::sim::World;
+use runtime::time::Instant;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Later violations of a run usually follow from the first ones.
+const VIOLATIONS_MAX: usize = 10;
+const START: Instant = Instant::from_nanos(0);
 
 /// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,15 +26,24 @@ pub struct Deletion {
 
 pub type Deletions = BTreeMap<(String, i32), Deletion>;
 
-/// One run.
-pub struct Run {
+/// The result of a run.
+#[derive(Debug)]
+pub struct Verdict {
+    pub trace_hash: u64,
+    pub virtual_time: Duration,
+    pub crashes: u64,
+    pub acknowledged: u64,
+    pub marks: BTreeMap<&'static str, u64>,
+    /// `None` if the run passed.
+    pub failure: Option<String>,
+}
+
+/// What [`crate::run::Run`] and the cluster's run have in common; both dereference to it.
+pub struct RunState {
     pub world: World,
-    pub node: NodeHandle,
-    pub address: SocketAddr,
-    pub plan: Plan,
     pub history: RefCell<HistoryBuilder>,
-    /// The context of the node's latest incarnation.
-    pub context: RefCell<Option<Arc<NodeContext>>>,
+    /// The bound for the size of a record's value.
+    pub value_bytes: u64,
     /// Once set, clients start no new work.
     pub quiet: Cell<bool>,
     pub acknowledged: Cell<u64>,
@@ -43,69 +51,40 @@ pub struct Run {
     /// Coverage marks: how often each rare event occurred.
     pub marks: RefCell<BTreeMap<&'static str, u64>>,
     /// Failures found outside the history checker.
-    pub violations: RefCell<Vec<String>>,
+    pub violations: Rc<RefCell<Vec<String>>>,
     /// For each topic, whether it must exist at the end.
     pub expected: RefCell<BTreeMap<String, bool>>,
-    /// The confirmed partition count of each topic in the history.
-    pub topics: RefCell<Vec<i32>>,
     pub deletions: RefCell<Deletions>,
     /// The high watermarks that consumers have seen.
-    pub ends: RefCell<BTreeMap<(String, i32), i64>>,
+    pub ends: RefCell<BTreeMap<TopicPartition, i64>>,
     /// Whether bits in segments are currently flipped, and when that last changed.
     pub corrupted: Cell<bool>,
-    pub corruption_changed: Cell<u64>,
-    /// The owner of each partition in each generation of the group.
-    pub owners: RefCell<BTreeMap<(i32, TopicPartition), String>>,
+    corruption_changed: Cell<u64>,
     pub last_copies: LastCopies,
-    /// Settings that override the plan's from the next start on.
-    pub settings: Cell<&'static str>,
     next_process: Cell<u32>,
-    next_value: Cell<u64>,
+    pub next_value: Cell<u64>,
 }
 
-impl Run {
-    pub fn new(world: World, node: NodeHandle, plan: Plan) -> Rc<Run> {
-        let address = SocketAddr::new(node.ip(), 9092);
-        let topics = plan.topics.clone();
-        let run = Rc::new(Run {
+impl RunState {
+    pub fn new(world: World, value_bytes: u64, first_value: u64) -> Rc<RunState> {
+        Rc::new(RunState {
             world,
-            node,
-            address,
-            plan,
             history: RefCell::default(),
-            context: RefCell::default(),
+            value_bytes,
             quiet: Cell::default(),
             acknowledged: Cell::default(),
             crashes: Cell::default(),
             marks: RefCell::default(),
-            violations: RefCell::default(),
+            violations: Rc::default(),
             expected: RefCell::default(),
-            topics: RefCell::new(topics),
             deletions: RefCell::default(),
             ends: RefCell::default(),
             corrupted: Cell::default(),
             corruption_changed: Cell::default(),
-            owners: RefCell::default(),
             last_copies: LastCopies::default(),
-            settings: Cell::default(),
             next_process: Cell::default(),
-            next_value: Cell::default(),
-        });
-        LastCopies::watch(&run);
-        run
-    }
-
-    pub fn has(&self, feature: ProducerFeature) -> bool {
-        self.plan.producer_features.contains(&feature)
-    }
-
-    pub fn with(&self, client: Client) -> bool {
-        self.plan.clients.contains(&client)
-    }
-
-    /// Whether retention may delete records of a partition.
-    pub fn is_retained(&self, at: &(String, i32)) -> bool {
-        self.plan.retention.is_some() && at.0 == "t0"
+            next_value: Cell::new(first_value),
+        })
     }
 
     /// Whether a response that arrives now may concern corrupt records.
@@ -131,7 +110,10 @@ impl Run {
     }
 
     pub fn violation(&self, what: String) {
-        self.violations.borrow_mut().push(what);
+        let mut violations = self.violations.borrow_mut();
+        if violations.len() < VIOLATIONS_MAX {
+            violations.push(what);
+        }
     }
 
     pub fn process(&self) -> u32 {
@@ -143,7 +125,7 @@ impl Run {
     }
 
     pub fn now(&self) -> u64 {
-        (runtime::time::Instant::now() - START).as_nanos() as u64
+        (Instant::now() - START).as_nanos() as u64
     }
 
     pub fn begin(&self, process: u32, kind: OpKind) -> OpId {
@@ -156,52 +138,38 @@ impl Run {
         self.history.borrow_mut().complete(op, outcome, now);
     }
 
-    pub async fn connect(&self) -> Connection {
-        loop {
-            match Connection::open(self.address).await {
-                Ok(connection) => return connection,
-                Err(Lost) => sleep(RETRY_PAUSE).await,
-            }
+    /// A partition's id in the history.
+    pub fn partition_id(&self, (topic, index): &TopicPartition) -> PartitionId {
+        self.history.borrow_mut().partition(&format!("{topic}-{index}"))
+    }
+
+    /// What DeleteRecords has done to a partition so far.
+    pub fn deletion(&self, at: &TopicPartition) -> Deletion {
+        self.deletions.borrow().get(at).copied().unwrap_or_default()
+    }
+
+    /// Checks the history. The report of a failure ends with `plan`.
+    pub fn verdict(&self, finished: Result<(), String>, plan: &str) -> Verdict {
+        let history = self.history.take().finish();
+        let mut report = checker::check(&history);
+        // A run is short: a client may try an operation once, lose the connection and never retry.
+        // The total of acknowledged records over many seeds shows that clients make progress.
+        report.anomalies.retain(|anomaly| anomaly.kind() != AnomalyKind::NeverOk);
+        let mut failures = self.violations.take();
+        failures.extend(finished.err());
+        if !report.is_valid() {
+            failures.push(report.describe(&history, 5));
+        }
+        Verdict {
+            trace_hash: self.world.trace_hash(),
+            virtual_time: self.world.now() - START,
+            crashes: self.crashes.get(),
+            acknowledged: self.acknowledged.get(),
+            marks: self.marks.take(),
+            failure: (!failures.is_empty()).then(|| format!("{}\n{plan}", failures.join("\n"))),
         }
     }
-
-    /// All partitions in the history, by topic name and index.
-    pub fn partitions(&self) -> Vec<(String, i32)> {
-        let topics = self.topics.borrow();
-        let named = topics.iter().enumerate();
-        let named = named.flat_map(|(t, count)| (0..*count).map(move |i| (format!("t{t}"), i)));
-        named.collect()
-    }
 }
-
-impl Host for Run {
-    fn last_copies(&self) -> &LastCopies {
-        &self.last_copies
-    }
-
-    fn nodes(&self) -> &[NodeHandle] {
-        std::slice::from_ref(&self.node)
-    }
-
-    fn is_released(&self, batch: &Watched) -> bool {
-        let deleted = self.deletions.borrow().get(&batch.at).map_or(0, |it| it.requested);
-        batch.next_offset() <= deleted || self.is_retained(&batch.at)
-    }
-
-    fn is_kept_otherwise(&self, _: &Watched) -> bool {
-        false
-    }
-
-    fn may_be_damaged(&self, _: &Watched) -> bool {
-        self.corrupted.get()
-    }
-
-    fn report(&self, violation: String) {
-        self.violation(violation);
-    }
-}
-
-const START: runtime::time::Instant = runtime::time::Instant::from_nanos(0);
 
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

@@ -2,9 +2,9 @@
 
 use crate::faults::{start, start_with};
 use crate::plan::Plan;
-use crate::producer::{build, send_once};
-use crate::shared::Run;
+use crate::run::Run;
 use crate::topics::{self, create_topic};
+use crate::workload::{build, send_once};
 use record::ProducerFields;
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, World};
 use runtime::time::{sleep, timeout};

@@ -3,23 +3,20 @@
 //! Every change is retried until the node responds, so the expected final state is known.
 
 use crate::plan::Client;
-use crate::producer::{build, send_once};
-use crate::shared::{RETRY_PAUSE, Run, text, topic_name};
-use crate::wire::{Connection, Lost};
+use crate::run::{NodeClient, Run};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
+use crate::workload::{Requester, topics};
+use crate::workload::{build, send_once};
+use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    MetadataRequest,
+    CreatePartitionsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, MetadataRequest,
 };
-use protocol::{ApiRequest, ErrorCode, StrBytes};
 use record::ProducerFields;
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -34,38 +31,12 @@ const TOPIC: i8 = 2;
 
 /// Creates a topic, retrying until it exists.
 pub async fn create_topic(
-    run: &Run,
+    run: &Rc<Run>,
     name: &str,
     partitions: i32,
     configs: Vec<(&'static str, String)>,
 ) -> Result<(), String> {
-    let configs = configs.into_iter().map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(key))
-            .with_value(Some(StrBytes::from_string(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(partitions)
-        .with_replication_factor(1)
-        .with_configs(configs.collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    let mut connection = run.connect().await;
-    loop {
-        match connection.call(&request).await {
-            Err(Lost) => connection = run.connect().await,
-            Ok(response) => {
-                let error = ErrorCode::from_code(response.topics[0].error_code);
-                match error {
-                    Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => break,
-                    Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
-                    _ => return Err(format!("topic {name} was not created: {error:?}")),
-                }
-            }
-        }
-    }
-    run.expected.borrow_mut().insert(name.to_owned(), true);
-    Ok(())
+    topics::create(&mut NodeClient::connect(run).await, name, partitions, 1, configs).await
 }
 
 /// Creates topics, writes to them and deletes some.
@@ -89,69 +60,21 @@ pub async fn churn(run: Rc<Run>) {
     }
 }
 
-pub async fn delete(run: &Run, name: &str) {
-    run.expected.borrow_mut().remove(name);
-    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    let mut connection = run.connect().await;
-    loop {
-        match connection.call(&request).await {
-            Err(Lost) => connection = run.connect().await,
-            Ok(response) => match ErrorCode::from_code(response.responses[0].error_code) {
-                Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => break,
-                _ => sleep(RETRY_PAUSE).await,
-            },
-        }
+/// Deletes a topic, retrying after any error.
+pub async fn delete(run: &Rc<Run>, name: &str) {
+    let mut client = NodeClient::connect(run).await;
+    while topics::delete(&mut client, name).await.is_err() {
+        sleep(RETRY_PAUSE).await;
     }
-    run.mark("a topic was deleted");
-    run.expected.borrow_mut().insert(name.to_owned(), false);
 }
 
-/// Repeatedly deletes a prefix of a random partition.
-pub async fn delete_records(run: Rc<Run>) {
-    let mut connection = run.connect().await;
-    while !run.quiet.get() {
-        sleep(Duration::from_millis(run.below(1_500))).await;
-        let ends: Vec<_> = run.ends.borrow().clone().into_iter().collect();
-        if ends.is_empty() {
-            continue;
-        }
-        let (at, end) = ends[run.below(ends.len() as u64) as usize].clone();
-        // Delete everything, or up to an offset that is known to be committed.
-        let before = if run.below(5) == 0 { -1 } else { run.below(end.max(0) as u64 + 1) as i64 };
-        let requested = if before < 0 { i64::MAX } else { before };
-        let most = run.deletions.borrow().get(&at).map_or(0, |deletion| deletion.requested);
-        run.deletions.borrow_mut().entry(at.clone()).or_default().requested = most.max(requested);
-        let part = DeleteRecordsPartition::default().with_partition_index(at.1).with_offset(before);
-        let topic =
-            DeleteRecordsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let code = |response: &protocol::messages::DeleteRecordsResponse| {
-            response.topics[0].partitions[0].error_code
-        };
-        let response = match until(&run, &mut connection, &request, code).await {
-            Ok(response) => response,
-            // Retention has moved the log start offset past the requested offset in the meantime.
-            Err(Some(ErrorCode::OffsetOutOfRange)) if run.is_retained(&at) => continue,
-            Err(error) => {
-                return run.violation(format!("DeleteRecords {at:?} to {before}: {error:?}"));
-            }
-        };
-        let start = response.topics[0].partitions[0].low_watermark;
-        if start < before || (start > requested.max(most) && !run.is_retained(&at)) {
-            run.violation(format!("DeleteRecords {at:?} to {before} left {start}"));
-        }
-        run.mark("records were deleted");
-        let mut deletions = run.deletions.borrow_mut();
-        let deletion = deletions.entry(at).or_default();
-        deletion.done = deletion.done.max(start);
-    }
+async fn delete_records(run: Rc<Run>) {
+    topics::delete_records(NodeClient::connect(&run).await, 1_500, |_| true).await;
 }
 
 /// Sets a config and reads it back.
 pub async fn configure(run: Rc<Run>) {
-    let mut connection = run.connect().await;
+    let mut client = NodeClient::connect(&run).await;
     // Values from abandoned requests, which may take effect again at any time.
     let mut late = Vec::new();
     while !run.quiet.get() {
@@ -167,18 +90,17 @@ pub async fn configure(run: Rc<Run>) {
             .with_configs(configs);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let code = |response: &IncrementalAlterConfigsResponse| response.responses[0].error_code;
-        let mut given_up = false;
-        let done = retry_until_response(&run, &mut connection, &request, code, &mut given_up);
-        if let Err(error) = done.await {
+        let unanswered = client.unanswered;
+        if let Err(error) = client.until(&request, code).await {
             return run.violation(format!("a config was rejected: {error:?}"));
         }
         let value = value.to_string();
-        if given_up {
+        if client.unanswered > unanswered {
             late.push(value.clone());
         }
         run.mark("a config was changed");
         sleep(Duration::from_millis(run.below(1_500))).await;
-        let reported = config_of(&run, &mut connection).await;
+        let reported = config_of(&mut client).await;
         if !reported.as_ref().is_some_and(|reported| *reported == value || late.contains(reported))
         {
             return run.violation(format!("{CONFIG} was set to {value} and is {reported:?}"));
@@ -193,14 +115,13 @@ fn setting(key: &str, value: &str) -> AlterableConfig {
         .with_value(Some(text(value)))
 }
 
-async fn config_of(run: &Run, connection: &mut Connection) -> Option<String> {
+async fn config_of(client: &mut NodeClient) -> Option<String> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(text("t0"))
         .with_configuration_keys(Some(vec![text(CONFIG)]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response =
-        until(run, connection, &request, |response| response.results[0].error_code).await;
+    let response = client.until(&request, |response| response.results[0].error_code).await;
     let response = response.ok()?;
     let config = response.results[0].configs.first()?;
     Some(config.value.as_ref()?.to_string())
@@ -208,7 +129,7 @@ async fn config_of(run: &Run, connection: &mut Connection) -> Option<String> {
 
 /// Adds partitions to topics, one at a time.
 pub async fn grow(run: Rc<Run>) {
-    let mut connection = run.connect().await;
+    let mut client = NodeClient::connect(&run).await;
     for _ in 0..PARTITIONS_MAX {
         sleep(Duration::from_millis(run.below(4_000))).await;
         let nth = run.below(run.topics.borrow().len() as u64) as usize;
@@ -222,8 +143,7 @@ pub async fn grow(run: Rc<Run>) {
             .with_assignments(None);
         let request =
             CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let done =
-            until(&run, &mut connection, &request, |response| response.results[0].error_code);
+        let done = client.until(&request, |response| response.results[0].error_code);
         match done.await {
             // An earlier attempt succeeded.
             Ok(_) | Err(Some(ErrorCode::InvalidPartitions)) => {}
@@ -231,40 +151,6 @@ pub async fn grow(run: Rc<Run>) {
         }
         run.mark("a topic got a partition");
         run.topics.borrow_mut()[nth] = count;
-    }
-}
-
-/// Retries a request until it succeeds or fails with a non-retriable error.
-async fn until<T: ApiRequest>(
-    run: &Run,
-    connection: &mut Connection,
-    request: &T,
-    code: impl Fn(&T::Response) -> i16,
-) -> Result<T::Response, Option<ErrorCode>> {
-    retry_until_response(run, connection, request, code, &mut false).await
-}
-
-/// Also reports whether an attempt was abandoned without a response. Such a request may still
-/// arrive when the network heals.
-async fn retry_until_response<T: ApiRequest>(
-    run: &Run,
-    connection: &mut Connection,
-    request: &T,
-    code: impl Fn(&T::Response) -> i16,
-    given_up: &mut bool,
-) -> Result<T::Response, Option<ErrorCode>> {
-    loop {
-        match connection.call(request).await {
-            Err(Lost) => {
-                *given_up = true;
-                *connection = run.connect().await;
-            }
-            Ok(response) => match ErrorCode::from_code(code(&response)) {
-                Some(ErrorCode::None) => return Ok(response),
-                Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
-                error => return Err(error),
-            },
-        }
     }
 }
 
@@ -288,15 +174,9 @@ pub fn clients(run: &Rc<Run>) -> Vec<runtime::task::Task<()>> {
 }
 
 /// Checks that the expected topics exist with all their partitions, and that deleted ones do not.
-pub async fn check_topics(run: &Run) {
-    let mut connection = run.connect().await;
-    let request = MetadataRequest::default().with_topics(None);
-    let response = loop {
-        match connection.call(&request).await {
-            Ok(response) => break response,
-            Err(Lost) => connection = run.connect().await,
-        }
-    };
+pub async fn check_topics(run: &Rc<Run>) {
+    let mut client = NodeClient::connect(run).await;
+    let response = client.send_to_any(&MetadataRequest::default().with_topics(None)).await;
     for (topic, there) in run.expected.borrow().iter() {
         let name = topic_name(topic);
         if response.topics.iter().any(|has| has.name.as_ref() == Some(&name)) != *there {

@@ -12,7 +12,7 @@
 //! Kept: everything on this node, committed or not. A partition that was being reassigned to this
 //! node continues with the data copied so far, since no other replica remains.
 //!
-//! Topics regain their replication factors when nodes join (`broker/cluster/src/redundancy.rs`).
+//! Topics regain their replication factors when nodes join (`broker/controller/src/redundancy.rs`).
 //!
 //! Terms jump ahead, so leader epochs never decrease. The other nodes' directories must not rejoin
 //! (`Image::check_directory`); new nodes join in the usual way.

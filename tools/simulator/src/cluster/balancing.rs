@@ -7,6 +7,7 @@ use super::Cluster;
 use super::client::Client;
 use crate::shard_moves;
 use crate::shared::{RETRY_PAUSE, text};
+use crate::workload::Requester;
 use protocol::balancing::Query;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{

@@ -7,13 +7,11 @@ use super::plan::Topic;
 use super::routing::Ports;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition};
-use crate::shared::{RETRY_PAUSE, text, topic_name};
+use crate::shared::{RETRY_PAUSE, RunState};
 use crate::wire::{Connection, Lost};
-use protocol::ErrorCode;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::{
-    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse,
-};
+use crate::workload::{Requester, topics};
+use protocol::ApiRequest;
+use protocol::messages::{MetadataRequest, MetadataResponse};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -77,7 +75,7 @@ impl Client {
     }
 
     /// Sends a request to a node, and drops the connection on failure.
-    pub async fn send_request<R: protocol::ApiRequest>(
+    pub async fn send_request<R: ApiRequest>(
         &mut self,
         node: usize,
         request: &R,
@@ -92,36 +90,6 @@ impl Client {
         response
     }
 
-    /// Tries random nodes until one responds.
-    pub async fn send_to_any<R: protocol::ApiRequest>(&mut self, request: &R) -> R::Response {
-        loop {
-            let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
-            match self.send_request(node, request).await {
-                Ok(response) => return response,
-                Err(Lost) => sleep(RETRY_PAUSE).await,
-            }
-        }
-    }
-
-    /// Retries a request on any node until it succeeds or fails with a non-retriable error.
-    pub async fn until<R: protocol::ApiRequest>(
-        &mut self,
-        request: &R,
-        code: impl Fn(&R::Response) -> i16,
-    ) -> Result<R::Response, Option<ErrorCode>> {
-        loop {
-            let response = self.send_to_any(request).await;
-            match ErrorCode::from_code(code(&response)) {
-                Some(ErrorCode::None) => return Ok(response),
-                Some(error) if error.is_retriable() => {
-                    self.unanswered += 1;
-                    sleep(RETRY_PAUSE).await;
-                }
-                error => return Err(error),
-            }
-        }
-    }
-
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
         let mut configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
         configs.extend(super::tiered::configs(&self.cluster.plan, name));
@@ -134,28 +102,7 @@ impl Client {
         topic: Topic,
         configs: Vec<(&str, String)>,
     ) -> Result<(), String> {
-        let config = |(name, value): (&str, String)| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(&value)))
-        };
-        let requested = CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(topic.partitions)
-            .with_replication_factor(topic.replication)
-            .with_configs(configs.into_iter().map(config).collect());
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(10_000);
-        loop {
-            match self.until(&request, |response| response.topics[0].error_code).await {
-                Ok(_) => break,
-                // An earlier attempt created it, or the response came from a deposed controller.
-                Err(Some(ErrorCode::TopicAlreadyExists)) => return Ok(()),
-                // Not all nodes are registered yet.
-                Err(Some(ErrorCode::InvalidReplicationFactor)) => sleep(RETRY_PAUSE).await,
-                Err(error) => return Err(format!("topic {name} was not created: {error:?}")),
-            }
-        }
-        self.cluster.expected.borrow_mut().insert(name.to_owned(), true);
-        Ok(())
+        topics::create(self, name, topic.partitions, topic.replication, configs).await
     }
 
     /// The metadata of all topics, from any node.
@@ -199,19 +146,44 @@ impl Client {
             }
         }
     }
+}
 
-    pub async fn producer_id(&mut self) -> i64 {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(None)
-            .with_producer_id((-1).into())
-            .with_producer_epoch(-1)
-            .with_transaction_timeout_ms(60_000);
+impl Requester for Client {
+    const IS_STANDALONE: bool = false;
+
+    fn state(&self) -> Rc<RunState> {
+        self.cluster.state.clone()
+    }
+
+    fn is_retained(&self, at: &TopicPartition) -> bool {
+        TopicKind::of(&at.0) == TopicKind::Retained
+    }
+
+    /// Tries random nodes until one responds.
+    async fn send_to_any<R: ApiRequest>(&mut self, request: &R) -> R::Response {
         loop {
-            let response = self.send_to_any(&request).await;
-            if response.error_code == 0 {
-                return response.producer_id.0;
+            let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
+            match self.send_request(node, request).await {
+                Ok(response) => return response,
+                Err(Lost) => sleep(RETRY_PAUSE).await,
             }
-            sleep(RETRY_PAUSE).await;
         }
+    }
+
+    async fn send_to_leader<R: ApiRequest>(
+        &mut self,
+        at: &TopicPartition,
+        request: &R,
+    ) -> Result<R::Response, Lost> {
+        let leader = self.leader(at).await;
+        self.send_request(leader, request).await
+    }
+
+    async fn reset(&mut self, _: bool) {
+        self.forget_leaders();
+    }
+
+    fn note_inconclusive(&mut self) {
+        self.unanswered += 1;
     }
 }

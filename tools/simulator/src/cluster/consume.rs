@@ -2,17 +2,14 @@
 
 use super::client::Client;
 use super::features::Feature;
-use super::partition_view::EARLIEST;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, retention};
-use crate::shared::{RETRY_PAUSE, payload, text, topic_name};
-use checker::{Assignment, Observation, OpId, OpKind, Outcome};
+use crate::shared::{RETRY_PAUSE, text, topic_name};
+use crate::workload::{RecordReader, list_log_start, resume_at};
+use checker::{Assignment, OpKind, Outcome};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
-use record::{AbortFilter, Records};
+use protocol::messages::{BrokerId, FetchRequest};
 use runtime::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,8 +41,7 @@ pub struct Reader {
     preferred: BTreeMap<TopicPartition, usize>,
     /// The log start offset last reported, by partition, node and incarnation of the node.
     starts: BTreeMap<(TopicPartition, usize, usize), i64>,
-    /// The offsets and values of the last response.
-    fetched: Vec<(i64, u64)>,
+    fetched: RecordReader,
     /// From when on fetches ask for [`FETCH_BYTES_MAX`] instead of a small random size.
     pub full_fetches_from: Option<Instant>,
 }
@@ -60,7 +56,7 @@ impl Reader {
             rack: String::new(),
             preferred: BTreeMap::new(),
             starts: BTreeMap::new(),
-            fetched: Vec::new(),
+            fetched: RecordReader::default(),
             full_fetches_from: None,
         }
     }
@@ -107,15 +103,15 @@ impl Reader {
         // After a seek, this is a new consumer in the history.
         self.process = self.client.cluster.process();
         self.next.insert(at.clone(), offset);
-        self.fetched.clear();
+        self.fetched.records.clear();
         for _ in 0..3 {
             if self.poll(at).await.is_some_and(|end| end <= self.next[at])
-                || !self.fetched.is_empty()
+                || !self.fetched.records.is_empty()
             {
                 break;
             }
         }
-        std::mem::take(&mut self.fetched)
+        std::mem::take(&mut self.fetched.records)
     }
 
     /// Fetches once from the leader or preferred replica. On success, returns the offset up to which
@@ -176,7 +172,7 @@ impl Reader {
             self.check_log_start_monotonic(at, target, incarnation, response.log_start_offset);
         }
         self.check_log_start_allowed(at, response.log_start_offset);
-        self.take(op, at, response);
+        self.fetched.take(&cluster, op, at, response, self.next.entry(at.clone()).or_default());
         cluster.end(op, Outcome::Ok);
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
@@ -219,48 +215,15 @@ impl Reader {
     /// `next` was out of range: resumes at the log start offset, which must be greater.
     async fn reset_position(&mut self, at: &TopicPartition, next: i64) {
         let Some(start) = self.earliest(at).await else { return };
-        let cluster = &self.client.cluster;
-        if start <= next {
-            cluster.violation(format!("{at:?} begins at {start}, but {next} was out of range"));
-        }
-        cluster.mark("a consumer resumed at the log start offset");
-        self.next.insert(at.clone(), start.max(next));
+        self.next.insert(at.clone(), resume_at(&self.client.cluster, at, start, next));
     }
 
-    /// The log start offset, which only the leader reports. An acknowledged deletion must hold for
-    /// all later leaders.
+    /// The log start offset, which only the leader reports.
     async fn earliest(&mut self, at: &TopicPartition) -> Option<i64> {
-        let cluster = self.client.cluster.clone();
-        let leader = self.client.leader(at).await;
+        // Finding the leader updates the epoch.
+        self.client.leader(at).await;
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
-        let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.done);
-        let part = ListOffsetsPartition::default()
-            .with_partition_index(at.1)
-            .with_current_leader_epoch(epoch)
-            .with_timestamp(EARLIEST);
-        let topic =
-            ListOffsetsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let op = cluster.begin(self.process, OpKind::Observe);
-        let Ok(response) = self.client.send_request(leader, &request).await else {
-            cluster.end(op, Outcome::Info);
-            return None;
-        };
-        let reported = &response.topics[0].partitions[0];
-        if reported.error_code != 0 {
-            cluster.end(op, Outcome::Fail);
-            return None;
-        }
-        let start = reported.offset;
-        let mut history = cluster.history.borrow_mut();
-        let partition = history.partition(&format!("{}-{}", at.0, at.1));
-        history.observe(op, Observation::LogStart { partition, offset: start });
-        drop(history);
-        cluster.end(op, Outcome::Ok);
-        if start < deleted {
-            cluster.violation(format!("{at:?} begins at {start}, but was deleted up to {deleted}"));
-        }
+        let start = list_log_start(&mut self.client, self.process, at, epoch).await.ok()??;
         self.check_log_start_allowed(at, start);
         Some(start)
     }
@@ -286,7 +249,7 @@ impl Reader {
     /// Checks that the log start offset does not exceed what DeleteRecords or retention allows.
     fn check_log_start_allowed(&self, at: &TopicPartition, start: i64) {
         let cluster = &self.client.cluster;
-        let most = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
+        let most = cluster.deletion(at).requested;
         let is_retained = TopicKind::of(&at.0) == TopicKind::Retained;
         if start > most && is_retained {
             cluster.mark("retention moved a log start offset");
@@ -297,50 +260,6 @@ impl Reader {
         } else if start > most {
             let text = format!("{at:?} begins at {start}, but deletion was requested up to {most}");
             cluster.violation(text);
-        }
-    }
-
-    /// Adds the fetched records to the history.
-    fn take(&mut self, op: OpId, at: &TopicPartition, response: &PartitionData) {
-        let cluster = self.client.cluster.clone();
-        let mut history = cluster.history.borrow_mut();
-        let partition = history.partition(&format!("{}-{}", at.0, at.1));
-        let next = self.next.entry(at.clone()).or_default();
-        let aborted = response.aborted_transactions.iter().flatten();
-        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
-        self.fetched.clear();
-        for batch in record::batches(response.records.as_deref().unwrap_or_default()) {
-            let Ok(batch) = batch else { break };
-            if batch.verify_crc().is_err() {
-                let offset = batch.header.base_offset;
-                history.observe(op, Observation::Corrupt { partition, offset });
-                break;
-            }
-            let from = *next;
-            *next = from.max(batch.header.next_offset());
-            let records = Records::new(&batch.header, batch.records_bytes());
-            if records.clone().count() as i64 != *next - from.min(batch.header.base_offset) {
-                cluster.mark("a consumer skipped compacted records");
-            }
-            if !filter.is_visible(&batch) {
-                continue;
-            }
-            for read in records.clone() {
-                let read = read.expect("a record of a whole batch");
-                let offset = records.offset_of(&read);
-                if offset < from {
-                    continue;
-                }
-                let value = read.value.unwrap_or_default();
-                let number = value.first_chunk().map(|n| u64::from_be_bytes(*n));
-                match number.filter(|n| payload(*n, cluster.plan.value_bytes) == value) {
-                    Some(number) => {
-                        history.read(op, partition, offset, number);
-                        self.fetched.push((offset, number));
-                    }
-                    None => history.observe(op, Observation::Corrupt { partition, offset }),
-                }
-            }
         }
     }
 }

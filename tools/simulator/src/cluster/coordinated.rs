@@ -5,6 +5,7 @@ use super::client::Client;
 use super::{Cluster, TopicPartition};
 use crate::requests;
 use crate::shared::{RETRY_PAUSE, text};
+use crate::workload::Requester;
 use protocol::messages::{FindCoordinatorRequest, OffsetCommitResponse, OffsetFetchResponse};
 use protocol::{ApiRequest, ErrorCode, StrBytes};
 use runtime::time::{sleep, timeout};

@@ -7,9 +7,10 @@ use super::partition_view::PartitionView;
 use super::plan::{Client as Kind, RESERVE_BYTES, SMALL_VOLUME_BYTES};
 use super::progress::{self, Trouble};
 use super::topic_kind::TopicKind;
-use super::{Cluster, bulk, churn, faults, isr, liveness};
+use super::{Cluster, bulk, faults, isr, liveness};
 use crate::requests;
 use crate::shared::text;
+use crate::workload::topics;
 use protocol::StrBytes;
 use protocol::messages::OffsetCommitResponse;
 use runtime::time::{sleep, timeout};
@@ -53,7 +54,7 @@ pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.with(Kind::Voters) {
         after.leader.into_iter().for_each(|leader| cluster.nodes[leader].kill());
     }
-    match timeout(OPERATION_TIMEOUT, churn::delete_before(&mut client, &at, 1)).await {
+    match timeout(OPERATION_TIMEOUT, topics::delete_before(&mut client, &at, 1)).await {
         Ok(Ok(_)) => commit(cluster).await?,
         failure => return Err(format!("DeleteRecords failed on full disks: {failure:?}")),
     }
@@ -96,7 +97,7 @@ pub async fn fill_by_producing(cluster: &Rc<Cluster>) -> Result<(), String> {
         return Err(format!("{at:?} accepted more than its volumes hold"));
     }
     let mut client = Client::new(cluster);
-    let deleted = churn::delete(cluster, &mut client, TopicKind::Bulk.name());
+    let deleted = topics::delete(&mut client, TopicKind::Bulk.name());
     match timeout(OPERATION_TIMEOUT, deleted).await {
         Ok(Ok(())) => cluster.mark("a topic that had filled its volumes was deleted"),
         failure => return Err(format!("DeleteTopics failed on full volumes: {failure:?}")),

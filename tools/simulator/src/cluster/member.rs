@@ -7,12 +7,12 @@
 use super::coordinated::{Coordinated, FatalError, Offsets, REQUEST_TIMEOUT};
 use super::{Cluster, TopicPartition};
 use crate::requests;
+use crate::workload::Owners;
 use protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,8 +28,7 @@ const PAUSE_MS: u64 = 500;
 struct Group {
     name: String,
     partitions: Vec<TopicPartition>,
-    /// The owner of each partition in each generation.
-    owners: RefCell<BTreeMap<(i32, TopicPartition), StrBytes>>,
+    owners: Owners,
     offsets: Offsets,
     /// The current generation of each member, after healing.
     generations: RefCell<Vec<Option<i32>>>,
@@ -56,7 +55,7 @@ pub async fn members(cluster: Rc<Cluster>) {
     let group = Rc::new(Group {
         name: format!("m{}", cluster.process()),
         partitions: partitions.collect(),
-        owners: RefCell::default(),
+        owners: Owners::default(),
         offsets: Offsets::default(),
         generations: RefCell::new(vec![None; count]),
         settled: Cell::default(),
@@ -140,16 +139,7 @@ impl Member {
         self.cluster.mark("a member joined a group");
         let joined =
             Joined { generation: response.generation_id, owned: requests::assigned(&synced) };
-        for at in &joined.owned {
-            let key = (joined.generation, at.clone());
-            let other = self.group.owners.borrow_mut().insert(key, self.id.clone());
-            if let Some(other) = other.filter(|other| *other != self.id) {
-                let (id, generation) = (&self.id, joined.generation);
-                let what =
-                    format!("{at:?}: owned by {other:?} and {id:?} in generation {generation}");
-                self.cluster.violation(what);
-            }
-        }
+        self.group.owners.assign(&self.cluster, joined.generation, &self.id, &joined.owned);
         Ok(Some(joined))
     }
 
@@ -209,10 +199,8 @@ impl Member {
     }
 
     fn check_shares(&self, generation: Option<i32>) {
-        let owners = self.group.owners.borrow();
         for at in &self.group.partitions {
-            if generation.is_some_and(|generation| !owners.contains_key(&(generation, at.clone())))
-            {
+            if generation.is_some_and(|generation| !self.group.owners.has_owner(generation, at)) {
                 let name = &self.group.name;
                 self.cluster.violation(format!("{at:?} has no owner in the group {name}"));
             }

@@ -7,6 +7,7 @@ use super::ledger::Written;
 use super::plan::{Fault, Plan};
 use super::topic_kind::TopicKind;
 use crate::shared::text;
+use crate::workload::Requester;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

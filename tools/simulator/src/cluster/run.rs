@@ -14,9 +14,7 @@ use super::{
     reassign, replicas, rot, unregistered, voters,
 };
 use crate::last_copy::LastCopies;
-use crate::scenario::Verdict;
-use crate::shared::TopicPartition;
-use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
+use crate::shared::{RunState, TopicPartition, Verdict};
 use client::Client;
 use config::NodeConfig;
 use millrace::node::{NodeContext, shard_main};
@@ -24,28 +22,19 @@ use raft_group::ReplicaId;
 use runtime::sim::{Crash, NodeHandle, World};
 use runtime::sync::Notify;
 use runtime::task::{Class, Task, spawn};
-use runtime::time::{Instant, sleep, timeout};
+use runtime::time::{sleep, timeout};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of shards of a node.
 pub(super) const SHARDS_MAX: u64 = 3;
-/// Later violations of a run usually follow from the first ones.
-const VIOLATIONS_MAX: usize = 10;
 /// After healing, clients must finish within this much virtual time.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 /// A power cut may take records of `memory` topics only if they are younger than this.
 const MEMORY_SYNCED: Duration = Duration::from_millis(200);
-
-/// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Deletion {
-    pub requested: i64,
-    pub done: i64,
-}
 
 /// Whether the node that votes next loses power at that moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,7 +48,7 @@ pub enum VoterCrash {
 
 /// The state that the tasks of one run share.
 pub struct Cluster {
-    pub world: World,
+    pub(super) state: Rc<RunState>,
     pub plan: Plan,
     pub nodes: Vec<NodeHandle>,
     pub(super) incarnations: RefCell<Vec<Option<Arc<NodeContext>>>>,
@@ -69,39 +58,21 @@ pub struct Cluster {
     pub partitions: RefCell<Vec<TopicPartition>>,
     /// The last batches of producers that have finished.
     pub last_batches: RefCell<Vec<produce::LastBatches>>,
-    pub history: RefCell<HistoryBuilder>,
     pub(super) ledger: RefCell<Ledger>,
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
-    pub(super) last_copies: LastCopies,
     pub(super) corrupt_batches: CorruptBatches,
     pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
     pub(super) acknowledgement: Notify,
     pub(super) acknowledged_by: Cell<usize>,
-    pub(super) violations: raft_rules::Found,
-    pub(super) marks: RefCell<BTreeMap<&'static str, u64>>,
     pub(super) voter_crash: Rc<Cell<VoterCrash>>,
     /// Whether a node that replaces a log tail crashes soon afterwards.
     pub(super) crashes_after_tail_replaced: Rc<Cell<bool>>,
     /// The node whose last WAL write was corrupted.
     pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
-    /// For each topic, whether it must exist at the end.
-    pub expected: RefCell<BTreeMap<String, bool>>,
-    pub deletions: RefCell<BTreeMap<TopicPartition, Deletion>>,
-    /// The high watermarks that consumers have seen.
-    pub ends: RefCell<BTreeMap<TopicPartition, i64>>,
-    /// Whether bits in segments are currently flipped, and when that last changed.
-    pub(super) corrupted: Cell<bool>,
-    pub(super) corruption_changed: Cell<u64>,
     /// The condition that a check after healing last found unmet.
     pub(super) last_missing: RefCell<String>,
-    /// Once set, clients start no new work.
-    pub quiet: Cell<bool>,
-    pub(super) next_value: Cell<u64>,
-    pub(super) next_process: Cell<u32>,
-    pub(super) acknowledged: Cell<u64>,
-    pub(super) crashes: Cell<u64>,
 }
 
 /// Runs a seed with the features that it draws.
@@ -135,7 +106,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         .filter(|(name, _)| TopicKind::of(name) != TopicKind::Bulk)
         .flat_map(|(name, topic)| (0..topic.partitions).map(move |index| (name.clone(), index)));
     let worst_crash = plan.worst_crash();
-    let violations = raft_rules::Found::default();
+    let state = RunState::new(world.clone(), plan.value_bytes, 1);
     let elections = Rc::new(RefCell::new(0));
     let voter_crash = Rc::new(Cell::new(VoterCrash::None));
     let (pending_crash, voters) = (voter_crash.clone(), nodes.clone());
@@ -159,7 +130,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let may_lose_entries = Box::new(move |replica| corrupt.get() == Some(index_of(replica)));
     let hooks =
         raft_rules::Hooks { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
-    let rules = raft_rules::Rules::new(violations.clone(), elections.clone(), hooks);
+    let rules = raft_rules::Rules::new(state.violations.clone(), elections.clone(), hooks);
     raft_group::observer::observe(Some(Box::new(rules)));
     let cluster = Rc::new(Cluster {
         nodes,
@@ -167,32 +138,18 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         starts: RefCell::new(vec![0; plan.nodes]),
         partitions: RefCell::new(partitions.collect()),
         last_batches: RefCell::default(),
-        history: RefCell::default(),
         ledger: RefCell::default(),
         commits: RefCell::default(),
         lasting: Lasting::default(),
-        last_copies: LastCopies::default(),
         corrupt_batches: CorruptBatches::default(),
         store: Default::default(),
         acknowledgement: Notify::new(),
         acknowledged_by: Cell::default(),
-        violations,
-        marks: RefCell::default(),
         voter_crash,
         crashes_after_tail_replaced,
         corrupt_wal_tail,
-        expected: RefCell::default(),
-        deletions: RefCell::default(),
-        ends: RefCell::default(),
-        corrupted: Cell::default(),
-        corruption_changed: Cell::default(),
         last_missing: RefCell::default(),
-        quiet: Cell::default(),
-        next_value: Cell::new(1),
-        next_process: Cell::default(),
-        acknowledged: Cell::default(),
-        crashes: Cell::default(),
-        world,
+        state,
         plan,
     });
     LastCopies::watch(&cluster);
@@ -322,22 +279,15 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     clients
 }
 
+impl Deref for Cluster {
+    type Target = RunState;
+
+    fn deref(&self) -> &RunState {
+        &self.state
+    }
+}
+
 impl Cluster {
-    pub fn below(&self, bound: u64) -> u64 {
-        self.world.random_below(bound)
-    }
-
-    pub fn mark(&self, what: &'static str) {
-        *self.marks.borrow_mut().entry(what).or_default() += 1;
-    }
-
-    pub fn violation(&self, what: String) {
-        let mut violations = self.violations.borrow_mut();
-        if violations.len() < VIOLATIONS_MAX {
-            violations.push(what);
-        }
-    }
-
     pub fn with(&self, kind: Kind) -> bool {
         self.plan.clients.contains(&kind)
     }
@@ -361,45 +311,6 @@ impl Cluster {
         let count = self.partitions.borrow().len() as u64;
         let nth = self.below(count) as usize;
         self.partitions.borrow()[nth].clone()
-    }
-
-    pub fn process(&self) -> u32 {
-        self.next_process.replace(self.next_process.get() + 1)
-    }
-
-    pub fn value(&self) -> u64 {
-        self.next_value.replace(self.next_value.get() + 1)
-    }
-
-    pub fn acknowledged(&self, values: usize) {
-        self.acknowledged.set(self.acknowledged.get() + values as u64);
-    }
-
-    pub fn now(&self) -> u64 {
-        (Instant::now() - Instant::from_nanos(0)).as_nanos() as u64
-    }
-
-    pub fn begin(&self, process: u32, kind: OpKind) -> OpId {
-        let now = self.now();
-        self.history.borrow_mut().invoke(process, kind, now)
-    }
-
-    pub fn end(&self, op: OpId, outcome: Outcome) {
-        let now = self.now();
-        self.history.borrow_mut().complete(op, outcome, now);
-    }
-
-    /// Records that bits in segments were flipped or restored.
-    pub(super) fn set_corrupted(&self, there: bool) {
-        self.corrupted.set(there);
-        self.corruption_changed.set(self.now().max(1));
-    }
-
-    /// Whether a response that arrives now may concern corrupt records.
-    pub fn may_be_corrupt(&self) -> bool {
-        const RESPONSE_DELAY_NS_MAX: u64 = 60_000_000_000;
-        let changed = self.corruption_changed.get();
-        self.corrupted.get() || (changed > 0 && self.now() < changed + RESPONSE_DELAY_NS_MAX)
     }
 
     /// Starts a node with a random number of shards.
@@ -456,25 +367,8 @@ impl Cluster {
     }
 
     pub(super) fn verdict(&self, finished: Result<(), String>) -> Verdict {
-        let history = self.history.take().finish();
-        let mut report = checker::check(&history);
-        // A run is too short to require a success; the total over many seeds shows progress.
-        report.anomalies.retain(|anomaly| anomaly.kind() != AnomalyKind::NeverOk);
-        let mut failures = self.violations.take();
-        failures.extend(finished.err());
-        if !report.is_valid() {
-            failures.push(report.describe(&history, 5));
-        }
         let features = self.plan.features.to_argument();
-        let failure = format!("{}\nfeatures: {features}\n{:?}", failures.join("\n"), self.plan);
-        Verdict {
-            trace_hash: self.world.trace_hash(),
-            virtual_time: self.world.now() - Instant::from_nanos(0),
-            crashes: self.crashes.get(),
-            acknowledged: self.acknowledged.get(),
-            marks: self.marks.take(),
-            failure: (!failures.is_empty()).then_some(failure),
-        }
+        self.state.verdict(finished, &format!("features: {features}\n{:?}", self.plan))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::client::Client;
 use super::{Cluster, liveness, reassign, voters};
+use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId, UnregisterBrokerRequest};
 use runtime::time::{sleep, timeout};

@@ -2,6 +2,7 @@
 
 use crate::cluster::client::Client;
 use crate::shared::{RETRY_PAUSE, text};
+use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::link::{OPERATION, RESOURCE_TYPE, TOPIC};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -9,9 +9,10 @@ use crate::cluster::features::Feature;
 use crate::cluster::plan::CLIENT_PORT;
 use crate::cluster::single_records::write;
 use crate::cluster::topic_kind::TopicKind;
-use crate::cluster::{Cluster, TopicPartition, churn, reassign};
+use crate::cluster::{Cluster, TopicPartition, reassign};
 use crate::requests;
 use crate::shared::RETRY_PAUSE;
+use crate::workload::topics;
 use protocol::StrBytes;
 use protocol::link::FORCE;
 use protocol::messages::{BrokerId, OffsetCommitResponse};
@@ -165,7 +166,7 @@ async fn drain(cluster: &Rc<Cluster>, client: &mut Client) -> Result<TopicPartit
                 return Err(format!("{topic} failed without cause: {reason}"));
             }
             cluster.mark("a mirror stopped because records were gone, and was copied again");
-            churn::delete(cluster, client, &topic).await.map_err(|e| format!("{topic}: {e:?}"))?;
+            topics::delete(client, &topic).await.map_err(|e| format!("{topic}: {e:?}"))?;
             cluster.expected.borrow_mut().remove(&topic);
         }
         sleep(RETRY_PAUSE).await;
