@@ -8,7 +8,6 @@ use metadata::{
     LeaderAnnouncement, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, RaftGroupId, TopicId,
 };
 use raft_group::{ReplicaId, SnapshotOffer};
-use replica::ClusterMember;
 use runtime::sync::{Notify, Semaphore, oneshot};
 use runtime::time::Instant;
 
@@ -41,8 +40,6 @@ pub(crate) struct Pace {
 
 /// A shard's cluster state.
 pub struct Cluster {
-    /// The part that the replica layer reads.
-    pub(crate) member: Rc<ClusterMember>,
     /// Connections to the shards of other nodes.
     pub(crate) peers: Rc<rpc::Peers>,
     /// Notified when there is an image that not every shard has.
@@ -93,11 +90,10 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(peers: Rc<rpc::Peers>, member: Rc<ClusterMember>) -> Rc<Cluster> {
+    pub fn new(peers: Rc<rpc::Peers>) -> Rc<Cluster> {
         // Random, because a message meant for an earlier run of this node may still arrive.
         let first_number = runtime::random::u64() >> 1;
         Rc::new(Cluster {
-            member,
             peers,
             unpublished: Notify::new(),
             leases: RefCell::default(),

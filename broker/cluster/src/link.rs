@@ -216,9 +216,8 @@ impl<'a> PeerLink<'a> {
             self.shard.count as u16,
         );
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
-        let member = self.shard.replicas.become_member();
-        member.set_registered();
-        self.shard.set_cluster(Cluster::new(Rc::new(Peers::new(options, receiver)), member));
+        self.shard.replicas.membership.set_registered();
+        self.shard.set_cluster(Cluster::new(Rc::new(Peers::new(options, receiver))));
     }
 
     /// The shard of `node` that hosts `group`.
@@ -327,8 +326,8 @@ impl<'a> PeerLink<'a> {
                 peers.set_node(id.0, address);
             }
             let listener = self.peer_listener()?;
-            self.shard
-                .set_cluster(Cluster::new(peers.clone(), self.shard.replicas.become_member()));
+            self.shard.replicas.membership.join();
+            self.shard.set_cluster(Cluster::new(peers.clone()));
             let weak = Rc::downgrade(self.shard);
             let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
                 if let Some(shard) = weak.upgrade() {

@@ -48,7 +48,7 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
     let (mut pause, started) = (INTERVAL, Instant::now());
     loop {
         let is_repeated = timeout(pause, shard.offline_reports.changed.notified()).await.is_err();
-        if !cluster.member.is_registered() {
+        if !shard.replicas.membership.is_registered() {
             continue;
         }
         let image = shard.metadata_writer().latest();

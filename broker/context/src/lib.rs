@@ -8,6 +8,7 @@ mod buckets;
 pub mod data_dir;
 mod descriptors;
 pub mod drives;
+mod images;
 pub mod in_process;
 mod log_fields;
 mod log_levels;
@@ -18,6 +19,7 @@ mod node_context;
 pub mod node_stats;
 mod problems;
 mod router;
+mod shard_context;
 pub mod snapshot;
 mod space_plan;
 
@@ -29,6 +31,7 @@ pub use data_dir::{
     voter_marker_path,
 };
 pub use descriptors::Descriptors;
+pub use images::{ImageSubscriber, Images};
 pub use log_fields::{excerpt, partition_names};
 pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER};
 pub use log_rate_limiter::LogRateLimiter;
@@ -37,4 +40,5 @@ pub use metrics::{Counter, Latency, Metric, NodeMetrics, ShardMetrics};
 pub use node_context::NodeContext;
 pub use problems::{Problem, Problems};
 pub use router::{Message, Router, ShardIds, Sharded, run_to_completion};
+pub use shard_context::ShardContext;
 pub use space_plan::SpacePlan;

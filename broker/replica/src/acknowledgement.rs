@@ -48,7 +48,7 @@ impl Acknowledger<'_> {
     ) -> Result<Option<ReplicaAcks>, AppendError> {
         let memory = config.durability == Durability::Memory;
         let least = if all { usize::try_from(config.min_insync_replicas).unwrap_or(1) } else { 1 };
-        if self.shard.cluster().is_none() || (least <= 1 && !memory) {
+        if !self.shard.membership.is_member() || (least <= 1 && !memory) {
             return Ok(None);
         }
         let image = self.shard.image();

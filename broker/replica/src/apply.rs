@@ -93,11 +93,11 @@ pub(crate) fn apply_item(
             let news = state.commit(&header, body, shard.producer_bound.clock_ms());
             shard.producers().count_added(known, state.producers.counts());
             if news {
-                shard.tail_grew(cached_bytes(bytes));
+                shard.tail.grew(cached_bytes(bytes));
                 shard.segment_flush.mark_dirty(partition);
                 shard.node.memory.note_batch(bytes);
                 if bytes < COPIED_BYTES_END {
-                    shard.segment_flush.copy_cached(cached_bytes(bytes));
+                    shard.segment_flush.pin_unframed(cached_bytes(bytes));
                 }
             }
             news
@@ -137,7 +137,6 @@ pub(crate) fn apply_entry(shard: &Rc<ReplicaShard>, committed: &Committed) {
     shard.extents.entry_applied();
     shard.replica_acks.borrow_mut().reached(group, ReplicaAcks::Held, index.0);
     shard.segment_flush.entry_applied(group, index, bytes);
-    shard.flusher().flush_if_due();
     shard.disk().count_written(bytes);
     shard.producers().bound_producers();
 }

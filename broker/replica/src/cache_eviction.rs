@@ -35,8 +35,8 @@ impl Flusher<'_> {
     /// Evicts the oldest flushed batches until the tail caches fit `bytes_max` and the list of
     /// cached writes is within its limit.
     pub(crate) fn evict_to(self, bytes_max: usize) {
-        let cached = &self.shard.segment_flush.cached;
-        while self.shard.tail_bytes().max(cached.bytes.get()) > bytes_max
+        let cached = &self.shard.cached;
+        while self.shard.tail.get().max(cached.bytes.get()) > bytes_max
             || cached.writes.borrow().len() > CACHED_WRITES_MAX
         {
             let Some((partition, bytes)) = cached.writes.borrow_mut().pop_front() else { return };
@@ -59,9 +59,9 @@ impl Flusher<'_> {
     /// Evicts all flushed batches, so that their slabs become free, and frees the unused read
     /// buffers. Keeping some of the batches would keep whole slabs.
     pub fn release_caches(self) {
-        if self.shard.segment_flush.cached.bytes.get() >= RELEASED_BYTES_MIN {
+        if self.shard.cached.bytes.get() >= RELEASED_BYTES_MIN {
             self.evict_to(0);
-            self.shard.segment_flush.cached.writes.borrow_mut().shrink_to_fit();
+            self.shard.cached.writes.borrow_mut().shrink_to_fit();
         }
         local_store::wal::release_slab_remainders();
         runtime::buffer_pool::release();

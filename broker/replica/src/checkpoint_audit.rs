@@ -18,14 +18,14 @@ const PARTITIONS_MAX: usize = 2_000;
 /// Panics if the checkpoint differs from `image`, or from a partition whose mark is clear. The
 /// caller holds the maintenance lock.
 pub(crate) async fn audit_checkpoint(shard: &Rc<ReplicaShard>, image: Option<&Image>) {
-    if shard.partitions.borrow().len() > PARTITIONS_MAX {
+    if shard.partitions.count() > PARTITIONS_MAX {
         return;
     }
     let path = checkpoint_path(&shard.node.config.data_dir, shard.id.0);
     // Simulated disks fail and flip bits.
     let Ok(Some(mut stored)) = Checkpoint::load(&path).await else { return };
     let is_kept = |name: &String| shard.checkpoints.carried_logs.borrow().contains_key(name);
-    for partition in shard.partitions.borrow().values() {
+    for partition in shard.partitions.table().values() {
         let found = stored.logs.remove(&log_name(partition.id));
         if partition.mark.is_set() || is_kept(&log_name(partition.id)) {
             continue;

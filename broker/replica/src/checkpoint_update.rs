@@ -120,8 +120,7 @@ impl<'a> CheckpointUpdate<'a> {
             yield_if_slice_used().await;
         }
         if self.is_sweep {
-            let owned: Vec<_> = self.shard.partitions.borrow().keys().copied().collect();
-            for id in owned {
+            for id in self.shard.partitions.ids() {
                 self.ids.insert(id);
                 yield_if_slice_used().await;
             }

@@ -162,7 +162,7 @@ impl<'a> Checkpointer<'a> {
                 .shard
                 .extents
                 .is_checkpoint_due(WAL_FILES_MAX * self.shard.node.space().wal_file_bytes)
-            || self.shard.segment_flush.since_checkpoint.get() > replayed_bytes_max
+            || self.shard.segment_flush.since_checkpoint() > replayed_bytes_max
             || self.shard.checkpoints.last_checkpoint.get().elapsed() >= interval
     }
 
@@ -188,7 +188,7 @@ impl<'a> Checkpointer<'a> {
         let _lock = self.shard.maintenance.acquire(1).await;
         let closed_max = self.shard.node.config.stop_close_partitions_max;
         let open: Vec<_> = {
-            let partitions = self.shard.partitions.borrow();
+            let partitions = self.shard.partitions.table();
             let open = partitions.values().filter(|it| it.queued.get() || it.log.needs_closing());
             open.map(|partition| partition.id).take(closed_max.saturating_add(1)).collect()
         };
@@ -260,7 +260,7 @@ impl<'a> Checkpointer<'a> {
                 applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
             }
             if Mutant::CheckpointClaimsTooMuch.is_on() {
-                applied.extend(self.shard.segment_flush.applied());
+                applied.extend(self.shard.backlog.all_applied());
             }
             applied.retain(|group, index| {
                 self.shard.raft.status(*group).is_some_and(|status| status.log_start < *index)

@@ -235,7 +235,7 @@ impl Compactor<'_> {
     async fn raise_purge_offset(self, partition: &Partition) -> i64 {
         let (id, image) = (partition.id, self.shard.image());
         let is_replicated = self.shard.has_other_replicas(id)
-            || (self.shard.cluster().is_some() && image.reassignment_of(id).is_some());
+            || (self.shard.membership.is_member() && image.reassignment_of(id).is_some());
         let peers = match is_replicated {
             true => self.shard.events().compaction_of_peers(id).await,
             false => PeerCompaction::NONE,

@@ -166,7 +166,7 @@ fn set_state(shard: &Rc<ReplicaShard>, full: bool, scarce: bool) {
     if (full, scarce) == (was_full, was_scarce) {
         return;
     }
-    if scarce != was_scarce && shard.cluster().is_some() {
+    if scarce != was_scarce && shard.membership.is_member() {
         let verb = if scarce { "stop" } else { "resume" };
         tracing::info!(
             "free space changed: followers on this node {verb} replicating produced batches"
@@ -218,7 +218,7 @@ impl DiskSpace<'_> {
         self.shard.disk_monitor.disk_full.get()
             || (partition.drive.borrow().is_full() && !partition.is_offline())
             || self.shard.wal.lacks_space()
-            || (self.shard.cluster().is_some()
+            || (self.shard.membership.is_member()
                 && self.shard.events().majority_lacks_space(partition.state.borrow().group))
     }
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{NodeId, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 
 use crate::aborted::AbortQuery;
@@ -19,14 +19,6 @@ use crate::purge::PeerCompaction;
 use crate::read::ReadError;
 use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
-
-/// A service that follows the metadata.
-pub trait ImageSubscriber {
-    /// Called in subscription order, after the partitions and Raft groups of the new image exist
-    /// and before the entries that waited for it are applied. A shard may skip images. This runs
-    /// on every shard for every leader change, so it must cost no more than the delta.
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>);
-}
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.
 pub trait ClusterEvents: OtherReplicas {

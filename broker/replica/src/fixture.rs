@@ -27,7 +27,7 @@ use runtime::task::Class;
 
 use self::lone_node::LoneNode;
 use crate::recovery::{read_stream, wal_options};
-use crate::{AppendError, AppendPart, Applier, ClusterMember, Origin, ReplicaShard};
+use crate::{AppendError, AppendPart, Applier, Origin, ReplicaShard};
 
 pub const TOPIC: TopicId = TopicId([7; 16]);
 pub const MIB: usize = 1 << 20;
@@ -95,11 +95,9 @@ impl Bench {
     }
 
     /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.
-    pub fn join_a_cluster(&self) -> Rc<ClusterMember> {
-        let member = self.shard.become_member();
-        member.set_registered();
+    pub fn join_a_cluster(&self) {
+        self.shard.membership.set_registered();
         self.shard.checkpointer().drop_carried();
-        member
     }
 
     /// Runs the commit loop until the condition holds.

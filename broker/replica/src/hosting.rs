@@ -152,7 +152,7 @@ impl GroupHost<'_> {
     /// A cluster node hosts none before it is registered: until then its image may be older than
     /// the one that its data groups required before the restart.
     pub(crate) fn host_groups(self, image: &Image, groups: impl Iterator<Item = RaftGroupId>) {
-        if self.shard.owns_nothing_yet() {
+        if self.shard.membership.owns_nothing_yet() {
             return;
         }
         // An image from before the restart may be published before the metadata group starts.
@@ -197,14 +197,14 @@ impl GroupHost<'_> {
     /// the scan for stray directories (`StrayDirs::rename_strays`) runs until then, and would mistake
     /// a directory that is being created for a stray one.
     pub async fn start_hosting(self, image: Arc<Image>) {
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.set_registered();
+        if self.shard.membership.is_member() {
+            self.shard.membership.set_registered();
             self.shard.installer().open_owned_partitions(&image);
             let newest = self.shard.image();
             let delta = ImageDelta::between(&image, &newest);
             let (left, gone) = self.shard.installer().follow_topics(&delta);
             self.host_groups(&newest, newest.groups.keys().copied());
-            self.shard.notify_subscribers(&delta);
+            self.shard.images.notify_subscribers(&delta);
             self.shard.reassigned().delete_removed_replicas(left);
             self.shard.installer().delete_logs(&gone).await;
         }
@@ -213,6 +213,7 @@ impl GroupHost<'_> {
         crate::offline::start(self.shard);
         crate::stray_list::start_counting(self.shard);
         crate::drives::start_drive_tasks(self.shard);
+        self.shard.observers.notify(|it| it.hosting_started());
     }
 
     /// Marks groups as removed that were deleted while this node was offline: they are in its WAL,

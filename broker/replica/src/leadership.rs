@@ -33,6 +33,7 @@ use raft_group::{
     Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
 };
 use runtime::Mutant;
+use runtime::collections::HashMap;
 use runtime::time::{Instant, sleep, timeout};
 
 use crate::append_error::AppendError;
@@ -90,6 +91,8 @@ fn required_metadata(committed: &Committed) -> Option<u64> {
 pub(crate) struct LeadershipState {
     /// Groups that this node leads and may append to, with the term.
     led: RefCell<BTreeMap<RaftGroupId, u64>>,
+    /// The newest metadata index that this leader has put into the log of each group.
+    bound: RefCell<HashMap<RaftGroupId, u64>>,
     /// Entries of groups that wait for metadata.
     held: RefCell<BTreeMap<RaftGroupId, HeldGroup>>,
 }
@@ -125,7 +128,7 @@ impl LeaderTracker<'_> {
     /// nothing more for the consumer and its leader does not count it as in sync.
     pub(crate) fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
         let is_out_of_sync = || {
-            let image = self.shard.image.borrow();
+            let image = self.shard.images.borrow();
             image.groups.get(&state.group).is_some_and(|it| !it.in_sync().contains(&image.node))
         };
         // Beyond the high watermark, the fetch ends with an error of its own.
@@ -224,6 +227,11 @@ impl LeaderTracker<'_> {
         }
     }
 
+    /// The metadata index that the group's later log entries require.
+    pub(crate) fn bound_metadata(self, group: RaftGroupId) -> u64 {
+        self.shard.leadership.bound.borrow().get(&group).copied().unwrap_or(0)
+    }
+
     /// Ensures that replicas know the partition before they apply its first batch. Returns false if
     /// the Raft log has no room for the entry now.
     pub(crate) fn bind_metadata(
@@ -231,16 +239,15 @@ impl LeaderTracker<'_> {
         partition: &Partition,
         group: RaftGroupId,
     ) -> Result<bool, AppendError> {
-        let Some(cluster) = self.shard.cluster() else {
-            return Ok(true);
-        };
-        if partition.created_at.get() <= cluster.bound_metadata(group) {
+        if !self.shard.membership.is_member()
+            || partition.created_at.get() <= self.bound_metadata(group)
+        {
             return Ok(true);
         }
         let index = self.shard.image().index;
         match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
             Ok(_) => {
-                cluster.bind_metadata(group, index);
+                self.shard.leadership.bound.borrow_mut().insert(group, index);
                 Ok(true)
             }
             Err(ProposeError::Backlog { .. }) => Ok(false),
@@ -265,9 +272,7 @@ impl LeaderTracker<'_> {
                 return None;
             }
         };
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.bind_metadata(group, index);
-        }
+        self.shard.leadership.bound.borrow_mut().insert(group, index);
         let applied = async {
             while self.shard.flusher().applied(group).is_none_or(|applied| applied < ticket.index) {
                 sleep(POLL_INTERVAL).await;
@@ -293,9 +298,7 @@ impl LeaderTracker<'_> {
         tracing::debug!(%group, term, shard = %self.shard.id, "became group leader");
         let earlier = self.shard.leadership.led.borrow_mut().insert(group, term).unwrap_or(0);
         assert!(earlier <= term, "raft group {group} went back from term {earlier} to {term}");
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.bind_metadata(group, 0);
-        }
+        self.shard.leadership.bound.borrow_mut().remove(&group);
         self.shard.events().became_leader(group, term);
     }
 

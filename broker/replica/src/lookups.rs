@@ -159,7 +159,7 @@ impl<'a> OffsetLookup<'a> {
     /// Whether a majority confirms that this node leads the partition's group; costs a heartbeat
     /// round.
     pub async fn still_leads(self, id: PartitionId) -> bool {
-        if self.shard.cluster().is_none() {
+        if !self.shard.membership.is_member() {
             return true;
         }
         let group = self.shard.partition(id).map(|partition| partition.state.borrow().group);
@@ -250,7 +250,7 @@ mod tests {
     fn a_deletion_right_after_a_reassignment_requires_its_metadata_on_replicas() {
         on_a_shard(|bench| async move {
             let (shard, group) = (&bench.shard, RaftGroupId(2));
-            shard.become_member().set_registered();
+            shard.membership.set_registered();
             bench.write(0, 1_000).await;
             let (topic, index) = (TOPIC, 0);
             let partition = PartitionRecord { group, epoch_base: 20 };
@@ -268,7 +268,7 @@ mod tests {
                 std::time::Duration::from_secs(60),
             );
             assert_eq!(bench.run_with(deletion).await, Ok(Offset(1)));
-            assert_eq!(shard.cluster().unwrap().bound_metadata(group), moved);
+            assert_eq!(shard.leadership().bound_metadata(group), moved);
         });
     }
 
@@ -276,7 +276,12 @@ mod tests {
     fn a_partition_on_another_node_is_distinguished_from_an_unknown_one() {
         on_a_shard(|bench| async move {
             assert_eq!(bench.shard.lookups().active_producers(PARTITION), Ok(Vec::new()));
-            bench.shard.partitions.borrow_mut().clear();
+            bench
+                .shard
+                .partitions
+                .ids()
+                .into_iter()
+                .for_each(|id| drop(bench.shard.partitions.remove(id)));
             assert_eq!(
                 bench.shard.lookups().active_producers(PARTITION),
                 Err(LookupError::NotLeader)

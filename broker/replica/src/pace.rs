@@ -35,7 +35,7 @@ pub(crate) fn is_throttled(shard: &Rc<ReplicaShard>, pace: Pace) -> bool {
 /// Whether there is time for longer pauses.
 pub(crate) fn has_spare_time(shard: &Rc<ReplicaShard>, pace: Pace) -> bool {
     pace == Pace::Background
-        && shard.segment_flush.pinned.get() <= shard.flusher().flush_threshold() / 4 * 5
+        && shard.segment_flush.pinned.get() <= shard.backlog.flush_threshold() / 4 * 5
         && !shard.maintenance.is_awaited()
 }
 

@@ -32,21 +32,21 @@ impl ImageInstaller<'_> {
         if image.version <= self.shard.image().version {
             return;
         }
-        let before = self.shard.image.replace(image.clone());
+        let before = self.shard.images.replace(image.clone());
         if self.shard.id == METADATA_SHARD {
             self.shard.node.metrics.installed(image.clone());
         }
         let delta = ImageDelta::between(&before, &image);
         follow_settings(self.shard, &delta);
-        let (left, gone) = match self.shard.owns_nothing_yet() {
+        let (left, gone) = match self.shard.membership.owns_nothing_yet() {
             true => Default::default(),
             false => self.follow_topics(&delta),
         };
         self.shard.retries().forward_rejected(&delta);
         self.shard.group_host().host_groups(&image, delta.groups.iter().copied());
-        self.shard.notify_subscribers(&delta);
+        self.shard.images.notify_subscribers(&delta);
         self.shard.leadership().apply_held();
-        self.shard.installed.notify_waiters();
+        self.shard.images.wake_waiters();
         self.shard.reassigned().delete_removed_replicas(left);
         if !Mutant::DeletedTopicKeepsFiles.is_on() {
             self.delete_logs(&gone).await;
@@ -75,7 +75,7 @@ impl ImageInstaller<'_> {
             |id: PartitionId| self.adopt_partition(image, image.topic_by_id(id.topic)?, id.index);
         let left = self.affected_partitions(delta).into_iter().filter_map(adopt).collect();
         let deleted = delta.deleted_topics().flat_map(|topic| self.drop_topic(topic)).collect();
-        self.shard.metrics.partitions.set(self.shard.partitions.borrow().len() as u64);
+        self.shard.metrics.partitions.set(self.shard.partitions.count() as u64);
         (left, deleted)
     }
 
@@ -118,7 +118,7 @@ impl ImageInstaller<'_> {
         let Some(partition) = self.shard.partition(placement.id) else {
             let partition = self.shard.logs().open_partition(topic, &placement, leads);
             partition.state.borrow_mut().sealed = image.is_sealed(placement.id);
-            self.shard.partitions.borrow_mut().insert(placement.id, partition);
+            self.shard.partitions.insert(partition);
             return None;
         };
         let mut state = partition.state.borrow_mut();
@@ -132,9 +132,9 @@ impl ImageInstaller<'_> {
             partition.created_at.set(image.index);
         }
         let has_replicas = placement.replicas.len() > 1;
-        if !Arc::ptr_eq(&state.config, &topic.config)
-            || has_replicas != partition.log.config().has_replicas
-        {
+        let is_reconfigured = !Arc::ptr_eq(&state.config, &topic.config)
+            || has_replicas != partition.log.config().has_replicas;
+        if is_reconfigured {
             partition.log.set_config(self.shard.logs().log_config(&topic.config, has_replicas));
             if topic.config.tiering.is_enabled && !state.config.tiering.is_enabled {
                 // A later leader with older metadata would take the uploads for leftovers.
@@ -147,6 +147,10 @@ impl ImageInstaller<'_> {
         if leads {
             state.lead(placement.leader_epoch);
             state.leads = true;
+        }
+        drop(state);
+        if is_reconfigured {
+            self.shard.observers.notify(|it| it.config_changed(&partition));
         }
         None
     }
@@ -167,8 +171,7 @@ impl ImageInstaller<'_> {
     fn drop_topic(self, topic: &Topic) -> Vec<Rc<Partition>> {
         let ids =
             (0..topic.partitions.len() as i32).map(|index| PartitionId { topic: topic.id, index });
-        let removed: Vec<_> =
-            ids.filter_map(|id| self.shard.partitions.borrow_mut().remove(&id)).collect();
+        let removed: Vec<_> = ids.filter_map(|id| self.shard.partitions.remove(id)).collect();
         self.forget(&removed);
         self.shard.traffic.forget(topic.id);
         removed
@@ -304,7 +307,7 @@ mod tests {
     fn a_copy_is_not_continued_by_a_later_reassignment_that_the_same_image_begins() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
-            shard.become_member().set_registered();
+            shard.membership.set_registered();
             let voters = vec![NodeId(2)];
             let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
             bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
@@ -321,7 +324,7 @@ mod tests {
     fn a_partition_reassigned_away_and_back_in_one_image_is_reset() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
-            shard.become_member().set_registered();
+            shard.membership.set_registered();
             bench.write(0, 1_000).await;
             let voters = vec![NodeId(2)];
             let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
@@ -335,7 +338,7 @@ mod tests {
             let moved = shard.image().index;
             bench.run_until(|| bench.leads(0)).await;
             bench.write(0, 2_000).await;
-            let bound = shard.cluster().unwrap().bound_metadata(HERE);
+            let bound = shard.leadership().bound_metadata(HERE);
             assert_eq!(bound, moved, "its first batch requires the reassignment's metadata");
         });
     }

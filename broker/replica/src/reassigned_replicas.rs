@@ -79,7 +79,7 @@ impl ReassignedReplicas<'_> {
                 image.reassignment_of(id).filter(|_| image.format_version() >= FormatVersion::V7);
             partition.state.borrow_mut().is_adding = true;
             partition.state.borrow_mut().added_by = recorded.map(|reassignment| reassignment.id);
-            self.shard.partitions.borrow_mut().insert(id, partition);
+            self.shard.partitions.insert(partition);
         }
     }
 
@@ -128,10 +128,10 @@ impl ReassignedReplicas<'_> {
 
     /// Drops a partition that is placed elsewhere now.
     pub(crate) fn leave(self, id: PartitionId) -> Option<Rc<Partition>> {
-        let partition = self.shard.partitions.borrow_mut().remove(&id)?;
+        let partition = self.shard.partitions.remove(id)?;
         self.shard.installer().forget(std::slice::from_ref(&partition));
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.removing.borrow_mut().insert(id);
+        if self.shard.membership.is_member() {
+            self.shard.partitions.begin_removal(id);
         }
         Some(partition)
     }
@@ -154,7 +154,9 @@ impl ReassignedReplicas<'_> {
     }
 
     async fn forget_and_delete(self, left: Vec<Rc<Partition>>, is_last_copy: bool) {
-        let Some(cluster) = self.shard.cluster().cloned() else { return };
+        if !self.shard.membership.is_member() {
+            return;
+        }
         while !self.shard.checkpointer().is_settled() {
             sleep(POLL_INTERVAL).await;
         }
@@ -175,14 +177,14 @@ impl ReassignedReplicas<'_> {
             false => self.shard.installer().delete_logs(&left).await,
         }
         for partition in left {
-            cluster.removing.borrow_mut().remove(&partition.id);
+            self.shard.partitions.end_removal(partition.id);
         }
     }
 
     /// Whether this shard has the metadata up to `index`, and neither the partition nor files of it
     /// that await removal.
     pub(crate) fn is_gone(self, id: PartitionId, index: u64) -> bool {
-        let removing = self.shard.cluster().is_some_and(|c| c.removing.borrow().contains(&id));
+        let removing = self.shard.partitions.is_removing(id);
         let is_in_use = removing || self.shard.moves().is_moving(id);
         self.shard.image().index >= index && self.shard.partition(id).is_none() && !is_in_use
     }
@@ -217,16 +219,11 @@ impl ReassignedReplicas<'_> {
             return Ok(partition.clone());
         }
         let replacement = self.empty_from(partition, start);
-        {
-            let mut partitions = self.shard.partitions.borrow_mut();
-            match partitions.get_mut(&partition.id) {
-                Some(there) if Rc::ptr_eq(there, partition) => *there = replacement.clone(),
-                _ => {
-                    let dir = partition.log.dir().to_path_buf();
-                    return Err(local_store::log::LogError::Deleted { dir }.into());
-                }
-            }
+        if !self.shard.partitions.still_has(partition) {
+            let dir = partition.log.dir().to_path_buf();
+            return Err(local_store::log::LogError::Deleted { dir }.into());
         }
+        self.shard.partitions.insert(replacement.clone());
         self.shard.installer().forget(std::slice::from_ref(partition));
         let gone = async {
             self.shard.checkpointer().checkpoint(Pace::Urgent).await?;
@@ -322,7 +319,8 @@ mod tests {
     #[test]
     fn a_replica_removed_during_cluster_recovery_is_kept_under_another_name() {
         on_a_shard(|bench| async move {
-            let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
+            let shard = &bench.shard;
+            bench.join_a_cluster();
             let elsewhere = PartitionRecord { group: RaftGroupId(2), epoch_base: 0 };
             let (to, voters) = (elsewhere.group, vec![NodeId(2)]);
             bench.change(&[MetadataRecord::CreateRaftGroup { group: to, voters }]).await;
@@ -344,7 +342,7 @@ mod tests {
                 assert!(shard.partition(id).is_none());
                 // The recovery ends before the files are removed.
                 shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
-                bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+                bench.run_until(|| shard.partitions.removing() == 0).await;
                 let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();
                 let name = format!("t-{index}.");
                 let left = listed.iter().find(|entry| entry.name.starts_with(&name));

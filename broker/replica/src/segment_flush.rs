@@ -2,14 +2,8 @@
 //!
 //! Lives on: every shard, one task that also writes the checkpoints, so the two never run
 //! concurrently. It sleeps without a timer while there is nothing to do.
-//!
-//! Memory: a committed batch pins its WAL frame until it is flushed and evicted, and the Raft log
-//! pins the frame until it is released. Both happen here. `pinned` counts frames, not batches: a
-//! small commit costs a whole 4 KiB frame. Produce waits while the pinned, unflushed bytes exceed
-//! the budget.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,11 +13,10 @@ use local_store::log::LogError;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::{BatchHeader, layout};
 use runtime::Mutant;
-use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 
-use crate::cache_eviction::CachedWrites;
+use crate::backlog::FlushInProgress;
 use crate::checkpointing::CheckpointFailure;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
@@ -43,135 +36,6 @@ const CONCURRENT_WRITES_MAX: usize = 32;
 const CONCURRENT_BYTES_MAX: usize = 256 << 10;
 /// The delay before a failed flush (a full disk) is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// A commit pins at least one unit of the WAL.
-const FRAME_BYTES_MIN: usize = 4096;
-
-/// The state of one shard's segment flush task.
-#[derive(Default)]
-pub struct SegmentFlush {
-    /// Also lists forgotten partitions, which are no longer `queued`, until the next flush.
-    dirty: RefCell<Vec<Rc<Partition>>>,
-    pub(crate) cached: CachedWrites,
-    /// Bytes of committed frames, and of copies from them, that are not known to be in segments.
-    pub(crate) pinned: Cell<usize>,
-    /// The bytes that were flushed since the last checkpoint, in the measure of `pinned`.
-    pub(crate) since_checkpoint: Cell<usize>,
-    /// Last entry applied of each group.
-    applied: RefCell<BTreeMap<RaftGroupId, RaftIndex>>,
-    /// Segments have changed since the last checkpoint.
-    checkpoint_needed: Cell<bool>,
-    wake: Notify,
-    room: Notify,
-    checkpoint: Notify,
-}
-
-impl SegmentFlush {
-    /// An entry of `bytes` was applied.
-    pub fn entry_applied(&self, group: RaftGroupId, index: RaftIndex, bytes: usize) {
-        self.wake_if_idle();
-        self.applied.borrow_mut().insert(group, index);
-        self.pinned.set(self.pinned.get() + bytes.max(FRAME_BYTES_MIN));
-    }
-
-    /// An unflushed batch was copied out of its frame, which stays in memory too.
-    pub fn copy_cached(&self, bytes: usize) {
-        self.pinned.set(self.pinned.get() + bytes);
-    }
-
-    /// Called before work is added, so that the checkpoint interval starts now.
-    fn wake_if_idle(&self) {
-        if self.is_idle() {
-            self.wake.notify_one();
-        }
-    }
-
-    /// Whether neither a flush nor a checkpoint is pending.
-    fn is_idle(&self) -> bool {
-        self.pinned.get() == 0 && !self.is_dirty() && !self.checkpoint_needed.get()
-    }
-
-    /// Records that `partition` has unflushed batches.
-    pub fn mark_dirty(&self, partition: &Rc<Partition>) {
-        if !partition.queued.replace(true) {
-            self.wake_if_idle();
-            self.dirty.borrow_mut().push(partition.clone());
-        }
-    }
-
-    /// Last entry applied of each group.
-    pub(crate) fn applied(&self) -> BTreeMap<RaftGroupId, RaftIndex> {
-        self.applied.borrow().clone()
-    }
-
-    /// Whether any partition has unflushed batches.
-    pub fn is_dirty(&self) -> bool {
-        !self.dirty.borrow().is_empty()
-    }
-
-    /// Schedules a checkpoint after one interval, even without further writes, because segments
-    /// have changed. Until then, segments closed since the last checkpoint are neither deleted nor
-    /// compacted, and the WAL is not released.
-    pub fn schedule_checkpoint(&self) {
-        self.wake_if_idle();
-        self.checkpoint_needed.set(true);
-    }
-
-    /// Records that a checkpoint is durable.
-    pub fn checkpointed(&self) {
-        self.checkpoint_needed.set(false);
-        self.since_checkpoint.set(0);
-        self.checkpoint.notify_waiters();
-    }
-
-    /// Signals that the last checkpoint was amended with the current log start offsets.
-    pub fn checkpoint_amended(&self) {
-        self.checkpoint.notify_waiters();
-    }
-
-    /// Waits until a checkpoint is written or amended.
-    pub async fn next_checkpoint(&self) {
-        self.checkpoint.notified().await;
-    }
-
-    /// Excludes deleted partitions from the next flush. The lists are not searched for them.
-    pub fn forget(&self, partitions: &[Rc<Partition>]) {
-        partitions.iter().for_each(|partition| partition.queued.set(false));
-    }
-}
-
-/// The partitions of a flush in progress. If it fails or is cancelled, dropping this marks the
-/// remaining ones dirty again.
-struct FlushInProgress<'a> {
-    segment_flush: &'a SegmentFlush,
-    left: VecDeque<Rc<Partition>>,
-}
-
-impl<'a> FlushInProgress<'a> {
-    /// Takes all dirty partitions. Batches committed meanwhile make them dirty again.
-    fn take(segment_flush: &'a SegmentFlush) -> FlushInProgress<'a> {
-        let mut left = segment_flush.dirty.take();
-        left.retain(|partition| partition.queued.replace(false));
-        FlushInProgress { segment_flush, left: left.into() }
-    }
-
-    /// Takes the results for the first remaining partitions, and marks those that failed as dirty.
-    fn done(&mut self, moved: Vec<Result<(), LogError>>) -> Result<(), LogError> {
-        let mut result = Ok(());
-        for (partition, moved) in self.left.drain(..moved.len()).zip(moved) {
-            if moved.is_err() {
-                self.segment_flush.mark_dirty(&partition);
-                result = moved;
-            }
-        }
-        result
-    }
-}
-
-impl Drop for FlushInProgress<'_> {
-    fn drop(&mut self) {
-        self.left.iter().for_each(|partition| self.segment_flush.mark_dirty(partition));
-    }
-}
 
 /// How many leading partitions (at least one) have so little to flush that they are written
 /// concurrently. A small write mostly waits for another thread.
@@ -193,7 +57,7 @@ pub struct Flusher<'a> {
 impl Flusher<'_> {
     /// The last entry of a group that was applied on this shard.
     pub fn applied(self, group: RaftGroupId) -> Option<RaftIndex> {
-        self.shard.segment_flush.applied.borrow().get(&group).copied()
+        self.shard.backlog.applied(group)
     }
 
     /// Writes committed batches that bypassed the Raft log directly to the segments, and drops the
@@ -241,40 +105,26 @@ impl Flusher<'_> {
         }
     }
 
-    /// Wakes the flush task if enough has accumulated. Called after every entry.
-    pub(crate) fn flush_if_due(self) {
-        self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
-        if self.shard.segment_flush.pinned.get() >= self.flush_threshold() {
-            self.shard.segment_flush.wake.notify_one();
-        }
-    }
-
-    pub(crate) fn flush_threshold(self) -> usize {
-        self.shard.node.space().backlog_bytes_max / 4
-    }
-
     /// Whether produce must wait for a flush.
     pub fn is_backlogged(self) -> bool {
-        self.shard.segment_flush.pinned.get() > self.shard.node.space().backlog_bytes_max
+        self.shard.backlog.is_backlogged()
     }
 
     /// Whether this node's replicas accept only small entries. The threshold is above the one for
     /// producers, because a leader with a smaller backlog would keep sending entries that are
     /// rejected here.
     pub fn is_far_backlogged(self) -> bool {
-        self.shard.segment_flush.pinned.get() / 2 > self.shard.node.space().backlog_bytes_max
+        self.shard.backlog.is_far_backlogged()
     }
 
     /// Waits until a flush has made room.
     pub async fn room(self) {
-        self.shard.segment_flush.wake.notify_one();
-        self.shard.segment_flush.room.notified().await;
+        self.shard.backlog.room().await;
     }
 
     /// Wakes the appends that wait for room, because a full disk will not make any.
     pub(crate) fn wake_flush_waiters(self) {
-        self.shard.segment_flush.room.notify_waiters();
-        self.shard.raft.wake_window_waiters();
+        self.shard.backlog.wake_flush_waiters();
     }
 
     /// Starts the flush task.
@@ -283,7 +133,7 @@ impl Flusher<'_> {
         let run = async move {
             let mut stuck = false;
             loop {
-                shard.flusher().wait_until_flush_due().await;
+                shard.backlog.wait_until_flush_due().await;
                 let Err(error) = shard.flusher().flush_or_checkpoint().await else {
                     stuck = false;
                     continue;
@@ -300,19 +150,6 @@ impl Flusher<'_> {
         // Producers wait for this task when the backlog is large, and consumers of old data would
         // starve it in the background class.
         task::spawn(Class::Latency, run).detach();
-    }
-
-    /// Returns when enough has accumulated, or when work has been pending for a checkpoint
-    /// interval.
-    async fn wait_until_flush_due(self) {
-        while self.shard.segment_flush.is_idle() {
-            self.shard.segment_flush.wake.notified().await;
-        }
-        if self.shard.segment_flush.pinned.get() >= self.flush_threshold() {
-            return;
-        }
-        let interval = self.shard.node.config.checkpoint_interval;
-        let _ = time::timeout(interval, self.shard.segment_flush.wake.notified()).await;
     }
 
     async fn flush_or_checkpoint(self) -> Result<(), CheckpointFailure> {
@@ -345,9 +182,7 @@ impl Flusher<'_> {
     async fn make_room(self) {
         self.shard.disk().found_disk_full();
         self.shard.wal.delete_spare_files();
-        if self.shard.checkpointer().is_settled()
-            && self.shard.segment_flush.checkpoint_needed.get()
-        {
+        if self.shard.checkpointer().is_settled() && self.shard.backlog.is_checkpoint_needed() {
             if let Err(error) = self.shard.checkpointer().amend_checkpoint().await {
                 self.stop_if_fatal(&error);
                 tracing::debug!(%error, "failed to amend the checkpoint; retention is delayed");
@@ -363,16 +198,14 @@ impl Flusher<'_> {
         self,
         pace: Pace,
     ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
-        let applied = self.shard.segment_flush.applied();
+        let applied = self.shard.backlog.all_applied();
         let pinned = self.shard.segment_flush.pinned.get();
         // A replica that goes offline in one pass is flushed to its spill log in the next.
         let mut failures = None;
         while failures.replace(self.shard.offline.failures()) != Some(self.shard.offline.failures())
         {
             backfill_spills(self.shard).await?;
-            self.shard.segment_flush.dirty.borrow_mut().retain(|partition| partition.queued.get());
-            let logs: Vec<_> =
-                self.shard.segment_flush.dirty.borrow().iter().map(|p| p.flush_log()).collect();
+            let logs = self.shard.backlog.dirty_logs();
             self.shard.log_store.make_dirs(&logs).await?;
             let mut work = FlushInProgress::take(&self.shard.segment_flush);
             let ends = flush_all_extents(self.shard, work.left.make_contiguous()).await?;
@@ -384,21 +217,8 @@ impl Flusher<'_> {
                 work.done(moved)?;
             }
         }
-        if pinned > 0 {
-            self.shard.segment_flush.checkpoint_needed.set(true);
-        }
-        for (group, index) in &applied {
-            self.shard.raft.release_payloads(*group, *index);
-        }
-        let unflushed = self.shard.segment_flush.pinned.get();
-        assert!(pinned <= unflushed, "flushed {pinned} bytes, but only {unflushed} were pending");
-        self.shard.segment_flush.pinned.set(unflushed - pinned);
-        self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
-        self.shard.segment_flush.since_checkpoint.update(|bytes| bytes + pinned);
-        let retained = self.shard.node.memory.retained_log_bytes_max();
-        self.shard.raft.release_excess(&applied, unflushed - pinned + retained);
+        self.shard.backlog.flushed(&applied, pinned);
         self.evict_to(self.shard.node.config.tail_cache_bytes / 2);
-        self.shard.segment_flush.room.notify_waiters();
         Ok(applied)
     }
 
@@ -449,7 +269,7 @@ impl Flusher<'_> {
             partition.state.borrow_mut().mark_flushed(log.end_offset());
             self.shard.metrics.destaged_bytes.add(bytes as u64);
             let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
-            self.shard.segment_flush.cached.push(partition, cached);
+            self.shard.cached.push(partition, cached);
             // Small writes run concurrently and need no pause.
             if is_throttled && bytes >= CONCURRENT_BYTES_MAX {
                 pause_after_write(self.shard, began.elapsed(), pace).await;

@@ -218,7 +218,7 @@ impl LogOpener<'_> {
         let drives = &self.shard.node.drives;
         let drive = drives.holding(&log.dir()).unwrap_or_else(|| drives.find(None));
         self.shard.tiering().track(&state.borrow());
-        Rc::new(Partition {
+        let partition = Rc::new(Partition {
             drive: RefCell::new(DriveLease::new(drive)),
             id,
             traffic: self.shard.traffic.of(id.topic),
@@ -237,7 +237,9 @@ impl LogOpener<'_> {
             created_at: Cell::new(created_at),
             append_lock: Semaphore::new(1),
             extents: Default::default(),
-        })
+        });
+        self.shard.observers.notify(|it| it.partition_created(&partition));
+        partition
     }
 
     /// Enables syncing many logs together. Must be called before anything is written.

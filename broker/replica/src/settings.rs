@@ -20,7 +20,7 @@ const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 /// The pause between two passes over this shard's partitions, for a configured `period`.
 pub(crate) fn pause_between_passes(shard: &Rc<ReplicaShard>, period: Duration) -> Duration {
-    let partitions = u32::try_from(shard.partitions.borrow().len()).unwrap_or(u32::MAX);
+    let partitions = u32::try_from(shard.partitions.count()).unwrap_or(u32::MAX);
     period.max(PAUSE_PER_PARTITION * partitions)
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn sleep_for_setting(
     loop {
         let pause = pause_between_passes(shard, period(&shard.settings()));
         let remaining = pause.saturating_sub(started.elapsed());
-        if timeout(remaining, shard.installed.notified()).await.is_err() {
+        if timeout(remaining, shard.images.next()).await.is_err() {
             return;
         }
     }
@@ -57,7 +57,7 @@ pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, delta: &ImageDelta<'_>) 
             tracing::warn!("dynamic broker config {warning}");
         }
     }
-    let previous = shard.settings.replace(Rc::new(settings));
+    let previous = shard.images.replace_settings(settings);
     // The only node-level value in the config of a log.
     if previous.producer_id_expiration != shard.settings().producer_id_expiration {
         for partition in shard.owned() {

@@ -3,36 +3,40 @@
 //! Everything here lives on one thread. State is changed in synchronous code; async code performs
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
-use std::cell::{Cell, OnceCell, RefCell, RefMut};
-use std::rc::{Rc, Weak};
+use std::cell::{Cell, RefCell, RefMut};
+use std::ops::Deref;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
 use context::drives::{Drive, DriveLease};
-use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
+use context::{
+    ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
+};
 use local_store::checkpoint::{ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
-use metadata::{Image, ImageDelta, PartitionId, RaftGroupId, TopicId, visits};
+use metadata::{Image, PartitionId, RaftGroupId, TopicId};
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
-use runtime::collections::HashMap;
-use runtime::shards::ShardId;
-use runtime::sync::{Notify, Semaphore};
-use runtime::time::{Instant, timeout};
+use runtime::sync::Semaphore;
 
+use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
-use crate::cluster_member::ClusterMember;
 use crate::disk_monitor::DiskMonitor;
-use crate::events::{ClusterEvents, ImageSubscriber};
+use crate::events::ClusterEvents;
 use crate::extents::{PartitionExtents, ShardExtents};
+use crate::hook::Hook;
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
+use crate::membership::Membership;
+use crate::observers::Observers;
 use crate::offline::{self, OfflineState};
 use crate::partition::PartitionState;
+use crate::partition_table::Partitions;
 use crate::produce_timeouts::ProduceTimeouts;
 use crate::producer_bound::ProducerBound;
 use crate::recovery::within_wal_files;
@@ -41,8 +45,8 @@ use crate::remote::TieringState;
 use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
 use crate::schema_ids::SchemaIdCache;
-use crate::segment_flush::SegmentFlush;
 use crate::segments::{self, OpenerState};
+use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
 use crate::watch::Watches;
@@ -88,35 +92,34 @@ pub struct Partition {
 
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
 pub struct ReplicaShard {
-    /// This shard's number.
-    pub id: ShardId,
-    /// The number of shards of the node.
-    pub count: usize,
-    /// Read-only state shared by all shards of the node.
-    pub node: Arc<NodeContext>,
-    /// This shard's metrics.
-    pub metrics: Arc<ShardMetrics>,
+    /// The shard's identity, metrics and mailbox.
+    pub shard: ShardContext,
+    /// The installed metadata.
+    pub images: Images,
+    /// The partitions owned.
+    pub partitions: Partitions,
+    /// Whether the node is part of a cluster.
+    pub membership: Membership,
+    /// The size of the tail caches.
+    pub tail: TailBytes,
     /// Raft groups hosted here.
     pub raft: Rc<Raft>,
-    /// Records and bytes appended and served, by topic.
-    pub traffic: TrafficCounters,
-    pub(crate) router: Rc<Router>,
-    events: OnceCell<Weak<dyn ClusterEvents>>,
-    subscribers: RefCell<Vec<Weak<dyn ImageSubscriber>>>,
-    /// Unset on a standalone node.
-    cluster: OnceCell<Rc<ClusterMember>>,
-    tail_bytes: Cell<usize>,
-
-    pub(crate) image: RefCell<Arc<Image>>,
-    /// Notified when a new image is installed.
-    pub(crate) installed: Notify,
-    /// The node config, including dynamic changes.
-    pub(crate) settings: RefCell<Rc<NodeConfig>>,
-    pub(crate) partitions: RefCell<HashMap<PartitionId, Rc<Partition>>>,
-    pub(crate) wal: Rc<Wal>,
-    pub(crate) log_store: Rc<LogStore>,
+    /// The write-ahead log of those groups.
+    pub wal: Rc<Wal>,
+    /// The files of the partitions.
+    pub log_store: Rc<LogStore>,
     /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
-    pub(crate) maintenance: Semaphore,
+    pub maintenance: Semaphore,
+    /// Records and bytes appended and served, by topic.
+    pub traffic: Rc<TrafficCounters>,
+    /// What awaits a flush or a checkpoint.
+    pub backlog: Rc<Backlog>,
+    /// The features that follow the replicas.
+    pub observers: Observers,
+    /// The cluster layer; wired before the commit loop starts.
+    pub events: Hook<dyn ClusterEvents>,
+
+    pub(crate) cached: crate::cache_eviction::CachedWrites,
     pub(crate) scratch: RefCell<Scratch>,
     pub(crate) large_batches: LargeBatches,
     /// Partitions changed by the entry that is being applied; empty between entries.
@@ -144,7 +147,7 @@ pub struct ReplicaShard {
     pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
     pub(crate) schema_ids: SchemaIdCache,
-    pub(crate) segment_flush: SegmentFlush,
+    pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
     pub(crate) watches: Watches,
@@ -156,34 +159,26 @@ impl ReplicaShard {
     /// # Panics
     /// If shard 0 has not opened the data directory.
     pub fn new(router: &Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<ReplicaShard> {
-        let (id, count) = (router.id, router.count);
-        let identity = node.identity.get().expect("the data directory is open");
-        let defaults = Arc::new(node.config.values.clone());
-        let image = Image::empty(&identity.cluster_id, node.node_id(), count, defaults);
-        let options = RaftOptions::new(replica_of(node.node_id()), id.0);
+        let shard = ShardContext::new(router, node.clone());
+        let images = Images::new(&shard);
+        let partitions = Partitions::new(&images);
+        let membership = Membership::standalone(&images);
+        let tail = TailBytes::new(&shard);
+        let options = RaftOptions::new(replica_of(node.node_id()), shard.id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
         let options = node.memory.fit_raft(options);
         let extents = ShardExtents::new(&options);
-        let metrics = node.metrics.shards[id.index()].clone();
+        let metrics = shard.metrics.clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
+        let raft = RaftShard::new(options, wal.clone());
+        let log_store = segments::log_store(&node);
+        let maintenance = Semaphore::new(1);
+        let traffic = Rc::new(TrafficCounters::default());
+        let backlog = Backlog::new(&shard, &raft);
+        let observers = Observers::default();
+        let events = Hook::default();
         router.register(ReplicaShard {
-            id,
-            count,
-            metrics: node.metrics.shards[id.index()].clone(),
-            raft: RaftShard::new(options, wal.clone()),
-            traffic: TrafficCounters::default(),
-            router: router.clone(),
-            events: OnceCell::new(),
-            subscribers: RefCell::default(),
-            cluster: OnceCell::new(),
-            tail_bytes: Cell::new(0),
-            image: RefCell::new(Arc::new(image)),
-            installed: Notify::new(),
-            settings: RefCell::new(Rc::new(node.config.clone())),
-            partitions: RefCell::default(),
-            wal,
-            log_store: segments::log_store(&node),
-            maintenance: Semaphore::new(1),
+            cached: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
             touched: RefCell::default(),
@@ -205,166 +200,110 @@ impl ReplicaShard {
             replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
             schema_ids: SchemaIdCache::default(),
-            segment_flush: SegmentFlush::default(),
+            segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),
             watches: Watches::default(),
-            node,
+            shard,
+            images,
+            partitions,
+            membership,
+            tail,
+            raft,
+            wal,
+            log_store,
+            maintenance,
+            traffic,
+            backlog,
+            observers,
+            events,
         })
-    }
-
-    /// Sets the receiver of this shard's events; once, before the commit loop starts.
-    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
-        let events = Rc::downgrade(events);
-        assert!(self.events.set(events).is_ok(), "shard {} is connected twice", self.id);
-    }
-
-    pub(crate) fn events(&self) -> Rc<dyn ClusterEvents> {
-        self.events
-            .get()
-            .and_then(Weak::upgrade)
-            .expect("the layer above outlives the shard's tasks")
-    }
-
-    /// Adds a subscriber to new images, after those that were added before.
-    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
-        let subscriber = Rc::downgrade(subscriber);
-        self.subscribers.borrow_mut().push(subscriber);
-    }
-
-    pub(crate) fn notify_subscribers(&self, delta: &ImageDelta<'_>) {
-        for subscriber in self.subscribers.borrow().iter().filter_map(Weak::upgrade) {
-            subscriber.image_installed(delta);
-        }
-    }
-
-    /// Makes this a shard of a cluster node that is not registered yet.
-    pub fn become_member(&self) -> Rc<ClusterMember> {
-        self.cluster.get_or_init(Rc::default).clone()
-    }
-
-    /// `None` on a standalone node.
-    pub(crate) fn cluster(&self) -> Option<&Rc<ClusterMember>> {
-        self.cluster.get()
-    }
-
-    /// Whether another node has a replica of the partition.
-    pub(crate) fn has_other_replicas(&self, id: PartitionId) -> bool {
-        let image = self.image();
-        let has_others = |group| image.voters(group).iter().any(|node| *node != image.node);
-        self.cluster().is_some() && image.group_of(id).is_some_and(has_others)
-    }
-
-    /// The bytes in the tail caches.
-    pub(crate) fn tail_bytes(&self) -> usize {
-        self.tail_bytes.get()
-    }
-
-    /// Records that the tail caches grew by `bytes`.
-    pub(crate) fn tail_grew(&self, bytes: usize) {
-        self.tail_bytes.set(self.tail_bytes.get() + bytes);
-        self.metrics.tail_cache_added_bytes.add(bytes as u64);
-        self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
-    }
-
-    /// Records that the tail caches shrank by `bytes`.
-    pub(crate) fn tail_shrank(&self, bytes: usize) {
-        let cached = self.tail_bytes.get();
-        assert!(bytes <= cached, "freed {bytes} bytes of tail caches that hold {cached}");
-        self.tail_bytes.set(cached - bytes);
-        self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
     }
 
     /// The shard's buffers for decompression.
     pub fn scratch(&self) -> RefMut<'_, Scratch> {
         self.scratch.borrow_mut()
     }
+}
 
-    /// Wall clock, ms.
+// Transitional forwarders.
+impl ReplicaShard {
+    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
+        let events = Rc::downgrade(events);
+        self.events.set(events);
+    }
+
+    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
+        self.images.subscribe(subscriber);
+    }
+
+    pub fn has_other_replicas(&self, id: PartitionId) -> bool {
+        self.membership.has_other_replicas(id)
+    }
+
+    pub fn tail_shrank(&self, bytes: usize) {
+        self.tail.shrank(bytes);
+    }
+
     pub fn clock_ms(&self) -> i64 {
         runtime::time::wall_clock_ms()
     }
 
-    /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.image.borrow().clone()
+        self.images.current()
     }
 
-    /// The partition, if this shard owns it.
     pub fn partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.partitions.borrow().get(&id).cloned()
+        self.partitions.get(id)
     }
 
-    /// Whether a partition that is not on this shard exists, and is therefore on another node.
     pub fn is_elsewhere(&self, id: PartitionId) -> bool {
-        let image = self.image();
-        let topic = image.topic_by_id(id.topic);
-        topic.is_some_and(|topic| {
-            usize::try_from(id.index).is_ok_and(|i| i < topic.partitions.len())
-        })
+        self.partitions.is_elsewhere(id)
     }
 
-    /// Whether this is a node of a cluster that is not registered yet.
-    pub(crate) fn owns_nothing_yet(&self) -> bool {
-        self.cluster().is_some_and(|cluster| !cluster.is_registered())
-    }
-
-    /// Whether the partition has been neither removed nor replaced by a reset.
     pub fn still_has(&self, partition: &Rc<Partition>) -> bool {
-        self.partition(partition.id).is_some_and(|now| Rc::ptr_eq(&now, partition))
+        self.partitions.still_has(partition)
     }
 
-    /// All partitions owned, in no particular order.
     pub fn owned(&self) -> Vec<Rc<Partition>> {
-        visits::record(self.partitions.borrow().len());
-        self.partitions.borrow().values().cloned().collect()
+        self.partitions.owned()
     }
 
-    /// The partitions owned that belong to `group`, by id.
     pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
-        let image = self.image();
-        let owned = image.partitions().of(group).filter_map(|id| self.partition(id));
-        owned.filter(|partition| partition.state.borrow().group == group).collect()
+        self.partitions.owned_in(group)
     }
 
-    /// Waits until no leader is in doubt, for a fraction of a second at most.
-    pub async fn wait_leaders_confirmed(&self) {
-        loop {
-            let changed = self.installed.notified();
-            let Some(left) = self.image().suspicion_wait_left(Instant::now()) else { return };
-            let _ = timeout(left, changed).await;
-        }
-    }
-
-    /// Waits, up to the timeout, until this shard knows the leader of every partition of these
-    /// topics, so that a topic reported as created is usable. Groups created with the topic must
-    /// hold an election first.
-    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
-        let known = async {
-            loop {
-                let changed = self.installed.notified();
-                if topics.iter().all(|id| self.image().has_leaders(*id)) {
-                    return;
-                }
-                changed.await;
-            }
-        };
-        let _ = timeout(time_limit, known).await;
-    }
-
-    /// The current settings. Static ones are also in `node.config`.
     pub fn settings(&self) -> Rc<NodeConfig> {
-        self.settings.borrow().clone()
+        self.images.settings()
     }
 
-    /// Waits until this shard installs another image.
+    pub async fn wait_leaders_confirmed(&self) {
+        self.images.wait_leaders_confirmed().await;
+    }
+
+    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
+        self.images.leaders_known(topics, time_limit).await;
+    }
+
     pub async fn next_image(&self) {
-        self.installed.notified().await;
+        self.images.next().await;
+    }
+
+    pub fn events(&self) -> Rc<dyn ClusterEvents> {
+        self.events.wired()
+    }
+}
+
+impl Deref for ReplicaShard {
+    type Target = ShardContext;
+
+    fn deref(&self) -> &ShardContext {
+        &self.shard
     }
 }
 
 impl Sharded for ReplicaShard {
     fn router(&self) -> &Router {
-        &self.router
+        &self.shard.router
     }
 }

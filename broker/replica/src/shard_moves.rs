@@ -178,7 +178,7 @@ impl ShardMoves<'_> {
         pause_in_simulation().await;
         let mut released = self.shard.on(from, release).await;
         pause_in_simulation().await;
-        self.wait_metadata(released.index).await;
+        self.shard.images.wait_index(released.index).await;
         let (mut left, mut deleted) = (Vec::new(), Vec::new());
         for (topic, placement) in arrivals {
             let image = self.shard.image();
@@ -197,7 +197,7 @@ impl ShardMoves<'_> {
                     left.extend(installer.adopt_partition(&image, topic, partition.id.index));
                 }
                 None => {
-                    self.shard.partitions.borrow_mut().remove(&partition.id);
+                    self.shard.partitions.remove(partition.id);
                     self.shard.installer().forget(std::slice::from_ref(&partition));
                     self.shard.traffic.forget(topic.id);
                     deleted.push(partition);
@@ -227,7 +227,7 @@ impl ShardMoves<'_> {
     ) -> Rc<Partition> {
         let partition = self.shard.logs().open_from(topic, placement, false, Some(log));
         partition.state.borrow_mut().shard_moves += 1;
-        self.shard.partitions.borrow_mut().insert(partition.id, partition.clone());
+        self.shard.partitions.insert(partition.clone());
         self.shard.producers().bound_copied_producers(&partition);
         self.shard.metrics.shard_moves.add(1);
         partition
@@ -235,11 +235,11 @@ impl ShardMoves<'_> {
 
     /// Step 2, on the old shard.
     async fn release(self, ids: &[PartitionId], index: u64) -> Released {
-        self.wait_metadata(index).await;
+        self.shard.images.wait_index(index).await;
         let lock = self.checkpoint().await;
         let (mut logs, mut open) = (BTreeMap::new(), Vec::new());
         for id in ids {
-            let Some(partition) = self.shard.partitions.borrow_mut().remove(id) else { continue };
+            let Some(partition) = self.shard.partitions.remove(*id) else { continue };
             let entry = log_checkpoint(&partition, partition.flush_log().synced_state());
             logs.insert(*id, RecoveredLog { state: entry.state, extra: entry.blob.to_vec() });
             self.shard.checkpointer().keep_log(*id, entry);
@@ -281,12 +281,6 @@ impl ShardMoves<'_> {
         }
     }
 
-    async fn wait_metadata(self, index: u64) {
-        while self.shard.image().index < index {
-            self.shard.next_image().await;
-        }
-    }
-
     fn end(self, ids: &[PartitionId]) {
         for id in ids {
             self.shard.moves.stages.borrow_mut().remove(id);
@@ -295,7 +289,7 @@ impl ShardMoves<'_> {
     }
 
     fn advance(self) {
-        self.shard.metrics.partitions.set(self.shard.partitions.borrow().len() as u64);
+        self.shard.metrics.partitions.set(self.shard.partitions.count() as u64);
         self.shard.moves.advanced.notify_waiters();
     }
 }

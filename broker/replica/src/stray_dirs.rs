@@ -118,8 +118,8 @@ impl StrayDirs<'_> {
                 }
             }
         }
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.removing.borrow_mut().extend(dirs.iter().map(|(id, _)| *id));
+        if self.shard.membership.is_member() {
+            dirs.iter().for_each(|(id, _)| self.shard.partitions.begin_removal(*id));
         }
         // `LogStore::resume_deletions` removes them.
         for dir in rename_dirs(&obsolete, RenameReason::Deletion).await?.into_iter().flatten() {
@@ -133,9 +133,9 @@ impl StrayDirs<'_> {
     fn expected(self, image: &Image, topic: &str, index: i32) -> Option<PartitionId> {
         let topic = image.topic(topic)?;
         let id = PartitionId { topic: topic.id, index };
-        let is_mine = match self.shard.cluster() {
-            Some(_) => self.keeps_files(image, topic, id),
-            None => self.shard.logs().was_checkpointed(id),
+        let is_mine = match self.shard.membership.is_member() {
+            true => self.keeps_files(image, topic, id),
+            false => self.shard.logs().was_checkpointed(id),
         };
         is_mine.then_some(id)
     }
@@ -157,7 +157,9 @@ impl StrayDirs<'_> {
     /// Collects the replicas that were being added when the node stopped, no longer are, and that
     /// no shard has opened since. A shard that has opened one removes it itself.
     pub async fn collect_abandoned_replicas(self, moved: &mut ReassignedDirs) {
-        let Some(cluster) = self.shard.cluster() else { return };
+        if !self.shard.membership.is_member() {
+            return;
+        }
         for (id, dir) in std::mem::take(&mut moved.adding) {
             let image = self.shard.image();
             let topic = image.topic_by_id(id.topic);
@@ -166,7 +168,7 @@ impl StrayDirs<'_> {
             let is_gone =
                 move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
             if !comes && self.shard.all_shards(is_gone).await {
-                cluster.removing.borrow_mut().insert(id);
+                self.shard.partitions.begin_removal(id);
                 moved.dirs.insert((id, dir));
             }
         }
@@ -178,7 +180,7 @@ impl StrayDirs<'_> {
     }
 
     fn reassigned_away(self, image: &Image, id: PartitionId) -> bool {
-        self.shard.cluster().is_some()
+        self.shard.membership.is_member()
             && image.topic_by_id(id.topic).is_some_and(|topic| {
                 image.placement(topic, id.index).is_some() && !self.keeps_files(image, topic, id)
             })
@@ -212,7 +214,9 @@ impl StrayDirs<'_> {
     }
 
     async fn remove_reassigned_dirs(self, moved: ReassignedDirs) {
-        let Some(cluster) = self.shard.cluster().cloned() else { return };
+        if !self.shard.membership.is_member() {
+            return;
+        }
         self.wait_checkpoints_pruned().await;
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
         let aside = if moved.doomed { RenameReason::UnconfirmedStray } else { RenameReason::Stray };
@@ -229,7 +233,7 @@ impl StrayDirs<'_> {
             }
         }
         for (id, _) in &moved.dirs {
-            cluster.removing.borrow_mut().remove(id);
+            self.shard.partitions.end_removal(*id);
         }
     }
 }
@@ -290,12 +294,13 @@ mod tests {
     #[test]
     fn an_unopened_adding_replica_is_removed_with_its_topic() {
         on_a_shard(|bench| async move {
-            let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
+            let shard = &bench.shard;
+            bench.join_a_cluster();
             let (here, index) = (RaftGroupId(1), 0);
             let mut moved = reassigned_away();
             moved.push(MetadataRecord::BeginReassignment { topic: TOPIC, index, to: here, id: 0 });
             bench.change(&moved).await;
-            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            bench.run_until(|| shard.partitions.removing() == 0).await;
             bench.write(1, 1_000).await;
             shard.flusher().flush_throttled().await.unwrap();
 
@@ -313,8 +318,8 @@ mod tests {
             shard.strays().collect_abandoned_replicas(&mut moved).await;
             shard.strays().delete_reassigned_dirs(moved);
             let id = PartitionId { topic: TOPIC, index };
-            assert!(cluster.removing.borrow().contains(&id));
-            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            assert!(shard.partitions.is_removing(id));
+            bench.run_until(|| shard.partitions.removing() == 0).await;
             assert!(!fs::exists(&dir).await.unwrap());
         });
     }

@@ -99,6 +99,6 @@ pub(crate) async fn flush_extents(
     partition.state.borrow_mut().mark_flushed(end);
     shard.metrics.destaged_bytes.add(batches.iter().map(|batch| batch.len() as u64).sum());
     let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
-    shard.segment_flush.cached.push(partition, cached);
+    shard.cached.push(partition, cached);
     Ok(until)
 }

@@ -67,7 +67,7 @@ impl ExtentQueues<'_> {
 
     /// Whether the partition can take an extent now.
     pub(super) fn may_write(self, partition: &Partition, state: &PartitionState) -> bool {
-        let image = self.shard.image.borrow();
+        let image = self.shard.images.borrow();
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
         let is_eligible = *image.voters(state.group) == [image.node]
             && image.format_version() >= FormatVersion::V6

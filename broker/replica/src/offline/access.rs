@@ -28,7 +28,7 @@ pub(crate) fn check_online_replicas(
     partition: &Partition,
     origin: Origin,
 ) -> Result<(), AppendError> {
-    let image = shard.image.borrow();
+    let image = shard.images.borrow();
     if !matches!(origin, Origin::Client { all: true, .. }) || !image.offline.affects(partition.id) {
         return Ok(());
     }

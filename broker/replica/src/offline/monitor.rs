@@ -133,7 +133,7 @@ async fn run_check_loop(shard: Rc<ReplicaShard>) {
     let mut pending = Vec::new();
     loop {
         if pending.is_empty() {
-            pending = shard.partitions.borrow().keys().copied().collect();
+            pending = shard.partitions.ids();
         }
         for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
             if let Some(partition) = shard.partition(id).filter(|it| !it.is_offline())

@@ -1,0 +1,39 @@
+//! The events that the data path publishes to the features above it.
+//!
+//! Observers run on the partition's shard, in the order in which they were added, with no partition
+//! borrowed. An event returns nothing, so the data path works the same without any observer.
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+
+use crate::shard::Partition;
+
+/// A feature that follows the replicas of a shard. Every event is ignored by default.
+#[allow(unused_variables, reason = "the names document the events")]
+pub trait ReplicaObserver {
+    /// The shard hosts its groups and partitions, and has begun to flush.
+    fn hosting_started(self: Rc<Self>) {}
+
+    /// A partition was opened or reset. It is not among the shard's partitions yet.
+    fn partition_created(self: Rc<Self>, partition: &Rc<Partition>) {}
+
+    /// The config of a partition's topic has changed, or whether it has other replicas.
+    fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {}
+}
+
+/// The observers of a shard. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Observers(Rc<RefCell<Vec<Weak<dyn ReplicaObserver>>>>);
+
+impl Observers {
+    /// Adds an observer, which the caller keeps alive.
+    pub fn add(&self, observer: &Rc<impl ReplicaObserver + 'static>) {
+        let observer = Rc::downgrade(observer);
+        self.0.borrow_mut().push(observer);
+    }
+
+    /// Publishes an event.
+    pub fn notify(&self, event: impl Fn(Rc<dyn ReplicaObserver>)) {
+        self.0.borrow().iter().filter_map(Weak::upgrade).for_each(event);
+    }
+}
