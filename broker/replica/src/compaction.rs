@@ -354,7 +354,7 @@ mod tests {
             partition.state.borrow_mut().config = Arc::new(config);
             // Room for nine keys.
             let settings = NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.settings()).clone() };
-            shard.settings.replace(Rc::new(settings));
+            shard.images.replace_settings(settings);
             let (mut unfinished, mut passes) = (BTreeSet::new(), 0);
             while shard.compactor().run_round(&mut unfinished).await {
                 passes += 1;
