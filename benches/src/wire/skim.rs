@@ -1,6 +1,7 @@
 //! Finds the records in a partly received Fetch 12 response, so that they can be discarded in the
 //! kernel. Copying them out of the socket costs the load more CPU than a broker needs to send them.
 
+use encoding::varint;
 use record::layout::{BATCH_LENGTH, BATCH_OVERHEAD, LOG_OVERHEAD};
 
 /// Each step fails with its position if its bytes have not arrived.
@@ -62,15 +63,8 @@ impl<'a> Cursor<'a> {
     }
 
     fn varint(&mut self) -> Result<usize, usize> {
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let byte = self.take(1)?[0];
-            value |= usize::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                break;
-            }
-        }
-        Ok(value)
+        let value = varint::read_u32(self.received, &mut self.at);
+        value.map(|value| value as usize).map_err(|_| self.at.max(self.received.len()))
     }
 
     /// Of a compact string or array; 0 for null.

@@ -1,6 +1,7 @@
 //! Kafka's primitive field types over a byte slice, plain and compact.
 
 use bytes::{BufMut, BytesMut};
+use encoding::varint::{self, VarintFault};
 
 use crate::RecordError;
 
@@ -84,15 +85,10 @@ impl<'a> FieldReader<'a> {
     }
 
     pub fn varint(&mut self) -> Result<u32, RecordError> {
-        let mut value = 0u32;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.array::<1>()?;
-            value |= u32::from(byte & 0x7f).wrapping_shl(shift);
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.bad_length(i64::from(value)))
+        varint::take(&mut self.rest, varint::read_u32).map_err(|fault| match fault {
+            VarintFault::Eof => RecordError::Truncated { what: self.what, needed: 1, present: 0 },
+            VarintFault::TooLong => self.bad_length(u32::MAX.into()),
+        })
     }
 
     pub fn compact_string(&mut self) -> Result<&'a str, RecordError> {
@@ -196,12 +192,8 @@ pub fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
     buffer.put_slice(bytes);
 }
 
-pub fn put_varint(buffer: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        buffer.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    buffer.put_u8(value as u8);
+pub fn put_varint(buffer: &mut BytesMut, value: u32) {
+    varint::write_u64(value.into(), |byte| buffer.put_u8(byte));
 }
 
 /// Writes the length of a compact array, string or byte field.

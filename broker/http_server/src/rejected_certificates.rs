@@ -2,12 +2,12 @@
 //!
 //! Lives on: the thread of one HTTP port.
 
-use std::cell::Cell;
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use context::LogRateLimiter;
 use tokio_rustls::rustls::Error;
 use transport::HandshakeError;
 
@@ -15,7 +15,7 @@ use transport::HandshakeError;
 const LOG_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 thread_local! {
-    static LAST_LOGGED: Cell<Option<Instant>> = const { Cell::new(None) };
+    static LIMITER: LogRateLimiter = LogRateLimiter::default();
 }
 
 /// Other failures are routine on an HTTP port: probes, and browsers that do not trust the node.
@@ -29,8 +29,7 @@ pub(crate) fn log_failed_handshake(peer: SocketAddr, error: &io::Error) {
 }
 
 pub(crate) fn log(peer: SocketAddr, reason: &dyn Display) {
-    if LAST_LOGGED.get().is_none_or(|last| last.elapsed() >= LOG_INTERVAL_MIN) {
-        LAST_LOGGED.set(Some(Instant::now()));
+    if LIMITER.with(|limiter| limiter.is_due(LOG_INTERVAL_MIN)) {
         tracing::warn!(%peer, "rejected the certificate of an HTTP client: {reason}");
     }
 }

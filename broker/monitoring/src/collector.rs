@@ -7,9 +7,9 @@ use std::rc::Rc;
 use context::Sharded;
 use context::snapshot::{Collection, PartitionSample, PartitionStats, ShardSample};
 use futures_util::future::join_all;
+use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, wall_clock_ms};
 
-use crate::time_slice::TimeSlice;
 use crate::{MonitorShard, group_positions, lag, share_positions};
 
 pub(crate) async fn run_collector_loop(shard: Rc<MonitorShard>) {
@@ -24,13 +24,12 @@ pub(crate) async fn run_collector_loop(shard: Rc<MonitorShard>) {
 }
 
 async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
-    let mut slice = TimeSlice::begin();
     let traffic = shard.replicas.traffic.all();
-    slice.step().await;
+    yield_if_slice_used().await;
     let owned = shard.replicas.owned();
     let mut partitions = Vec::with_capacity(owned.len());
     for partition in owned {
-        slice.step().await;
+        yield_if_slice_used().await;
         let state = partition.state.borrow();
         let stats = PartitionStats {
             index: partition.id.index,

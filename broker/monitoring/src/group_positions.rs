@@ -7,9 +7,9 @@ use std::sync::Arc;
 use context::snapshot::{GroupStats, PartitionLag};
 use group_coordinator::{GroupReader, GroupSummary, GroupType};
 use metadata::{PartitionId, Topic};
+use runtime::task::yield_if_slice_used;
 
 use crate::MonitorShard;
-use crate::time_slice::TimeSlice;
 
 /// The groups of a shard, before their lag is known.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Groups {
 }
 
 pub(crate) async fn read(shard: &MonitorShard) -> Groups {
-    let (mut groups, mut slice) = (Groups::default(), TimeSlice::begin());
+    let mut groups = Groups::default();
     for coordinator in shard.groups.partitions() {
         let next = |after: Option<&str>| {
             shard
@@ -79,20 +79,14 @@ pub(crate) async fn read(shard: &MonitorShard) -> Groups {
         while let Some(summary) = next(last.as_deref()) {
             last = Some(summary.id.clone());
             let group = groups.add_group(summary);
-            read_offsets(shard, coordinator, &mut groups, group, &mut slice).await;
-            slice.step().await;
+            read_offsets(shard, coordinator, &mut groups, group).await;
+            yield_if_slice_used().await;
         }
     }
     groups
 }
 
-async fn read_offsets(
-    shard: &MonitorShard,
-    coordinator: i32,
-    groups: &mut Groups,
-    group: usize,
-    slice: &mut TimeSlice,
-) {
+async fn read_offsets(shard: &MonitorShard, coordinator: i32, groups: &mut Groups, group: usize) {
     let (image, id) = (shard.replicas.image(), groups.stats[group].name.clone());
     let next = |after: Option<&str>| {
         shard
@@ -102,14 +96,14 @@ async fn read_offsets(
     };
     let mut last: Option<Arc<str>> = None;
     while let Some(name) = next(last.as_deref()) {
-        slice.step().await;
+        yield_if_slice_used().await;
         let Some(topic) = image.topic(last.insert(name)) else { continue };
         let offsets = shard.groups.inspect_partition(coordinator, |it| {
             GroupReader(it).committed_offsets(&id, &topic.name, topic.id.0)
         });
         for (index, offset) in offsets.unwrap_or_default() {
             groups.add_position(group, (topic, index), offset, 0);
-            slice.step().await;
+            yield_if_slice_used().await;
         }
     }
 }

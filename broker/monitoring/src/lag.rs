@@ -11,13 +11,12 @@ use std::time::Duration;
 use context::snapshot::{GroupStats, Lag};
 use metadata::{Image, PartitionId};
 use rpc::PeerId;
-use runtime::task::{self, Class};
+use runtime::task::{self, Class, yield_if_slice_used};
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::MonitorShard;
 use crate::group_positions::{Groups, Position};
 use crate::partition_ends::{Next, PartitionEnd, PartitionEnds};
-use crate::time_slice::TimeSlice;
 
 const POSITIONS_PER_CALL_MAX: usize = 2048;
 /// How long one collection reads segments. Timestamps are cached, so the next one gets further.
@@ -25,13 +24,13 @@ const READ_TIME_MAX: Duration = Duration::from_millis(300);
 
 pub(crate) async fn measure(shard: &Rc<MonitorShard>, groups: Groups) -> Vec<GroupStats> {
     let Groups { mut stats, positions, .. } = groups;
-    let (image, mut slice) = (shard.replicas.image(), TimeSlice::begin());
+    let image = shard.replicas.image();
     let mut by_source = BTreeMap::<PeerId, Vec<Position>>::new();
     for position in positions {
         if let Some(source) = source_of(shard, &image, position.partition) {
             by_source.entry(source).or_default().push(position);
         }
-        slice.step().await;
+        yield_if_slice_used().await;
     }
     let deadline = Instant::now() + READ_TIME_MAX;
     // One task per source: a single task would run a slice for each of them without yielding.
@@ -41,7 +40,7 @@ pub(crate) async fn measure(shard: &Rc<MonitorShard>, groups: Groups) -> Vec<Gro
     for measurement in by_source.into_iter().map(start).collect::<Vec<_>>() {
         for ((group, partition), lag) in measurement.await {
             stats[group].partitions[partition].lag = Some(lag);
-            slice.step().await;
+            yield_if_slice_used().await;
         }
     }
     stats

@@ -10,7 +10,6 @@ mod partition_ends;
 mod record_time;
 mod shard;
 mod share_positions;
-mod time_slice;
 mod topic_log;
 
 pub use shard::MonitorShard;

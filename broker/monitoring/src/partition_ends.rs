@@ -9,12 +9,12 @@ use std::time::Duration;
 use cluster::{ClusterShard, PeerCall, RegisteredMethod};
 use context::Sharded;
 use metadata::PartitionId;
+use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::MonitorShard;
 use crate::record_time::Lookup;
-use crate::time_slice::TimeSlice;
 
 /// Asks about positions in partitions of one shard.
 #[derive(Serialize, Deserialize)]
@@ -52,17 +52,17 @@ impl PeerCall for PartitionEnds {
         let shard = cluster.router().service::<MonitorShard>();
         let deadline = Instant::now() + Duration::from_millis(self.read_ms_max.into());
         let mut lookup = Lookup::new(&shard, deadline);
-        let (mut ends, mut slice) = (Vec::with_capacity(self.positions.len()), TimeSlice::begin());
+        let mut ends = Vec::with_capacity(self.positions.len());
         for (id, offset) in self.positions {
             ends.push(match shard.replicas.partition(id) {
                 None => None,
                 Some(partition) => {
                     let high_watermark = partition.state.borrow().high_watermark();
-                    let next = lookup.next_record(&partition, offset, &mut slice).await;
+                    let next = lookup.next_record(&partition, offset).await;
                     Some(PartitionEnd { high_watermark, next })
                 }
             });
-            slice.step().await;
+            yield_if_slice_used().await;
         }
         ends
     }

@@ -15,11 +15,11 @@ use local_store::log::ReadRequest;
 use metadata::PartitionId;
 use record::{BatchView, Decompressor, TimestampType};
 use replica::Partition;
+use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, timeout};
 
 use crate::MonitorShard;
 use crate::partition_ends::Next;
-use crate::time_slice::TimeSlice;
 
 /// Timestamps in each of the cache's two generations.
 const CACHED_MAX: usize = 1 << 16;
@@ -74,12 +74,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The first committed record at or after `offset` that retention has not deleted.
-    pub(crate) async fn next_record(
-        &mut self,
-        partition: &Rc<Partition>,
-        offset: i64,
-        slice: &mut TimeSlice,
-    ) -> Next {
+    pub(crate) async fn next_record(&mut self, partition: &Rc<Partition>, offset: i64) -> Next {
         let (start, end) = {
             let state = partition.state.borrow();
             let start = offset.max(state.earliest_offset());
@@ -105,7 +100,7 @@ impl<'a> Lookup<'a> {
                 return Next::Record { timestamp };
             }
             offset = batch.header.next_offset();
-            slice.step().await;
+            yield_if_slice_used().await;
         }
         Next::Unknown
     }

@@ -12,12 +12,12 @@ use coordinator_runtime::ShareStateShard;
 use futures_util::future::join_all;
 use metadata::TopicId;
 use rpc::PeerId;
+use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
 use share_coordinator::Summary;
 
 use crate::MonitorShard;
 use crate::group_positions::Groups;
-use crate::time_slice::TimeSlice;
 
 const GROUPS_PER_CALL_MAX: usize = 128;
 
@@ -32,11 +32,11 @@ impl PeerCall for SharePositions {
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
         let coordinators = cluster.router().service::<ShareStateShard>();
-        let (mut positions, mut slice) = (Vec::new(), TimeSlice::begin());
+        let mut positions = Vec::new();
         for (index, group_id) in self.0 {
             let summaries = coordinators.inspect_partition(index, |it| it.describe(&group_id));
             positions.push(summaries.unwrap_or_default());
-            slice.step().await;
+            yield_if_slice_used().await;
         }
         positions
     }
@@ -48,14 +48,14 @@ type Wanted = (usize, i32);
 /// Adds the positions of the share groups among `groups`.
 pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
     let coordinators = shard.router().service::<ShareStateShard>();
-    let (mut wanted, mut slice) = (BTreeMap::<PeerId, Vec<Wanted>>::new(), TimeSlice::begin());
+    let mut wanted = BTreeMap::<PeerId, Vec<Wanted>>::new();
     for &group in &groups.share_groups {
         if let Some(placement) = coordinators.placement_of(&groups.stats[group].name)
             && let Some(leader) = shard.cluster.calls().leader_of(&placement)
         {
             wanted.entry(leader).or_default().push((group, placement.id.index));
         }
-        slice.step().await;
+        yield_if_slice_used().await;
     }
     let calls = wanted.into_iter().map(|(leader, wanted)| read_from(shard, leader, wanted, groups));
     let (found, image) = (join_all(calls).await, shard.replicas.image());
@@ -65,7 +65,7 @@ pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
                 let partition = (&**topic, partition.index);
                 groups.add_position(group, partition, start_offset, delivery_complete_count);
             }
-            slice.step().await;
+            yield_if_slice_used().await;
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The path segments and query parameters of a URL.
 
+use encoding::percent;
 use http_server::StatusCode;
 
 use crate::error::ApiError;
@@ -58,12 +59,5 @@ pub(crate) fn segments(path: &str) -> Result<Vec<String>, ApiError> {
 fn percent_decode(text: &str) -> Result<String, ApiError> {
     let invalid =
         || ApiError::http(StatusCode::BAD_REQUEST, "the URL is not percent-encoded UTF-8");
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2).ok_or_else(invalid)?;
-        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| invalid())?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).map_err(|_| invalid())
+    percent::decode(text).ok_or_else(invalid)
 }

@@ -1,6 +1,8 @@
 //! Reads the fields of a protobuf message in place. Generated decoders would allocate a tree many
 //! times the size of a hostile payload.
 
+use encoding::varint;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -61,13 +63,5 @@ fn take<'a>(message: &mut &'a [u8], length: u64) -> Result<&'a [u8], Malformed> 
 }
 
 fn varint(message: &mut &[u8]) -> Result<u64, Malformed> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *message.split_off_first().ok_or(Malformed)?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(Malformed)
+    varint::take(message, varint::read_u64).map_err(|_| Malformed)
 }

@@ -1,6 +1,7 @@
 //! The table of API routes. A row says whether it changes anything, so no handler can forget the
 //! read-only check.
 
+use encoding::percent;
 use http_server::Request;
 use serde_json::Value;
 
@@ -105,17 +106,7 @@ fn parameters<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
 }
 
 fn percent_decode(segment: &str) -> Result<String> {
-    let decode = || {
-        let mut parts = segment.split('%');
-        let mut bytes = parts.next()?.as_bytes().to_vec();
-        for part in parts {
-            let (digits, rest) = part.split_at_checked(2)?;
-            bytes.push(u8::from_str_radix(digits, 16).ok()?);
-            bytes.extend_from_slice(rest.as_bytes());
-        }
-        String::from_utf8(bytes).ok().filter(|name| name.len() <= PARAMETER_BYTES_MAX)
-    };
-    decode().ok_or_else(|| {
+    percent::decode(segment).filter(|name| name.len() <= PARAMETER_BYTES_MAX).ok_or_else(|| {
         let limit = PARAMETER_BYTES_MAX;
         ApiError::Invalid(format!("a name in the path must be UTF-8 of at most {limit} bytes"))
     })

@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use limiter::LogLimiter;
 use runtime::time::Instant;
 
 /// The minimum interval between log lines for one address.
@@ -16,7 +17,7 @@ const ADDRESSES_MAX: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct RejectionLog {
-    last: RefCell<BTreeMap<String, Instant>>,
+    last: RefCell<BTreeMap<String, LogLimiter>>,
     rejected: Cell<u64>,
     logged: Cell<u64>,
 }
@@ -33,21 +34,13 @@ impl RejectionLog {
     }
 
     fn is_due(&self, address: &str) -> bool {
-        let now = Instant::now();
         let mut last = self.last.borrow_mut();
-        if let Some(then) = last.get_mut(address) {
-            let due = now - *then >= INTERVAL;
-            if due {
-                *then = now;
-            }
-            return due;
+        if last.len() >= ADDRESSES_MAX && !last.contains_key(address) {
+            let oldest = last.iter().min_by_key(|(_, it)| it.window_start());
+            oldest.map(|(key, _)| key.clone()).and_then(|oldest| last.remove(&oldest));
         }
-        if last.len() >= ADDRESSES_MAX {
-            let oldest = last.iter().min_by_key(|(_, then)| **then).map(|(key, _)| key.clone());
-            oldest.and_then(|oldest| last.remove(&oldest));
-        }
-        last.insert(address.to_owned(), now);
-        true
+        let limiter = last.entry(address.to_owned()).or_default();
+        limiter.admit(1, INTERVAL, Instant::now().since_origin()).is_some()
     }
 
     /// The number of rejections, and how many of them were logged.

@@ -24,6 +24,11 @@ impl Instant {
         self.0
     }
 
+    /// The time since that origin.
+    pub const fn since_origin(self) -> Duration {
+        Duration::from_nanos(self.0)
+    }
+
     /// The inverse of [`Instant::as_nanos`].
     pub const fn from_nanos(ns: u64) -> Instant {
         Instant(ns)

@@ -6,23 +6,21 @@
 
 use std::time::Duration;
 
+use limiter::TokenBucket;
 use runtime::time::Instant;
 
 /// A token bucket of connections.
 #[derive(Debug)]
 pub struct AcceptRate {
     per_second: u32,
-    /// Nanoseconds of credit; one connection costs `NANOS / per_second`; at most one second.
-    credit: u64,
-    updated: Instant,
+    /// In seconds; one connection costs `1 / per_second`.
+    credit: TokenBucket,
 }
-
-const NANOS: u64 = 1_000_000_000;
 
 impl AcceptRate {
     /// Starts full. `per_second` of 0 is read as 1: a rate never closes a listener for good.
-    pub fn new(per_second: u32, now: Instant) -> AcceptRate {
-        AcceptRate { per_second: per_second.max(1), credit: NANOS, updated: now }
+    pub fn new(per_second: u32) -> AcceptRate {
+        AcceptRate { per_second: per_second.max(1), credit: TokenBucket::holding(1.0) }
     }
 
     /// Changes the rate; credit earned at the old rate is kept.
@@ -32,17 +30,14 @@ impl AcceptRate {
 
     /// Takes one connection's credit, or returns how long to wait for it.
     pub fn take(&mut self, now: Instant) -> Result<(), Duration> {
-        let passed = now.saturating_duration_since(self.updated).as_nanos();
-        self.credit = NANOS.min(self.credit.saturating_add(passed.min(NANOS as u128) as u64));
-        self.updated = now;
-        let cost = NANOS / u64::from(self.per_second);
-        match self.credit.checked_sub(cost) {
-            Some(rest) => {
-                self.credit = rest;
-                Ok(())
-            }
-            None => Err(Duration::from_nanos(cost - self.credit)),
+        self.credit.refill(1.0, 1.0, now.since_origin());
+        let cost = 1.0 / f64::from(self.per_second);
+        let pause = self.credit.time_until(cost, 1.0);
+        if !pause.is_zero() {
+            return Err(pause);
         }
+        self.credit.take(cost);
+        Ok(())
     }
 }
 
@@ -53,7 +48,7 @@ mod tests {
     #[test]
     fn a_second_of_connections_at_once_passes_and_then_they_are_spaced_evenly() {
         let start = Instant::from_nanos(7);
-        let mut rate = AcceptRate::new(500, start);
+        let mut rate = AcceptRate::new(500);
         for _ in 0..500 {
             assert_eq!(rate.take(start), Ok(()));
         }
@@ -66,7 +61,7 @@ mod tests {
     #[test]
     fn a_changed_rate_applies_from_the_next_connection() {
         let start = Instant::from_nanos(7);
-        let mut rate = AcceptRate::new(2, start);
+        let mut rate = AcceptRate::new(2);
         assert_eq!((rate.take(start), rate.take(start)), (Ok(()), Ok(())));
         assert_eq!(rate.take(start), Err(Duration::from_millis(500)));
         rate.set_per_second(10);
@@ -76,7 +71,8 @@ mod tests {
     #[test]
     fn a_long_pause_earns_one_second_of_connections_and_no_more() {
         let start = Instant::from_nanos(7);
-        let mut rate = AcceptRate::new(3, start);
+        let mut rate = AcceptRate::new(3);
+        assert_eq!(rate.take(start), Ok(()));
         let later = start + Duration::from_secs(3600);
         let admitted = (0..10).filter(|_| rate.take(later).is_ok()).count();
         assert_eq!(admitted, 3);

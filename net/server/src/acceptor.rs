@@ -49,7 +49,7 @@ where
 {
     /// Accepts connections until the future is dropped.
     pub async fn run(self: Rc<Self>, listener: TcpListener) {
-        let mut rate = AcceptRate::new(self.shard.accepts_per_second.get(), Instant::now());
+        let mut rate = AcceptRate::new(self.shard.accepts_per_second.get());
         loop {
             rate.set_per_second(self.shard.accepts_per_second.get());
             while let Err(pause) = rate.take(Instant::now()) {

@@ -41,7 +41,8 @@ const GROWTH_FLOOR: usize = 512;
 /// The most that a connection may reserve at once because it has completed a frame of that size.
 const REMEMBERED_FRAME_MAX: usize = POOLED_BYTES_MAX;
 
-/// Read memory of one shard.
+/// Read memory of one shard. `runtime::buffer_pool` cannot serve here: it shares a buffer only once
+/// it is complete, whereas requests are split off these while the socket still fills the rest.
 #[derive(Debug)]
 pub struct ReadPool {
     chunk: RefCell<BytesMut>,

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use limiter::LogLimiter;
 use runtime::{sync::Notify, time::Instant};
 
 use crate::{
@@ -24,7 +25,7 @@ use crate::{
 };
 
 /// Maximum log lines about bad input per second; the rest is only counted.
-const LOG_LINES_PER_SECOND: u32 = 10;
+const LOG_LINES_PER_SECOND: u64 = 10;
 
 /// The server's state on one shard.
 pub struct ShardState {
@@ -43,7 +44,7 @@ pub struct ShardState {
     abandoned: Cell<bool>,
     /// Notified when the first connection opens, the last one closes, or the server stops.
     pub changed: Notify,
-    log_second: Cell<Option<(Instant, u32)>>,
+    log_lines: RefCell<LogLimiter>,
 }
 
 impl ShardState {
@@ -62,7 +63,7 @@ impl ShardState {
             stopping: Cell::new(false),
             abandoned: Cell::new(false),
             changed: Notify::new(),
-            log_second: Cell::new(None),
+            log_lines: RefCell::default(),
             options,
         })
     }
@@ -151,16 +152,7 @@ impl ShardState {
 
     /// Whether one more line about bad input may be logged now.
     pub fn may_log(&self) -> bool {
-        let now = Instant::now();
-        let (second, lines) = match self.log_second.get() {
-            Some((start, lines))
-                if now.saturating_duration_since(start) < Duration::from_secs(1) =>
-            {
-                (start, lines + 1)
-            }
-            _ => (now, 1),
-        };
-        self.log_second.set(Some((second, lines)));
-        lines <= LOG_LINES_PER_SECOND
+        let (second, now) = (Duration::from_secs(1), Instant::now().since_origin());
+        self.log_lines.borrow_mut().admit(LOG_LINES_PER_SECOND, second, now).is_some()
     }
 }

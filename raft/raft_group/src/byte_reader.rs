@@ -1,5 +1,7 @@
 //! Reads little-endian numbers from untrusted bytes. Shared by the codecs of this crate.
 
+use encoding::varint::{self, VARLONG_BYTES_MAX, VarintFault};
+
 use crate::StateError;
 
 pub(crate) struct ByteReader<'a> {
@@ -31,19 +33,13 @@ impl<'a> ByteReader<'a> {
 
     /// Reads a protobuf varint of at most 10 bytes.
     pub fn varint(&mut self) -> Result<u64, StateError> {
-        let mut value = 0u64;
-        for shift in (0..70).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return Err(StateError::Number);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(StateError::Number)
+        let mut len = 0;
+        let value = varint::read_u64(self.rest, &mut len).map_err(|fault| match fault {
+            VarintFault::Eof => StateError::Short,
+            VarintFault::TooLong => StateError::Number,
+        })?;
+        let overflows = self.take(len)?.get(VARLONG_BYTES_MAX - 1).is_some_and(|last| *last > 1);
+        if overflows { Err(StateError::Number) } else { Ok(value) }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -4,6 +4,7 @@
 //! proposed, so the encoding is that message. It is encoded and decoded here (three fields,
 //! bounded), so protobuf's parser never sees bytes from the network or disk.
 
+use encoding::varint;
 use raft::eraftpb;
 
 use crate::byte_reader::ByteReader;
@@ -41,9 +42,9 @@ impl ConfChange {
                 one.extend_from_slice(&[FIELD_CHANGE_TYPE, kind as u8]);
             }
             one.push(FIELD_NODE_ID);
-            put_varint(&mut one, replica.0);
+            varint::write_u64(replica.0, |byte| one.push(byte));
             out.push(FIELD_CHANGES);
-            put_varint(&mut out, one.len() as u64);
+            varint::write_u64(one.len() as u64, |byte| out.push(byte));
             out.extend_from_slice(&one);
         }
         out
@@ -108,14 +109,6 @@ impl MemberChange {
             _ => Err(StateError::Number),
         }
     }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@
 //! [`BatchBuilder::finish`] fills in the header and the checksum. Compression replaces the record
 //! bytes at the end.
 
+use encoding::varint::{VARINT_BYTES_MAX, len_i32, len_i64, write_i32, write_i64};
+
 use crate::codec::{Codec, CodecError, Compressor};
 use crate::header::{Attributes, TimestampType};
 use crate::layout;
-use crate::varint::{len_i32, len_i64, write_i32, write_i64};
 
 /// Producer identity of a batch; the default is "none".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,7 +222,7 @@ impl BatchBuilder {
         if bytes > i32::MAX as usize - layout::LOG_OVERHEAD || self.count == i32::MAX {
             return Err(BuildError::TooLarge { bytes, records: self.count as usize + 1 });
         }
-        self.out.reserve(body + crate::varint::VARINT_BYTES_MAX);
+        self.out.reserve(body + VARINT_BYTES_MAX);
         write_i32(&mut self.out, body as i32);
         self.out.push(0);
         write_i64(&mut self.out, delta);

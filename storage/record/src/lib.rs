@@ -1,6 +1,6 @@
 //! Kafka record batches, format 2: parse, validate, patch, walk, build, compress.
 //!
-//! A pure leaf crate: no I/O, no clock, and no allocation on the produce and fetch paths for
+//! A pure crate: no I/O, no clock, and no allocation on the produce and fetch paths for
 //! batches stored as sent. Bytes from clients may be wrong in any way; every function here returns
 //! an error instead of panicking, and never lets a declared size decide how much memory is
 //! reserved. [`layout`] has the batch layout; [`append`] validates produced batches as Kafka's
@@ -15,7 +15,6 @@ pub mod header;
 pub mod layout;
 pub mod patch;
 pub mod records;
-pub mod varint;
 
 mod checksum;
 mod error;

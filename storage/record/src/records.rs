@@ -5,9 +5,10 @@
 //! key or value length of any size means null, a header key may not be null. Header keys are not
 //! checked to be UTF-8 (Kafka does not).
 
+use encoding::varint::{VarintFault, read_i32, read_i64};
+
 use crate::error::BatchError;
 use crate::header::{BatchHeader, TimestampType};
-use crate::varint::{VarintFault, read_i32, read_i64};
 
 /// The ways in which a record can be malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

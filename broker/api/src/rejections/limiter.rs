@@ -6,22 +6,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use limiter::LogLimiter;
 use protocol::ErrorCode;
 use runtime::time::Instant;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Clients that get a line for one kind in one window.
-const CLIENTS_MAX: usize = 3;
+const CLIENTS_MAX: u64 = 3;
 
 /// The lines of the current windows, by row of the API table and error code.
 #[derive(Default)]
 pub(crate) struct RejectionLimiter(BTreeMap<(usize, ErrorCode), Window>);
 
+#[derive(Default)]
 struct Window {
-    start: Instant,
+    lines: LogLimiter,
     client_ids: Vec<String>,
-    /// Rejections without a line since the last line.
-    suppressed: u64,
 }
 
 impl RejectionLimiter {
@@ -32,18 +32,13 @@ impl RejectionLimiter {
         client_id: &str,
         now: Instant,
     ) -> Option<u64> {
-        let new = || Window { start: now, client_ids: Vec::new(), suppressed: 0 };
-        let window = self.0.entry(kind).or_insert_with(new);
-        if now - window.start >= WINDOW {
-            *window = Window { suppressed: window.suppressed, ..new() };
+        let Window { lines, client_ids } = self.0.entry(kind).or_default();
+        let now = now.since_origin();
+        if lines.has_ended(WINDOW, now) {
+            client_ids.clear();
         }
-        let logged = &mut window.client_ids;
-        if logged.len() == CLIENTS_MAX || logged.iter().any(|id| id == client_id) {
-            window.suppressed += 1;
-            return None;
-        }
-        logged.push(client_id.to_owned());
-        Some(std::mem::take(&mut window.suppressed))
+        let lines_max = if client_ids.iter().any(|id| id == client_id) { 0 } else { CLIENTS_MAX };
+        lines.admit(lines_max, WINDOW, now).inspect(|_| client_ids.push(client_id.to_owned()))
     }
 }
 

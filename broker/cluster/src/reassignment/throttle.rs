@@ -7,7 +7,7 @@
 //! a rate change takes effect at once. The last round under the seal and replica catch-up are not
 //! throttled.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -32,23 +32,18 @@ const UNTIL_NEXT_ROUND: f64 = 0.1;
 
 /// A token bucket that counts the copied bytes which the rate has not paid off yet.
 #[derive(Debug, Default)]
-pub(crate) struct TokenBucket {
-    bytes: Cell<f64>,
-    since: Cell<Option<Instant>>,
-}
+pub(crate) struct TokenBucket(RefCell<limiter::TokenBucket>);
 
 impl TokenBucket {
     /// Whether more bytes may be copied now.
     fn has_tokens(&self, rate: f64, now: Instant) -> bool {
-        if let Some(since) = self.since.replace(Some(now)) {
-            let paid = now.saturating_duration_since(since).as_secs_f64() * rate;
-            self.bytes.set((self.bytes.get() - paid).max(0.0));
-        }
-        self.bytes.get() <= rate * UNTIL_NEXT_ROUND
+        let mut bucket = self.0.borrow_mut();
+        bucket.refill(rate, 0.0, now.since_origin());
+        bucket.time_until(-rate * UNTIL_NEXT_ROUND, rate).is_zero()
     }
 
     fn add(&self, bytes: usize) {
-        self.bytes.set(self.bytes.get() + bytes as f64);
+        self.0.borrow_mut().take(bytes as f64);
     }
 }
 

@@ -10,9 +10,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use config::AuditConfig;
+use limiter::LogLimiter;
 use security::audit::{self, Event, EventKind, Sink};
 
 use super::log_queue::LogQueue;
@@ -96,14 +97,7 @@ impl Sink for NodeLog {
 /// Admits a number of events in each second of the clock.
 struct RateLimit {
     per_second: u64,
-    window: Mutex<Window>,
-}
-
-#[derive(Default)]
-struct Window {
-    second: u64,
-    admitted: u64,
-    dropped: u64,
+    window: Mutex<LogLimiter>,
 }
 
 impl RateLimit {
@@ -114,15 +108,7 @@ impl RateLimit {
     /// `None` drops the event; otherwise the number of events dropped since the last admitted one.
     fn admit(&self, second: u64) -> Option<u64> {
         let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
-        if window.second != second {
-            (window.second, window.admitted) = (second, 0);
-        }
-        if window.admitted >= self.per_second {
-            window.dropped += 1;
-            return None;
-        }
-        window.admitted += 1;
-        Some(std::mem::take(&mut window.dropped))
+        window.admit(self.per_second, Duration::from_secs(1), Duration::from_secs(second))
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::drives::{Drive, DriveLease};
+use limiter::TokenBucket;
 use local_store::log::{LogError, Relocation};
 use runtime::time::{Instant, sleep};
 
@@ -121,18 +122,17 @@ async fn copy_until_switched(
     };
     loop {
         let is_short = copy.begin_pass().await? <= LAST_PASS_BYTES_MAX;
-        let (mut began, mut owed) = (Instant::now(), Duration::ZERO);
+        let mut bucket = TokenBucket::default();
+        throttle_time(shard, &mut bucket);
         while let Some(bytes) = copy.step().await? {
-            owed += throttle_time(shard, bytes);
+            bucket.take(bytes as f64);
             // In slices, so that a cancellation or a higher limit takes effect soon.
-            while let Some(left) = owed.checked_sub(began.elapsed()).filter(|it| !it.is_zero()) {
+            while let Some(left) = throttle_time(shard, &mut bucket) {
                 sleep(left.min(POLL_INTERVAL)).await;
-                owed = owed.min(throttle_time(shard, bytes));
                 if !continues(copy) {
                     return Ok(false);
                 }
             }
-            (began, owed) = (Instant::now(), Duration::ZERO);
             if !continues(copy) {
                 return Ok(false);
             }
@@ -153,12 +153,10 @@ async fn copy_until_switched(
     }
 }
 
-/// The time that copying `bytes` must take. The shards that are copying share the limit.
-fn throttle_time(shard: &Rc<ReplicaShard>, bytes: u64) -> Duration {
+/// The time until the bytes copied so far are paid for. The shards that are copying share the limit.
+fn throttle_time(shard: &Rc<ReplicaShard>, bucket: &mut TokenBucket) -> Option<Duration> {
     let limit = shard.settings().drives.move_bytes_per_second;
-    if limit >= i64::MAX as u64 {
-        return Duration::ZERO;
-    }
-    let copying = shard.node.drives.moves_in_progress().max(1);
-    Duration::from_secs_f64(bytes as f64 * copying as f64 / limit as f64)
+    let rate = limit as f64 / shard.node.drives.moves_in_progress().max(1) as f64;
+    bucket.refill(rate, 0.0, Instant::now().since_origin());
+    Some(bucket.time_until(0.0, rate)).filter(|left| !left.is_zero() && limit < i64::MAX as u64)
 }

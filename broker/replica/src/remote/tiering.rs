@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{MemoryShare, NodeContext};
+use limiter::TokenBucket;
 use metadata::PartitionId;
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
@@ -64,8 +65,8 @@ impl TieringState {
 /// Spaces transfers so that they average a rate.
 #[derive(Default)]
 pub(super) struct Throttle {
-    /// When the transfers so far are paid for, and the rate at which they were charged.
-    paid: Cell<Option<(Instant, u64)>>,
+    /// The debt of the transfers so far, and the rate at which they were charged.
+    debt: Cell<(TokenBucket, u64)>,
 }
 
 impl Throttle {
@@ -73,16 +74,15 @@ impl Throttle {
     pub async fn admit(&self, bytes: usize, bytes_per_second: impl Fn() -> u64) {
         const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
         loop {
-            let (now, rate) = (Instant::now(), bytes_per_second().max(1));
-            match self.paid.get() {
-                Some((until, charged)) if until > now && charged == rate => {
-                    sleep((until - now).min(RECHECK_INTERVAL)).await;
-                }
-                _ => {
-                    let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-                    return self.paid.set(Some((now + cost, rate)));
-                }
+            let ((bucket, charged), rate) = (self.debt.get(), bytes_per_second().max(1));
+            let mut bucket = if charged == rate { bucket } else { TokenBucket::default() };
+            bucket.refill(rate as f64, 0.0, Instant::now().since_origin());
+            let pause = bucket.time_until(0.0, rate as f64);
+            if pause.is_zero() {
+                bucket.take(bytes as f64);
+                return self.debt.set((bucket, rate));
             }
+            sleep(pause.min(RECHECK_INTERVAL)).await;
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use encoding::percent;
 use serde_json::Value;
 
 use super::graph::Graph;
@@ -122,7 +123,7 @@ impl<'a> Index<'a> {
     }
 
     fn find(&self, fragment: &str, resource: &'a Value) -> Option<Located<'a>> {
-        let pointer = percent_decode(fragment);
+        let pointer = percent::decode_lossy(fragment);
         // Confluent's registry also finds `definitions` under their newer name.
         let renamed = || resource.get("definitions")?.pointer(pointer.strip_prefix("/$defs")?);
         let value = match fragment.is_empty() || fragment.starts_with('/') {
@@ -152,16 +153,4 @@ pub(super) fn best_match<'a, T>(
 
 fn file_name(url: &str) -> &str {
     url.rsplit('/').next().unwrap_or(url)
-}
-
-fn percent_decode(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        match piece.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].into_iter().chain(piece.bytes().skip(2))),
-            None => bytes.extend([b'%'].into_iter().chain(piece.bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

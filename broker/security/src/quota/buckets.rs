@@ -14,6 +14,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use limiter::TokenBucket;
+
 use super::{Quota, QuotaKind};
 
 const STRIPES: usize = 16;
@@ -25,9 +27,7 @@ const THROTTLE_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
 #[derive(Debug)]
 struct Bucket {
-    /// Negative while in debt.
-    tokens: f64,
-    updated: Duration,
+    tokens: TokenBucket,
     full_at: Duration,
 }
 
@@ -81,18 +81,14 @@ impl QuotaBuckets {
             stripe = lock(chosen);
         }
         let capacity = (quota.limit * burst.as_secs_f64()).min(f64::MAX);
-        let full = Bucket { tokens: capacity, updated: now, full_at: now };
+        let full = Bucket { tokens: TokenBucket::holding(capacity), full_at: now };
         let bucket = stripe.buckets.entry(chosen).or_insert(full);
-        // Another shard may have read the clock later and taken the lock earlier.
-        let earned = now.saturating_sub(bucket.updated).as_secs_f64() * quota.limit;
-        bucket.updated = bucket.updated.max(now);
-        bucket.tokens = ((bucket.tokens + earned).min(capacity) - amount).min(capacity);
-        let time_for = |tokens: f64| {
-            let seconds = (tokens / quota.limit).clamp(0.0, THROTTLE_MAX.as_secs_f64());
-            Duration::try_from_secs_f64(seconds).unwrap_or_default()
-        };
-        bucket.full_at = bucket.updated + time_for(capacity - bucket.tokens);
-        time_for(-bucket.tokens)
+        bucket.tokens.refill(quota.limit, capacity, now);
+        // A refund beyond the capacity is dropped by the next refill.
+        bucket.tokens.take(amount);
+        let time_until = |tokens| bucket.tokens.time_until(tokens, quota.limit).min(THROTTLE_MAX);
+        bucket.full_at = now + time_until(capacity);
+        time_until(0.0)
     }
 }
 

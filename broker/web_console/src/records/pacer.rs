@@ -2,9 +2,10 @@
 //! at a low CPU priority.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use config::NodeConfig;
+use limiter::TokenBucket;
 
 use crate::error::{ApiError, Result};
 
@@ -14,29 +15,34 @@ const STACK_BYTES: usize = 8 << 20;
 
 pub struct Pacer {
     bytes_per_second: f64,
-    /// When the bytes read so far are paid for.
-    free_at: Mutex<Instant>,
+    bytes: Mutex<TokenBucket>,
+    created: Instant,
 }
 
 impl Pacer {
     pub fn of(config: &NodeConfig) -> Pacer {
         let rate = config.values.get("millrace.console.search.bytes.per.second");
         let bytes_per_second = rate.and_then(|it| it.trim().parse().ok()).expect("a validated key");
-        Pacer { bytes_per_second, free_at: Mutex::new(Instant::now()) }
+        Pacer { bytes_per_second, bytes: Mutex::default(), created: Instant::now() }
     }
 
     /// Waits until the next read may start, or returns false if that is after `deadline`.
     pub fn wait(&self, deadline: Instant) -> bool {
-        let free_at = *self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
-        std::thread::sleep(free_at.min(deadline).saturating_duration_since(Instant::now()));
-        free_at <= deadline
+        // A copy is refilled, so that the time of a read in progress counts when it is charged.
+        let mut bucket = *self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        bucket.refill(self.bytes_per_second, 0.0, now - self.created);
+        let pause = bucket.time_until(0.0, self.bytes_per_second);
+        let left = deadline.saturating_duration_since(now);
+        std::thread::sleep(pause.min(left));
+        pause <= left
     }
 
     /// Accounts for a read that began at `started`.
     pub fn charge(&self, bytes: usize, started: Instant) {
-        let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
-        *free_at =
-            started.max(*free_at) + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second);
+        let mut bucket = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        bucket.refill(self.bytes_per_second, 0.0, started - self.created);
+        bucket.take(bytes as f64);
     }
 }
 

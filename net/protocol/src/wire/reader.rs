@@ -1,5 +1,7 @@
 //! Reading primitive types.
 
+use encoding::varint::{self, VarintFault};
+
 use super::WireError;
 
 /// Kafka's limit for strings, in both encodings.
@@ -74,16 +76,10 @@ impl<'a> Reader<'a> {
     /// An unsigned varint; bits beyond 32 are dropped.
     #[inline]
     pub fn uvarint(&mut self) -> Result<u32, WireError> {
-        let start = self.at;
-        let mut value = 0u32;
-        for shift in (0..35).step_by(7) {
-            let b = self.take(1)?[0];
-            value |= u32::from(b & 0x7f) << shift;
-            if b < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(WireError::Varint { at: start })
+        varint::read_u32(self.bytes, &mut self.at).map_err(|fault| match fault {
+            VarintFault::Eof => WireError::Eof { at: self.bytes.len(), wanted: 1 },
+            VarintFault::TooLong => WireError::Varint { at: self.at },
+        })
     }
 
     /// Reads the length prefix of a compact type; `None` means null.

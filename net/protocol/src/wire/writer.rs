@@ -1,6 +1,7 @@
 //! Writing primitive types.
 
 use bytes::BufMut;
+use encoding::varint;
 
 use super::STRING_BYTES_MAX;
 
@@ -9,12 +10,8 @@ pub const CAPACITY_GUESS_MAX: usize = 64 << 10;
 
 /// Writes primitive types in the flexible (`compact`) or the older encoding.
 pub trait WriteWire: BufMut {
-    fn put_uvarint(&mut self, mut v: u32) {
-        while v >= 0x80 {
-            self.put_u8(v as u8 | 0x80);
-            v >>= 7;
-        }
-        self.put_u8(v as u8);
+    fn put_uvarint(&mut self, v: u32) {
+        varint::write_u64(v.into(), |byte| self.put_u8(byte));
     }
 
     fn put_nullable_string(&mut self, compact: bool, s: Option<&[u8]>) {
@@ -63,5 +60,5 @@ impl<B: BufMut> WriteWire for B {}
 
 /// Bytes that [`WriteWire::put_uvarint`] writes for `v`.
 pub fn uvarint_len(v: u32) -> usize {
-    (38 - v.leading_zeros() as usize) / 7 + usize::from(v == 0)
+    varint::len_u64(v.into())
 }

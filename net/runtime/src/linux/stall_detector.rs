@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use limiter::LogLimiter;
+
 use crate::load::{Load, STALL_MIN};
 
 const CPU_SAMPLE_INTERVAL_NS: u64 = 2_000_000;
@@ -24,12 +26,12 @@ pub(super) struct StallDetector {
     /// The thread's CPU time at the last sample, and the length of the stretches since then.
     cpu_sample_ns: u64,
     unsampled_ns: u64,
-    limiter: LogLimiter,
+    limiter: StallLog,
 }
 
 impl StallDetector {
     pub fn new(load: Arc<Load>) -> StallDetector {
-        let limiter = LogLimiter::default();
+        let limiter = StallLog::default();
         StallDetector { load, since_ns: u64::MAX, cpu_sample_ns: 0, unsampled_ns: 0, limiter }
     }
 
@@ -81,21 +83,19 @@ impl StallDetector {
 
 /// Rate-limits the log of stalls, without letting a short stall hide a much longer one.
 #[derive(Default)]
-struct LogLimiter {
-    next_ns: u64,
+struct StallLog {
+    lines: LogLimiter,
     logged_held_ns: u64,
-    suppressed: u64,
 }
 
-impl LogLimiter {
+impl StallLog {
     /// If the stall is to be logged, returns the number suppressed since the previous line.
     fn admit(&mut self, now_ns: u64, held_ns: u64) -> Option<u64> {
-        if now_ns < self.next_ns && held_ns <= 2 * self.logged_held_ns {
-            self.suppressed += 1;
-            return None;
+        if held_ns > 2 * self.logged_held_ns {
+            self.lines.end_window();
         }
-        (self.next_ns, self.logged_held_ns) = (now_ns + LOG_INTERVAL_NS, held_ns);
-        Some(std::mem::take(&mut self.suppressed))
+        let (interval, now) = (Duration::from_nanos(LOG_INTERVAL_NS), Duration::from_nanos(now_ns));
+        self.lines.admit(1, interval, now).inspect(|_| self.logged_held_ns = held_ns)
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn stalls_are_logged_once_per_interval_unless_they_double() {
-        let mut limiter = LogLimiter::default();
+        let mut limiter = StallLog::default();
         assert_eq!(limiter.admit(1, 20), Some(0));
         assert_eq!([limiter.admit(2, 20), limiter.admit(3, 40)], [None, None]);
         assert_eq!(limiter.admit(4, 41), Some(2));

@@ -12,7 +12,7 @@
 
 use std::ops::Deref;
 
-use record::varint::{write_i32, write_i64};
+use encoding::varint::{write_i32, write_i64};
 use record::{
     Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, EndTxnMarker,
     Record, TimestampType, layout,

@@ -1,5 +1,5 @@
-//! Zig-zag variable-length integers of records, tuned for the one- and two-byte forms that nearly
-//! all lengths and deltas take.
+//! Variable-length integers, unsigned and zig-zag, as in Kafka, Protobuf and Avro. Tuned for the
+//! one- and two-byte forms that nearly all lengths and deltas of records take.
 //!
 //! Limits are Kafka's (`ByteUtils.readVarint`): five bytes for 32 bits, ten for 64; bits that do
 //! not fit are dropped, a continuation beyond the limit is an error.
@@ -28,96 +28,112 @@ fn unzigzag64(v: u64) -> i64 {
     ((v >> 1) as i64) ^ -((v & 1) as i64)
 }
 
-/// Reads a 32-bit integer at `*at` and advances `*at` past it.
+#[inline(always)]
+fn zigzag(v: i64) -> u64 {
+    ((v << 1) ^ (v >> 63)) as u64
+}
+
+#[inline(always)]
+fn read<const BYTES_MAX: usize>(buf: &[u8], at: &mut usize) -> Result<u64, VarintFault> {
+    let Some(&first) = buf.get(*at) else {
+        return Err(VarintFault::Eof);
+    };
+    if first < 0x80 {
+        *at += 1;
+        return Ok(u64::from(first));
+    }
+    read_long::<BYTES_MAX>(buf, at)
+}
+
+fn read_long<const BYTES_MAX: usize>(buf: &[u8], at: &mut usize) -> Result<u64, VarintFault> {
+    let mut value = 0u64;
+    for i in 0..BYTES_MAX {
+        let Some(&b) = buf.get(*at + i) else {
+            return Err(VarintFault::Eof);
+        };
+        value |= u64::from(b & 0x7f) << (7 * i);
+        if b < 0x80 {
+            *at += i + 1;
+            return Ok(value);
+        }
+    }
+    Err(VarintFault::TooLong)
+}
+
+/// Reads an unsigned 32-bit integer at `*at` and advances `*at` past it.
+#[inline(always)]
+pub fn read_u32(buf: &[u8], at: &mut usize) -> Result<u32, VarintFault> {
+    read::<VARINT_BYTES_MAX>(buf, at).map(|v| v as u32)
+}
+
+/// Like [`read_u32`], for 64 bits.
+#[inline(always)]
+pub fn read_u64(buf: &[u8], at: &mut usize) -> Result<u64, VarintFault> {
+    read::<VARLONG_BYTES_MAX>(buf, at)
+}
+
+/// Like [`read_u32`], in zig-zag form.
 #[inline(always)]
 pub fn read_i32(buf: &[u8], at: &mut usize) -> Result<i32, VarintFault> {
-    let Some(&first) = buf.get(*at) else {
-        return Err(VarintFault::Eof);
-    };
-    if first < 0x80 {
-        *at += 1;
-        return Ok(unzigzag32(u32::from(first)));
-    }
-    read_i32_long(buf, at)
+    read_u32(buf, at).map(unzigzag32)
 }
 
-fn read_i32_long(buf: &[u8], at: &mut usize) -> Result<i32, VarintFault> {
-    let mut value = 0u32;
-    for i in 0..VARINT_BYTES_MAX {
-        let Some(&b) = buf.get(*at + i) else {
-            return Err(VarintFault::Eof);
-        };
-        value |= u32::from(b & 0x7f) << (7 * i);
-        if b < 0x80 {
-            *at += i + 1;
-            return Ok(unzigzag32(value));
-        }
-    }
-    Err(VarintFault::TooLong)
-}
-
-/// Reads a 64-bit integer at `*at` and advances `*at` past it.
+/// Like [`read_u64`], in zig-zag form.
 #[inline(always)]
 pub fn read_i64(buf: &[u8], at: &mut usize) -> Result<i64, VarintFault> {
-    let Some(&first) = buf.get(*at) else {
-        return Err(VarintFault::Eof);
-    };
-    if first < 0x80 {
-        *at += 1;
-        return Ok(unzigzag64(u64::from(first)));
-    }
-    read_i64_long(buf, at)
+    read_u64(buf, at).map(unzigzag64)
 }
 
-fn read_i64_long(buf: &[u8], at: &mut usize) -> Result<i64, VarintFault> {
-    let mut value = 0u64;
-    for i in 0..VARLONG_BYTES_MAX {
-        let Some(&b) = buf.get(*at + i) else {
-            return Err(VarintFault::Eof);
-        };
-        value |= u64::from(b & 0x7f).wrapping_shl(7 * i as u32);
-        if b < 0x80 {
-            *at += i + 1;
-            return Ok(unzigzag64(value));
-        }
-    }
-    Err(VarintFault::TooLong)
+/// Removes an integer from the front of `input`, with one of the `read_` functions.
+#[inline]
+pub fn take<T>(
+    input: &mut &[u8],
+    read: impl FnOnce(&[u8], &mut usize) -> Result<T, VarintFault>,
+) -> Result<T, VarintFault> {
+    let mut at = 0;
+    let value = read(input, &mut at)?;
+    *input = &input[at..];
+    Ok(value)
 }
 
-/// Appends `v` in its shortest form.
+/// Passes the bytes of the shortest form of `v` to `put`.
+#[inline]
+pub fn write_u64(mut v: u64, mut put: impl FnMut(u8)) {
+    while v >= 0x80 {
+        put(v as u8 | 0x80);
+        v >>= 7;
+    }
+    put(v as u8);
+}
+
+/// Appends `v` in its shortest zig-zag form.
 #[inline]
 pub fn write_i32(out: &mut Vec<u8>, v: i32) {
-    let mut z = ((v << 1) ^ (v >> 31)) as u32;
-    while z >= 0x80 {
-        out.push(z as u8 | 0x80);
-        z >>= 7;
-    }
-    out.push(z as u8);
+    write_i64(out, v.into());
 }
 
-/// Appends `v` in its shortest form.
+/// Appends `v` in its shortest zig-zag form.
 #[inline]
 pub fn write_i64(out: &mut Vec<u8>, v: i64) {
-    let mut z = ((v << 1) ^ (v >> 63)) as u64;
-    while z >= 0x80 {
-        out.push(z as u8 | 0x80);
-        z >>= 7;
-    }
-    out.push(z as u8);
+    write_u64(zigzag(v), |byte| out.push(byte));
+}
+
+/// Bytes that [`write_u64`] writes for `v`.
+#[inline]
+pub fn len_u64(v: u64) -> usize {
+    (70 - v.leading_zeros() as usize) / 7 + usize::from(v == 0)
 }
 
 /// Bytes that [`write_i32`] appends for `v`.
 #[inline]
 pub fn len_i32(v: i32) -> usize {
-    let z = ((v << 1) ^ (v >> 31)) as u32;
-    (38 - z.leading_zeros() as usize) / 7 + usize::from(z == 0)
+    len_i64(v.into())
 }
 
 /// Bytes that [`write_i64`] appends for `v`.
 #[inline]
 pub fn len_i64(v: i64) -> usize {
-    let z = ((v << 1) ^ (v >> 63)) as u64;
-    (70 - z.leading_zeros() as usize) / 7 + usize::from(z == 0)
+    len_u64(zigzag(v))
 }
 
 #[cfg(test)]
@@ -155,6 +171,13 @@ mod tests {
         }
         assert_eq!(len_i32(i32::MIN), 5);
         assert_eq!(len_i64(i64::MIN), 10);
+    }
+
+    #[test]
+    fn bits_beyond_the_width_are_dropped() {
+        let mut input = &[0xff, 0xff, 0xff, 0xff, 0x7f, 9][..];
+        assert_eq!((take(&mut input, read_u32), input), (Ok(u32::MAX), &[9][..]));
+        assert_eq!(read_u64(&[&[0x80; 9][..], &[0x7f]].concat(), &mut 0), Ok(1 << 63));
     }
 
     #[test]

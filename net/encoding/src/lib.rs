@@ -1,0 +1,5 @@
+//! Small encodings that several formats share. No I/O and no dependencies.
+#![forbid(unsafe_code)]
+
+pub mod percent;
+pub mod varint;
