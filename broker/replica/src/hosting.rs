@@ -8,11 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::{
-    Image, ImageDelta, METADATA_GROUP, MetadataRecord, NodeId, RaftGroupId, decode_records,
-};
+use metadata::{Image, ImageDelta, METADATA_GROUP, MetadataRecord, RaftGroupId, decode_records};
 use raft_group::{
-    EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, ReplicaId, Transport,
+    EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, Transport,
 };
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
@@ -26,10 +24,7 @@ use crate::shard::ReplicaShard;
 const CAMPAIGN_ATTEMPTS_MAX: u32 = 20;
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The replica that a node holds in any group.
-pub fn replica_of(node: NodeId) -> ReplicaId {
-    ReplicaId::of_node(u32::try_from(node.0).unwrap_or_default())
-}
+pub use metadata::replica_of;
 
 /// The minimum time that a shutdown waits for accepted batches to become durable.
 const FLUSH_TIME_MIN: Duration = Duration::from_secs(5);
