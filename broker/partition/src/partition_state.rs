@@ -1,0 +1,505 @@
+//! The offsets and caches of one partition, updated as batches are proposed, committed, flushed to
+//! segments and deleted.
+//!
+//! Source: Kafka's `UnifiedLog` for the meaning of the offsets. Pure state; the shard performs the
+//! effects.
+//!
+//! Invariants:
+//! - `log_start_offset <= high_watermark <= log_end_offset` and `flushed_end <= high_watermark`,
+//!   asserted in release builds after each event that moves an offset.
+//! - `log_start_offset <= last_stable_offset`, by its definition. Its upper bound, the high
+//!   watermark, is not asserted: open transactions are also restored from checkpoints and from other
+//!   replicas, and bad bytes from there must not cause a panic.
+//! - The tail cache ends at the high watermark.
+//! - The leader epoch never decreases.
+
+mod queries;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use config::TopicConfig;
+use local_store::log::{AbortedTransaction, LeaderEpochs};
+use metadata::{PartitionId, RaftGroupId};
+use record::{BatchHeader, EndTxnMarker};
+use remote_log::RemoteLog;
+use runtime::Mutant;
+
+use crate::admission::{self, BatchSource};
+use crate::lifecycle::Lifecycle;
+use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
+use crate::producer_state::{MissingBatch, ProducerStates};
+use crate::purge::Purge;
+use crate::tail_cache::{TailBatch, TailCache};
+use crate::transactions::Transactions;
+
+/// The waiting requests that an event concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "requests wait until they time out unless they are woken"]
+pub enum Wake {
+    /// None of them.
+    Nobody,
+    /// Fetches, because state that they report has changed.
+    Fetches,
+    /// Fetches, and the appends that end below this high watermark.
+    Committed(i64),
+    /// Fetches, and the deletions up to this log start offset.
+    LogStart(i64),
+    /// All, which then find that the partition or its leadership is gone.
+    All,
+}
+
+/// The result of proposing a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendOutcome {
+    /// The batch was assigned these offsets.
+    Appended {
+        /// Offset of the first record.
+        base_offset: i64,
+        /// Offset of the last record.
+        last_offset: i64,
+    },
+    /// The batch is already in the log.
+    Duplicate(BatchSequence),
+}
+
+/// The state of a partition as stored in its segments.
+#[derive(Debug, Default)]
+pub struct StoredLog {
+    /// Leader epoch of the newest batch.
+    pub leader_epoch: i32,
+    /// First offset that may be read.
+    pub log_start_offset: i64,
+    /// Offset of the next batch.
+    pub end: i64,
+    /// The start offset of each leader epoch.
+    pub epochs: LeaderEpochs,
+    /// Idempotent producers at `end`.
+    pub producers: ProducerStates,
+    /// The uploaded segments.
+    pub remote: Option<Box<RemoteLog>>,
+    /// How often the replica has moved between shards of this node.
+    pub shard_moves: u64,
+}
+
+/// Where a read of a partition finds its bytes.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ReadStart {
+    /// Served from the tail cache; the number of bytes pushed.
+    Cache(usize),
+    /// The offset lies in segments.
+    Segments,
+    /// Nothing is committed at or after the offset.
+    AtEnd,
+    /// Outside `[log_start_offset, log_end_offset]`.
+    OutOfRange,
+}
+
+/// The in-memory state of one replica of a partition.
+#[derive(Debug)]
+pub struct PartitionState {
+    id: PartitionId,
+    group: RaftGroupId,
+    config: Arc<TopicConfig>,
+    lifecycle: Lifecycle,
+    leader_epoch: i32,
+    producers: ProducerStates,
+    transactions: Transactions,
+    tail: TailCache,
+    epochs: LeaderEpochs,
+    shard_moves: u64,
+    purge: Purge,
+    remote: Option<Box<RemoteLog>>,
+    /// The leader epoch in the metadata image, even if another node leads.
+    known_epoch: i32,
+    /// How often leadership was lost, and the high watermark at the last loss.
+    lost: (u64, i64),
+    log_start_offset: i64,
+    /// Highest log start offset applied from the Raft log since the partition was opened.
+    replicated_log_start: i64,
+    high_watermark: i64,
+    log_end_offset: i64,
+    flushed_end: i64,
+}
+
+impl PartitionState {
+    /// Creates the state of a partition of `group` from its stored log.
+    pub fn new(
+        id: PartitionId,
+        group: RaftGroupId,
+        config: Arc<TopicConfig>,
+        stored: StoredLog,
+    ) -> PartitionState {
+        let StoredLog {
+            leader_epoch,
+            log_start_offset,
+            end,
+            epochs,
+            producers,
+            remote,
+            shard_moves,
+        } = stored;
+        assert!(
+            log_start_offset <= end,
+            "log start offset {log_start_offset} exceeds log end offset {end}"
+        );
+        PartitionState {
+            id,
+            group,
+            config,
+            leader_epoch,
+            transactions: Transactions::new(&producers, end),
+            producers,
+            tail: TailCache::default(),
+            epochs,
+            lifecycle: Lifecycle::Follower,
+            shard_moves,
+            purge: Purge::default(),
+            remote,
+            known_epoch: 0,
+            lost: (0, 0),
+            log_start_offset,
+            replicated_log_start: 0,
+            high_watermark: end,
+            log_end_offset: end,
+            flushed_end: end,
+        }
+    }
+
+    /// The state of an empty log at `start` that replaces this one. It does not lead.
+    pub fn reset_to(&self, start: i64) -> PartitionState {
+        let stored = StoredLog {
+            leader_epoch: self.leader_epoch,
+            log_start_offset: start,
+            end: start,
+            epochs: self.remote_end().map(|_| self.epochs.clone()).unwrap_or_default(),
+            producers: ProducerStates::default(),
+            remote: self.remote.clone(),
+            shard_moves: self.shard_moves,
+        };
+        PartitionState {
+            // Images update a partition only when they change it.
+            lifecycle: self.lifecycle.follow(),
+            known_epoch: self.known_epoch().max(0),
+            ..PartitionState::new(self.id, self.group, self.config.clone(), stored)
+        }
+    }
+
+    /// Checks a batch against the state of its producer and, if the batch is new, assigns it the
+    /// next offsets.
+    ///
+    /// # Errors
+    /// [`SequenceError`]. The state is unchanged in that case.
+    pub fn propose(
+        &mut self,
+        batch: &BatchHeader,
+        source: BatchSource,
+        now_ms: i64,
+    ) -> Result<AppendOutcome, SequenceError> {
+        if batch.has_producer_id()
+            && let SequenceCheck::Duplicate(original) =
+                admission::check(&self.producers, batch, source, self.leader_epoch)?
+        {
+            return Ok(AppendOutcome::Duplicate(original));
+        }
+        let batch = BatchHeader { base_offset: self.log_end_offset, ..*batch };
+        self.remember(&batch, source, now_ms);
+        self.log_end_offset = batch.next_offset();
+        self.assert_offsets_in_order();
+        Ok(AppendOutcome::Appended {
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset(),
+        })
+    }
+
+    /// Applies a committed batch, in log order, and makes it readable. Returns false if the batch
+    /// is already in the segments (a replay after a restart).
+    pub fn commit(&mut self, batch: &BatchHeader, bytes: Bytes, now_ms: i64) -> bool {
+        let is_new = self.advance(batch, &bytes, now_ms);
+        if is_new {
+            let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
+            self.tail.push(TailBatch { base_offset, last_offset, bytes });
+            if batch.records_count == 0 {
+                self.tail.mark_empty_until(last_offset + 1);
+            }
+        }
+        is_new
+    }
+
+    /// Applies committed batches up to `end` that are already in the segments, and makes them
+    /// readable. The tail cache is cleared, so that it restarts after them, unless it holds
+    /// unflushed batches. Returns the bytes freed.
+    pub fn commit_stored<'a>(
+        &mut self,
+        batches: impl IntoIterator<Item = (&'a BatchHeader, &'a [u8])>,
+        aborted: &[AbortedTransaction],
+        end: i64,
+        now_ms: i64,
+    ) -> usize {
+        let start = self.high_watermark;
+        for (batch, bytes) in batches {
+            self.advance(batch, bytes, now_ms);
+        }
+        if self.high_watermark > start {
+            self.transactions.copied(start..self.high_watermark, aborted);
+        }
+        self.mark_flushed(end);
+        match self.tail.is_dirty() {
+            true => 0,
+            false => self.tail.clear(),
+        }
+    }
+
+    fn advance(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) -> bool {
+        let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
+        if last_offset < self.high_watermark {
+            return false;
+        }
+        // An empty batch covers offsets that compaction removed. Some of those may have arrived as
+        // Raft entries in the meantime.
+        let base_offset = match batch.records_count {
+            0 => base_offset.max(self.high_watermark),
+            _ => base_offset,
+        };
+        assert_eq!(
+            base_offset, self.high_watermark,
+            "{:?}: committed batch at {base_offset} does not follow the high watermark",
+            self.id
+        );
+        if last_offset >= self.log_end_offset {
+            self.extend(batch, bytes, now_ms);
+        }
+        self.transactions.apply(batch, bytes);
+        self.epochs.assign(batch.partition_leader_epoch, base_offset);
+        self.high_watermark = last_offset + 1;
+        self.assert_offsets_in_order();
+        true
+    }
+
+    /// Moves the log end offset past a batch that has its offsets, without checking its producer.
+    pub fn extend(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) {
+        let source = match batch.is_control().then(|| EndTxnMarker::of(bytes)).flatten() {
+            // Guards exist only on a leader, so `bumps_epoch` has no effect here.
+            Some(EndTxnMarker { coordinator_epoch, .. }) => {
+                BatchSource::Marker { coordinator_epoch, bumps_epoch: true }
+            }
+            None => BatchSource::Client,
+        };
+        self.remember(batch, source, now_ms);
+        self.log_end_offset = batch.next_offset();
+        self.assert_offsets_in_order();
+    }
+
+    /// The effect of the batches that were committed. Taken once per commit window, not per batch.
+    pub fn announce(&self) -> Wake {
+        Wake::Committed(self.high_watermark)
+    }
+
+    /// Applies a log start offset from the Raft log.
+    pub fn commit_log_start(&mut self, to: i64) -> Wake {
+        if let Some(remote) = &mut self.remote {
+            remote.advance_start(to);
+            self.epochs.truncate_from_start(self.earliest_offset());
+        }
+        self.advance_log_start(to);
+        self.replicated_log_start = self.replicated_log_start.max(to);
+        Wake::LogStart(to)
+    }
+
+    /// Records that the leader has proposed `to` as the log start offset.
+    pub fn log_start_proposed(&mut self, to: i64) {
+        if let Lifecycle::Leader { proposed_log_start }
+        | Lifecycle::SealedLeader { proposed_log_start } = &mut self.lifecycle
+        {
+            *proposed_log_start = to.max(*proposed_log_start);
+        }
+    }
+
+    /// Advances the log start offset, which deletes the offsets below it. Returns whether it moved.
+    pub fn advance_log_start(&mut self, to: i64) -> bool {
+        let beyond = i64::from(Mutant::LogStartTooFar.is_on());
+        let to = (to + beyond).min(self.high_watermark);
+        let moved = to > self.log_start_offset;
+        if moved {
+            self.log_start_offset = to;
+            self.epochs.truncate_from_start(self.earliest_offset());
+        }
+        self.assert_offsets_in_order();
+        moved
+    }
+
+    /// Gives up leadership. Uncommitted batches may be replaced, so they are forgotten; any that
+    /// survive arrive through [`PartitionState::commit`], as on any follower. Returns each
+    /// producer's first uncommitted batch.
+    pub fn become_follower(&mut self) -> (Wake, Vec<MissingBatch>) {
+        self.lifecycle = self.lifecycle.follow();
+        self.lost = (self.lost.0 + 1, self.high_watermark);
+        if !Mutant::LostLeadKeepsItsTail.is_on() {
+            self.log_end_offset = self.high_watermark;
+        }
+        self.epochs.truncate_from_end(self.high_watermark);
+        self.assert_offsets_in_order();
+        (Wake::All, self.producers.forget_from(self.high_watermark))
+    }
+
+    /// Adopts another replica's producer state at `end`, if this log also ends there. A leader
+    /// keeps its own state, which also covers batches in flight.
+    pub fn adopt_producers(&mut self, end: i64, producers: ProducerStates) {
+        if !self.leads() && self.high_watermark == end && self.log_end_offset == end {
+            self.transactions.adopt(&producers);
+            self.producers = producers;
+        }
+    }
+
+    /// Moves a follower forward to `end` without the batches in between. Returns the bytes that
+    /// the tail cache held, or `None` if this replica leads or has reached `end` already.
+    pub fn skip_to(&mut self, end: i64) -> Option<usize> {
+        if self.leads() || self.log_end_offset >= end {
+            return None;
+        }
+        self.transactions.copied(self.high_watermark..end, &[]);
+        (self.high_watermark, self.log_end_offset, self.flushed_end) = (end, end, end);
+        self.assert_offsets_in_order();
+        Some(self.tail.clear())
+    }
+
+    /// Adds the leader epochs of batches that were skipped ([`PartitionState::skip_to`]).
+    pub fn merge_epochs(&mut self, stored: &LeaderEpochs) {
+        let mut starts = [self.epochs.entries(), stored.entries()].concat();
+        starts.sort_by_key(|start| (start.epoch, start.start_offset));
+        self.epochs = LeaderEpochs::default();
+        for start in starts {
+            self.epochs.assign(start.epoch, start.start_offset);
+        }
+        self.epochs.truncate_from_start(self.earliest_offset());
+    }
+
+    /// Makes a newly opened replica an adding one. `reassignment` is the id that checkpoints record.
+    pub fn begin_adding(&mut self, reassignment: Option<u64>) {
+        self.lifecycle = Lifecycle::Adding { reassignment };
+    }
+
+    /// Follows the metadata, which seals a partition before it changes its Raft group, and unseals
+    /// it if the reassignment is cancelled. Only for a node that is a replica.
+    pub fn set_sealed(&mut self, is_sealed: bool) {
+        self.lifecycle = if is_sealed { self.lifecycle.seal() } else { self.lifecycle.unseal() };
+    }
+
+    /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
+    pub fn change_group(&mut self, group: RaftGroupId) -> Wake {
+        let wake = if self.leads() { self.become_follower().0 } else { Wake::Nobody };
+        (self.group, self.lifecycle) = (group, Lifecycle::Follower);
+        wake
+    }
+
+    /// Adopts the topic's changed configs.
+    pub fn reconfigure(&mut self, config: Arc<TopicConfig>) {
+        self.config = config;
+    }
+
+    /// Records that another shard of this node has taken the replica over.
+    pub fn count_shard_move(&mut self) {
+        self.shard_moves += 1;
+    }
+
+    /// Records the leader epoch from the metadata image, whichever node leads. Wakes waiting
+    /// fetches, which may have to go to another node.
+    pub fn observe_epoch(&mut self, leader_epoch: i32) -> Wake {
+        if leader_epoch <= self.known_epoch {
+            return Wake::Nobody;
+        }
+        self.known_epoch = leader_epoch;
+        Wake::Fetches
+    }
+
+    /// Starts leading in `leader_epoch`, which begins at the log end offset.
+    pub fn lead(&mut self, leader_epoch: i32) {
+        if leader_epoch > self.leader_epoch || self.epochs.latest().is_none() {
+            if Mutant::NewLeaderForgetsProducers.is_on() {
+                self.producers = ProducerStates::default();
+            }
+            self.leader_epoch = self.leader_epoch.max(leader_epoch);
+            self.epochs.assign(self.leader_epoch, self.log_end_offset);
+        }
+        self.lifecycle = self.lifecycle.lead();
+    }
+
+    /// Records that the segments hold everything below `end`. After an interrupted catch-up, `end`
+    /// may exceed the high watermark.
+    pub fn mark_flushed(&mut self, end: i64) {
+        let end = end.min(self.high_watermark);
+        self.flushed_end = self.flushed_end.max(end);
+        self.tail.mark_flushed(end);
+        self.producers.release_undo(end);
+        self.assert_offsets_in_order();
+    }
+
+    /// Forgets the aborts before `durable_end`, except those in the tail cache.
+    pub fn release_aborted(&mut self, durable_end: i64) {
+        let cached_from = self.tail.start().unwrap_or(self.high_watermark);
+        self.transactions.release(durable_end.min(cached_from));
+    }
+
+    /// Drops the oldest flushed batches until `bytes` are freed. Returns the bytes freed.
+    pub fn evict_cache(&mut self, bytes: usize) -> usize {
+        self.tail.evict(bytes)
+    }
+
+    /// Drops the cached batches that lie wholly below `offset`. Returns the bytes freed.
+    pub fn trim_cache(&mut self, offset: i64) -> usize {
+        self.tail.trim(offset)
+    }
+
+    /// Drops all cached batches, flushed or not. Returns the bytes freed.
+    pub fn clear_cache(&mut self) -> usize {
+        self.tail.clear()
+    }
+
+    /// The producers, whose public methods can only evict state.
+    pub fn producers_mut(&mut self) -> &mut ProducerStates {
+        &mut self.producers
+    }
+
+    /// The purge state, which has events of its own and moves no offset of the log.
+    pub fn purge_mut(&mut self) -> &mut Purge {
+        &mut self.purge
+    }
+
+    /// The remote log, which has events of its own. Creates an empty one if there is none.
+    pub fn remote_mut(&mut self) -> &mut RemoteLog {
+        self.remote.get_or_insert_default()
+    }
+
+    fn assert_offsets_in_order(&self) {
+        let PartitionState {
+            id,
+            log_start_offset,
+            flushed_end,
+            high_watermark,
+            log_end_offset,
+            ..
+        } = self;
+        assert!(
+            log_start_offset <= high_watermark
+                && flushed_end <= high_watermark
+                && high_watermark <= log_end_offset,
+            "{id:?}: offsets are out of order: log start offset {log_start_offset}, flushed end \
+             {flushed_end}, high watermark {high_watermark}, log end offset {log_end_offset}"
+        );
+    }
+
+    /// Records a batch, which has its offsets, in the state of its producer.
+    fn remember(&mut self, batch: &BatchHeader, source: BatchSource, now_ms: i64) {
+        match source {
+            BatchSource::Marker { coordinator_epoch, bumps_epoch } => {
+                self.producers.end_transaction(batch, coordinator_epoch, !bumps_epoch, now_ms);
+            }
+            _ if batch.has_producer_id() && !batch.is_control() => {
+                self.producers.append(batch, self.high_watermark, now_ms);
+            }
+            _ => {}
+        }
+    }
+}
