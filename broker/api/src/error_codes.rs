@@ -97,11 +97,11 @@ impl KafkaCode for AppendError {
             AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             // Kafka has no code for this. Every client retries this one and knows that nothing was
             // stored.
-            AppendError::TooManyProducers | AppendError::SchemasUnavailable => {
+            AppendError::TooManyProducers | AppendError::CheckUnavailable(_) => {
                 ErrorCode::NotEnoughReplicas
             }
             AppendError::ReadOnly => ErrorCode::PolicyViolation,
-            AppendError::Schema(_) => ErrorCode::InvalidRecord,
+            AppendError::InvalidRecord { .. } => ErrorCode::InvalidRecord,
             AppendError::ConditionFailed { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(rejection) => rejection.kind().code(),
@@ -113,7 +113,7 @@ impl KafkaCode for AppendError {
     }
 }
 
-impl KafkaCode for replica::CopyAppendError {
+impl KafkaCode for replica::MirroredAppendError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Append(error) => error.code(),

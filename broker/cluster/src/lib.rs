@@ -31,7 +31,6 @@
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
-//! - `schema_lookup.rs`: whether the schema ids in a produced batch are registered;
 //! - `link.rs`: the Raft transport between shards, and the peer listener;
 //! - `messages.rs`, `methods.rs`: the peer protocol's messages, and the numbers of its calls;
 //! - `peer_calls.rs`: the calls of the layers above.
@@ -80,7 +79,6 @@ mod repair;
 mod replica_events;
 mod replica_reads;
 mod resume_points;
-mod schema_lookup;
 mod services;
 mod shard;
 mod startup;

@@ -14,7 +14,7 @@ use metadata::{
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
     AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    PeerCompaction, ReadError, SchemaQuery, node_of,
+    PeerCompaction, ReadError, node_of,
 };
 use runtime::task::Class;
 
@@ -23,7 +23,6 @@ use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
 use crate::resume_points;
-use crate::schema_lookup;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 
@@ -36,13 +35,6 @@ impl ImageSubscriber for ClusterShard {
 }
 
 impl ClusterEvents for ClusterShard {
-    fn find_schema_ids(
-        self: Rc<Self>,
-        queries: Vec<SchemaQuery>,
-    ) -> LocalBoxFuture<'static, Option<Vec<bool>>> {
-        async move { schema_lookup::find_schema_ids(&self, queries).await }.boxed_local()
-    }
-
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
         match entry.kind {

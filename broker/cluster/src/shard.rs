@@ -15,7 +15,6 @@ use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peer_calls::PeerMethods;
 use crate::producer_ids::ProducerIdBlock;
-use crate::schema_lookup::{FindSchemaGuids, FindSchemaIds, SchemaIndex};
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -35,7 +34,6 @@ pub struct ClusterShard {
     pub(crate) producer_id_block: ProducerIdBlock,
     pub(crate) peer_methods: PeerMethods,
     pub(crate) balancing: BalancingState,
-    pub(crate) schema_index: SchemaIndex,
     pub(crate) offline_reports: OfflineReports,
     /// Rate-limits the log line about invalid Raft messages.
     pub(crate) rejected_message_log: LogRateLimiter,
@@ -58,7 +56,6 @@ impl ClusterShard {
             producer_id_block: ProducerIdBlock::default(),
             peer_methods: PeerMethods::default(),
             balancing: BalancingState::default(),
-            schema_index: SchemaIndex::default(),
             offline_reports: OfflineReports::default(),
             rejected_message_log: LogRateLimiter::default(),
             metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),
@@ -66,9 +63,7 @@ impl ClusterShard {
         });
         shard.calls().register::<MeasureLoad>();
         shard.calls().register::<DescribeBalancer>();
-        shard.calls().register::<FindSchemaIds>();
         shard.calls().register::<crate::health::NodeHealth>();
-        shard.calls().register::<FindSchemaGuids>();
         shard.calls().register::<crate::remote_copy::RemoteSegments>();
         shard.calls().register::<crate::remote_copy::BegunEnd>();
         shard

@@ -119,8 +119,8 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::NotEnoughReplicas
         | AppendError::NotEnoughReplicasAfterAppend
         | AppendError::TooEarly
-        | AppendError::Schema(_)
-        | AppendError::SchemasUnavailable
+        | AppendError::InvalidRecord { .. }
+        | AppendError::CheckUnavailable(_)
         | AppendError::ConditionFailed { .. }
         | AppendError::ReadOnly
         | AppendError::TooManyProducers

@@ -15,12 +15,14 @@ mod producer_state;
 mod purge;
 mod tail_cache;
 mod transactions;
+mod wake;
 
 pub use admission::{BatchSource, TxnGuard};
-pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog, Wake};
+pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
 pub use producer::{ActiveProducer, BatchSequence, SequenceError};
 pub use producer_budget::ProducerBudget;
 pub use producer_state::{MissingBatch, ProducerCounts, ProducerStates};
 pub use purge::{PeerCompaction, Preceding, Purge, SourceOffsets, StoredPurge};
 pub use tail_cache::{TailBatch, TailCache, cached_bytes};
 pub use transactions::Transactions;
+pub use wake::Wake;

@@ -31,16 +31,15 @@ use runtime::task::yield_if_needed;
 use runtime::time::Instant;
 
 use crate::acknowledgement::Proposal;
+use crate::append_check::{PendingCheck, is_checked, run_check, without_condition};
 use crate::append_error::{AppendError, Rejected, will_be_retried};
 use crate::append_queue::WaitingParts;
 use crate::append_rules::{is_rejected_by_the_log, validate};
-use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
 use crate::large_batch::{Validation, validate_large};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
-use crate::schema_ids::{Unconfirmed, check_schema_ids, confirm_schema_ids};
 use crate::shard::{Partition, ReplicaShard};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
@@ -99,7 +98,7 @@ pub type AppendResponse = (u32, Result<Appended, Rejected>);
 enum Attempt {
     Done(Appended),
     NoRoom,
-    NeedsSchemas(Unconfirmed),
+    AwaitsCheck(PendingCheck),
     IsLarge(Arc<TopicConfig>),
 }
 
@@ -216,7 +215,7 @@ impl Appender<'_> {
         }
         match self.try_append(partition, part, request, Validation::Bounded) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
-            Ok(Attempt::NoRoom | Attempt::NeedsSchemas(_) | Attempt::IsLarge(_)) => None,
+            Ok(Attempt::NoRoom | Attempt::AwaitsCheck(_) | Attempt::IsLarge(_)) => None,
             Err(e) => Some(Err(self.rejected(part, e))),
         }
     }
@@ -253,10 +252,8 @@ impl Appender<'_> {
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
                 Ok(Attempt::NoRoom) => self.shard.raft.window_closed().await,
-                Ok(Attempt::NeedsSchemas(ids)) => {
-                    // Boxed to keep the future of every produce small.
-                    let confirmed = Box::pin(confirm_schema_ids(self.shard, ids)).await;
-                    confirmed.map_err(|e| self.rejected(part, e))?;
+                Ok(Attempt::AwaitsCheck(check)) => {
+                    check.await.map_err(|e| self.rejected(part, e))?;
                 }
                 Ok(Attempt::IsLarge(config)) => {
                     // An outdated result holds memory that the new one needs.
@@ -367,18 +364,19 @@ impl Appender<'_> {
         let (records, now_ms) = (&part.records, request.now_ms);
         let validated = match validate(self.shard, records, &config, origin, now_ms, validation) {
             Err(BatchRejection::BaseOffset { base_offset }) => {
-                let part = check_condition(self.shard, &partition, part, base_offset)?;
+                let check = self.shard.append_check.get();
+                let part = without_condition(check, &partition, part, base_offset)?;
                 return self.try_append(Some(partition), &part, request, Validation::Unbounded);
             }
             validated => validated?,
         };
         let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
-        if (config.key_schema.is_some() || config.value_schema.is_some())
-            && origin != Origin::Coordinator
-            && let Some(ids) =
-                check_schema_ids(self.shard, partition.id.topic, &config, records, validation)?
+        if is_checked(&config, origin)
+            && let Some(check) = self.shard.append_check.get()
+            && let Some(pending) =
+                run_check(check, &partition, &config, records, validation, &self.shard.scratch)?
         {
-            return Ok(Attempt::NeedsSchemas(ids));
+            return Ok(Attempt::AwaitsCheck(pending));
         }
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {

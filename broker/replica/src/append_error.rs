@@ -4,8 +4,6 @@ use metadata::Offset;
 use partition::SequenceError;
 use record::BatchRejection;
 
-use crate::schema_ids::InvalidSchemaId;
-
 /// The reason why an append failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
@@ -51,12 +49,17 @@ pub enum AppendError {
     /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
     #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
     TooManyProducers,
-    /// A record lacks the id of a registered schema, which the topic requires.
-    #[error(transparent)]
-    Schema(#[from] InvalidSchemaId),
-    /// The schema ids of the batch cannot be checked now; retriable.
-    #[error("unable to check the schema ids, because the topic _schemas is unavailable")]
-    SchemasUnavailable,
+    /// A record fails the topic's append check.
+    #[error("{reason}")]
+    InvalidRecord {
+        /// The position of the record in its batch.
+        index: i32,
+        /// The message for the client.
+        reason: Box<str>,
+    },
+    /// The topic's append check cannot run now, for this reason; retriable.
+    #[error("{0}")]
+    CheckUnavailable(&'static str),
     /// A conditional batch expected another log end offset.
     #[error("the log ends at offset {log_end_offset}")]
     ConditionFailed {
@@ -114,7 +117,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::NotEnoughReplicas
         | AppendError::TooManyProducers
         | AppendError::Offline
-        | AppendError::SchemasUnavailable
+        | AppendError::CheckUnavailable(_)
         | AppendError::Sequence(SequenceError::NotVerified)
         | AppendError::Unverified(VerifyError::Unavailable)
         | AppendError::DiskFull => true,
@@ -125,7 +128,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::Sequence(_)
         | AppendError::Unverified(_)
         | AppendError::TooLarge { .. }
-        | AppendError::Schema(_)
+        | AppendError::InvalidRecord { .. }
         | AppendError::ConditionFailed { .. }
         | AppendError::ReadOnly
         | AppendError::TimedOut

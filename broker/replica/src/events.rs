@@ -17,7 +17,6 @@ use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
-use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.
@@ -46,11 +45,6 @@ pub trait ClusterEvents: OtherReplicas {
     fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool;
     /// Whether full disks of other voters leave no majority to store a produced batch.
     fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool;
-    /// Whether each schema id is registered; `None` if `_schemas` is unavailable.
-    fn find_schema_ids(
-        self: Rc<Self>,
-        queries: Vec<SchemaQuery>,
-    ) -> LocalBoxFuture<'static, Option<Vec<bool>>>;
 }
 
 /// Requests to the replicas of a partition on other nodes.

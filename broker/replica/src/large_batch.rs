@@ -18,9 +18,9 @@ use runtime::sync::{Permit, Semaphore};
 use runtime::task::{compress, compute};
 
 use crate::append::Origin;
+use crate::append_check::{BatchScan, is_checked};
 use crate::append_error::AppendError;
 use crate::append_rules::{levels, rules, target_codec};
-use crate::schema_ids::{SchemaUse, schema_uses};
 use crate::shard::ReplicaShard;
 
 const KIB: usize = 1 << 10;
@@ -61,7 +61,8 @@ impl<'a> Validation<'a> {
 pub(crate) struct ValidBatch {
     config: Arc<TopicConfig>,
     pub validated: Validated,
-    pub schema_uses: Vec<SchemaUse>,
+    /// What the append check found, if the batch must pass one.
+    pub scan: Option<BatchScan>,
     _memory: Option<(Permit, MemoryReservation)>,
 }
 
@@ -137,26 +138,25 @@ pub(crate) async fn validate_large(
     }
     shard.metrics.produce_offloaded_batches.add(1);
     let (topic, bytes_max) = (config.clone(), limits.decompressed_bytes_max);
+    let check = shard.append_check.get().filter(|_| is_checked(&config, origin));
+    let scanner = check.map(|check| check.scanner());
     let job = move || -> Result<_, AppendError> {
         // Not reused: a context for a high zstd level keeps tens of megabytes.
         let mut scratch = Scratch::new(bytes_max);
         scratch.set_levels(levels(&topic));
         let validated =
             validate_for_append(&records, &rules(&topic, origin, now_ms), &mut scratch)?;
-        let uses = match origin {
-            Origin::Coordinator => Vec::new(),
-            _ => schema_uses(&topic, &records, scratch.decompressor())?,
-        };
-        Ok((validated, uses))
+        let scan = scanner.map(|scan| scan(&topic, &records, scratch.decompressor()));
+        Ok((validated, scan.transpose()?))
     };
     let is_slow = matches!(target, Some(Codec::Gzip | Codec::Zstd));
-    let (validated, schema_uses) = if is_slow || cfg!(simulation) {
+    let (validated, scan) = if is_slow || cfg!(simulation) {
         compress(job).await?
     } else {
         let _job = limits.compute_jobs.acquire(1).await;
         compute(job).await?
     };
-    Ok(Box::new(ValidBatch { config, validated, schema_uses, _memory: memory }))
+    Ok(Box::new(ValidBatch { config, validated, scan, _memory: memory }))
 }
 
 #[cfg(test)]

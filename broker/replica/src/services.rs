@@ -36,8 +36,8 @@ impl ReplicaShard {
     }
 
     /// Appends batches of another cluster at their original offsets.
-    pub fn copy_appender(self: &Rc<Self>) -> crate::CopyAppender<'_> {
-        crate::CopyAppender { shard: self }
+    pub fn mirrored(self: &Rc<Self>) -> crate::MirroredAppender<'_> {
+        crate::MirroredAppender { shard: self }
     }
 
     /// Tracks the free space of the data volume.

@@ -23,6 +23,7 @@ use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
 
+use crate::append_check::AppendCheck;
 use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
@@ -45,7 +46,6 @@ use crate::rejected::{RejectedBatches, Unplaced};
 use crate::remote::TieringState;
 use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
-use crate::schema_ids::SchemaIdCache;
 use crate::segments::{self, OpenerState};
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
@@ -147,7 +147,8 @@ pub struct ReplicaShard {
     pub(crate) unplaced: RefCell<RejectedBatches<Unplaced>>,
     pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
-    pub(crate) schema_ids: SchemaIdCache,
+    /// The check before an append, for topics that ask for one.
+    pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
@@ -200,7 +201,7 @@ impl ReplicaShard {
             unplaced: RefCell::default(),
             replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
-            schema_ids: SchemaIdCache::default(),
+            append_check: Hook::default(),
             segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),

@@ -229,7 +229,7 @@ impl TransactionWriter<'_> {
             loop {
                 sleep(pause_between_passes(&shard, GAUGE_INTERVAL)).await;
                 shard.transactions().update_gauges().await;
-                crate::topic_copy::abort_copied_transactions(&shard).await;
+                crate::mirrored::abort_mirrored_transactions(&shard).await;
             }
         };
         task::spawn(Class::Background, run).detach();

@@ -138,7 +138,7 @@ impl PeerCall for Append {
             shard.replicas.appender().append(vec![part], origin, Some(CALL_TIMEOUT)).await;
         appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
             error @ (AppendError::Batch(_)
-            | AppendError::Schema(_)
+            | AppendError::InvalidRecord { .. }
             | AppendError::TooLarge { .. }) => {
                 Failure::Permanent(format!("the topic rejected the batch: {error}"))
             }

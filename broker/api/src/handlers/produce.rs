@@ -296,7 +296,7 @@ fn write_partition(
         error,
         AppendError::TooManyProducers
             | AppendError::ReadOnly
-            | AppendError::SchemasUnavailable
+            | AppendError::CheckUnavailable(_)
             | AppendError::Unverified(
                 VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }
             )
@@ -305,9 +305,9 @@ fn write_partition(
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }
-    if let AppendError::Schema(invalid) = error {
-        let message = invalid.to_string();
-        let entry = RecordErrorEntry { batch_index: invalid.index, message: Some(message.clone()) };
+    if let AppendError::InvalidRecord { index: batch_index, .. } = *error {
+        let message = error.to_string();
+        let entry = RecordErrorEntry { batch_index, message: Some(message.clone()) };
         let (record_errors, error_message) = (&[entry][..], Some(message.as_str()));
         return writer.partition(&PartitionOutcome { record_errors, error_message, ..failure });
     }

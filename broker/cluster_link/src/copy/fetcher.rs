@@ -13,7 +13,7 @@ use context::{MemoryReservation, MemoryShare};
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ApiKey, ErrorCode};
-use replica::CopyAppend;
+use replica::MirroredAppend;
 use runtime::sync::Permit;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
@@ -248,8 +248,8 @@ impl Fetcher<'_> {
                 continue;
             }
             let (partition, bytes) = (member.cursor.id, batches.len());
-            let append = CopyAppend { partition, expected_end, batches, log_start, end: 0 };
-            match self.copier.replicas.copy_appender().place(append).await {
+            let append = MirroredAppend { partition, expected_end, batches, log_start, end: 0 };
+            match self.copier.replicas.mirrored().place(append).await {
                 Ok(_) => self.copier.copied(&member.cursor, bytes),
                 Err(error) if member.is_current() => {
                     let error = format!("cannot append to the mirror: {error}");
@@ -274,7 +274,7 @@ impl Fetcher<'_> {
             if !member.is_current() {
                 continue;
             }
-            match self.copier.replicas.copy_appender().position(cursor.id) {
+            match self.copier.replicas.mirrored().position(cursor.id) {
                 Ok(log) if log.log_end == position.end => {
                     if let Some(source_end) =
                         cursor.source_end.get().filter(|_| cursor.is_verified.get())

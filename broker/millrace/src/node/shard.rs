@@ -16,6 +16,7 @@ use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
+use schema_validation::SchemaValidator;
 use server::Server;
 
 use super::connection_limits::resolve_connection_overrides;
@@ -35,6 +36,7 @@ pub struct Shard {
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
     pub catalog: Rc<CatalogWriter>,
+    pub schemas: Rc<SchemaValidator>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
 }
@@ -53,6 +55,7 @@ impl Shard {
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             router: router.clone(),
+            schemas: SchemaValidator::new(&cluster),
             replicas,
             cluster,
             monitor: MonitorShard::new(&groups),
@@ -66,6 +69,7 @@ impl Shard {
             shard.cluster.peer_security.get_or_init(|| peers);
         }
         shard.replicas.connect(&shard.cluster);
+        shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
         shard.replicas.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.

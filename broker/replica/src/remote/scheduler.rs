@@ -251,7 +251,7 @@ impl Tiering<'_> {
         tiering.is_enabled
             && !tiering.is_copy_disabled
             && !state.config().cleanup_policy.compact
-            && topic.is_some_and(|it| !it.internal && *it.name != *registry_log::TOPIC)
+            && topic.is_some_and(|it| !it.internal && *it.name != *metadata::SCHEMAS_TOPIC)
     }
 
     fn enqueue(self, id: PartitionId) {

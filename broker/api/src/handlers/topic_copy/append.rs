@@ -13,7 +13,7 @@ use protocol::copy::CopyHeader;
 use protocol::produce::{
     PartitionOutcome, ProducePartition, ProduceRequestView, ProduceResponseWriter, ProduceTopic,
 };
-use replica::{AppendError, CopyAppend, CopyAppendError, ReplicaShard};
+use replica::{AppendError, MirroredAppend, MirroredAppendError, ReplicaShard};
 use security::QuotaKind;
 use server::Reply;
 
@@ -62,7 +62,7 @@ fn check(
     view: &MetadataView<'_>,
     topic: &ProduceTopic<'_>,
     partition: ProducePartition,
-) -> Outcome<(Authorized<Partition>, CopyAppend)> {
+) -> Outcome<(Authorized<Partition>, MirroredAppend)> {
     let rejected = |code: ErrorCode| ApiError::new(code, code.to_string());
     let topic =
         view.find_topic(Operation::Write, topic.name.is_empty(), topic.name, topic.topic_id);
@@ -75,16 +75,16 @@ fn check(
     let mut batches = partition.records.unwrap_or_default();
     let CopyHeader { expected_end, log_start, end } =
         CopyHeader::take(&mut batches).ok_or_else(|| invalid("The copy header is missing."))?;
-    Ok((located, CopyAppend { partition: located.id, expected_end, batches, log_start, end }))
+    Ok((located, MirroredAppend { partition: located.id, expected_end, batches, log_start, end }))
 }
 
 /// Runs the appends of one shard concurrently, so that they share commits.
 async fn append_all(
     replicas: Rc<ReplicaShard>,
-    parts: Vec<(PartitionId, CopyAppend)>,
+    parts: Vec<(PartitionId, MirroredAppend)>,
     timeout: Duration,
-) -> Vec<Result<i64, CopyAppendError>> {
-    let appender = replicas.copy_appender();
+) -> Vec<Result<i64, MirroredAppendError>> {
+    let appender = replicas.mirrored();
     let appends = parts.into_iter().map(|(_, append)| async move {
         let placed = appender.place(append).await?;
         let end = placed.end;
@@ -93,9 +93,11 @@ async fn append_all(
     join_all(appends).await
 }
 
-fn actual_end(error: &CopyAppendError) -> i64 {
+fn actual_end(error: &MirroredAppendError) -> i64 {
     match error {
-        CopyAppendError::Append(AppendError::ConditionFailed { log_end_offset }) => *log_end_offset,
+        MirroredAppendError::Append(AppendError::ConditionFailed { log_end_offset }) => {
+            *log_end_offset
+        }
         _ => -1,
     }
 }

@@ -44,11 +44,11 @@ async fn copy(
     expected_end: i64,
     batches: &[Vec<u8>],
     (log_start, end): (i64, i64),
-) -> Result<i64, CopyAppendError> {
+) -> Result<i64, MirroredAppendError> {
     let batches = Bytes::from(batches.concat());
     let append = async {
-        let appender = bench.shard.copy_appender();
-        let append = CopyAppend { partition: ID, expected_end, batches, log_start, end };
+        let appender = bench.shard.mirrored();
+        let append = MirroredAppend { partition: ID, expected_end, batches, log_start, end };
         let placed = appender.place(append).await?;
         let end = placed.end;
         appender.committed(placed, Duration::from_secs(60)).await.map(|()| end)
@@ -105,10 +105,10 @@ fn a_repeated_copy_reports_the_log_end_and_a_resumed_one_skips_what_is_stored() 
         assert_eq!(copy(&bench, 3, &[batch(0, false), batch(2, false)], (0, 0)).await.unwrap(), 4);
         assert_eq!(base_offsets(&read(&bench, 0).await), [0, 3]);
         let unordered = copy(&bench, 4, &[batch(8, false), batch(4, false)], (0, 0)).await;
-        assert!(matches!(unordered, Err(CopyAppendError::Batch(_))), "{unordered:?}");
+        assert!(matches!(unordered, Err(MirroredAppendError::Batch(_))), "{unordered:?}");
         let distant = copy(&bench, 4, &[], (i64::MAX, 0)).await;
-        assert!(matches!(distant, Err(CopyAppendError::GapTooLarge { .. })), "{distant:?}");
-        assert_eq!(bench.shard.copy_appender().position(ID).unwrap().log_end, 4);
+        assert!(matches!(distant, Err(MirroredAppendError::GapTooLarge { .. })), "{distant:?}");
+        assert_eq!(bench.shard.mirrored().position(ID).unwrap().log_end, 4);
     });
 }
 
@@ -119,13 +119,13 @@ fn promotion_admits_a_producer_with_a_copied_id_and_aborts_open_transactions() {
         let batches = [batch(0, false), batch(2, true), marker(4, false), batch(5, true)];
         copy(&bench, 0, &batches, (0, 0)).await.unwrap();
         assert!(matches!(bench.append_sequence(0).await, Err(AppendError::ReadOnly)));
-        bench.run_with(abort_copied_transactions(&bench.shard)).await;
+        bench.run_with(abort_mirrored_transactions(&bench.shard)).await;
         assert_eq!(read(&bench, 0).await.last_stable_offset.0, 5, "it may still be committed");
 
         promote(&bench).await;
-        assert!(matches!(copy(&bench, 7, &[], (0, 0)).await, Err(CopyAppendError::Writable)));
+        assert!(matches!(copy(&bench, 7, &[], (0, 0)).await, Err(MirroredAppendError::Writable)));
         assert_eq!(bench.append_sequence(0).await.unwrap(), 7, "neither fenced nor a duplicate");
-        bench.run_with(abort_copied_transactions(&bench.shard)).await;
+        bench.run_with(abort_mirrored_transactions(&bench.shard)).await;
         let read = read(&bench, 0).await;
         let aborted: Vec<_> =
             read.aborted.iter().map(|it| (it.first_offset, it.last_offset)).collect();

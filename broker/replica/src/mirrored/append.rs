@@ -20,7 +20,7 @@ use record::copied::{self, CopiedError};
 use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
-use super::plan::{ADVANCE_MAX, CopyPlan, view};
+use super::plan::{ADVANCE_MAX, AppendPlan, view};
 use crate::acknowledgement::Proposal;
 use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
@@ -38,7 +38,7 @@ const ORIGIN: Origin = Origin::Client { api_version: i16::MAX, all: true };
 
 /// Batches of a source log for one partition of a read-only topic.
 #[derive(Clone, Debug)]
-pub struct CopyAppend {
+pub struct MirroredAppend {
     /// The target partition.
     pub partition: PartitionId,
     /// The log end offset that the writer expects, counting uncommitted batches.
@@ -52,9 +52,9 @@ pub struct CopyAppend {
     pub end: i64,
 }
 
-/// Why a [`CopyAppend`] failed.
+/// Why a [`MirroredAppend`] failed.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum CopyAppendError {
+pub enum MirroredAppendError {
     /// Any failure that a produce can have, or [`AppendError::ConditionFailed`].
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -76,18 +76,18 @@ pub enum CopyAppendError {
 
 /// The offsets of a partition on its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyPosition {
+pub struct MirroredPosition {
     /// The first offset that may be read.
     pub log_start: i64,
     /// The first offset that is not committed.
     pub high_watermark: i64,
-    /// The value for [`CopyAppend::expected_end`].
+    /// The value for [`MirroredAppend::expected_end`].
     pub log_end: i64,
 }
 
 /// An append that is in the leader's log and may not be committed yet.
 #[derive(Debug)]
-pub struct PlacedCopy {
+pub struct PlacedAppend {
     /// The log end offset after the append.
     pub end: i64,
     partition: PartitionId,
@@ -98,19 +98,19 @@ pub struct PlacedCopy {
 
 /// Appends batches of another cluster at their original offsets.
 #[derive(Clone, Copy)]
-pub struct CopyAppender<'a> {
+pub struct MirroredAppender<'a> {
     pub(crate) shard: &'a Rc<ReplicaShard>,
 }
 
-impl CopyAppender<'_> {
+impl MirroredAppender<'_> {
     /// The offsets of a read-only partition that this shard leads.
     ///
     /// # Errors
     /// This shard does not lead the partition, or its topic is writable.
-    pub fn position(self, id: PartitionId) -> Result<CopyPosition, CopyAppendError> {
+    pub fn position(self, id: PartitionId) -> Result<MirroredPosition, MirroredAppendError> {
         let partition = self.led(id)?;
         let state = partition.state.borrow();
-        Ok(CopyPosition {
+        Ok(MirroredPosition {
             log_start: state.earliest_offset(),
             high_watermark: state.high_watermark(),
             log_end: state.log_end_offset(),
@@ -120,8 +120,8 @@ impl CopyAppender<'_> {
     /// Validates the batches and puts them into the Raft log. Waits only for room.
     ///
     /// # Errors
-    /// [`CopyAppendError`].
-    pub async fn place(self, append: CopyAppend) -> Result<PlacedCopy, CopyAppendError> {
+    /// [`MirroredAppendError`].
+    pub async fn place(self, append: MirroredAppend) -> Result<PlacedAppend, MirroredAppendError> {
         let placed = timeout(ROOM_WAIT_MAX, self.place_in_order(&append)).await;
         placed.unwrap_or(Err(AppendError::TimedOut.into()))
     }
@@ -129,13 +129,13 @@ impl CopyAppender<'_> {
     /// Waits until everything up to the end of `placed` is as durable as `acks=all` requires.
     ///
     /// # Errors
-    /// [`CopyAppendError::Append`]. The batches may still commit.
+    /// [`MirroredAppendError::Append`]. The batches may still commit.
     pub async fn committed(
         self,
-        placed: PlacedCopy,
+        placed: PlacedAppend,
         time_limit: Duration,
-    ) -> Result<(), CopyAppendError> {
-        let PlacedCopy { end, partition, log_start, proposal, join } = placed;
+    ) -> Result<(), MirroredAppendError> {
+        let PlacedAppend { end, partition, log_start, proposal, join } = placed;
         if timeout(time_limit, join.done()).await.is_err() {
             join.expire();
             self.shard.replica_acks.borrow_mut().forget_expired();
@@ -160,7 +160,7 @@ impl CopyAppender<'_> {
         }
     }
 
-    fn led(self, id: PartitionId) -> Result<Rc<Partition>, CopyAppendError> {
+    fn led(self, id: PartitionId) -> Result<Rc<Partition>, MirroredAppendError> {
         let absent = || self.shard.appender().absent_partition_error(id);
         let partition = self.shard.partition(id).ok_or_else(absent)?;
         if rejects_as_offline(self.shard, &partition) {
@@ -170,17 +170,20 @@ impl CopyAppender<'_> {
             return Err(AppendError::NotLeader.into());
         }
         if !partition.state.borrow().config().read_only {
-            return Err(CopyAppendError::Writable);
+            return Err(MirroredAppendError::Writable);
         }
         Ok(partition)
     }
 
-    async fn place_in_order(self, append: &CopyAppend) -> Result<PlacedCopy, CopyAppendError> {
+    async fn place_in_order(
+        self,
+        append: &MirroredAppend,
+    ) -> Result<PlacedAppend, MirroredAppendError> {
         let lock = self.led(append.partition)?.append_lock.clone();
         let _lock = lock.acquire(1).await;
         let mut end = append.expected_end;
         self.ending_at(append.partition, end)?;
-        let plan = CopyPlan::of(append).await?;
+        let plan = AppendPlan::of(append).await?;
         let (mut rest, mut entry) = (&plan.batches[..], None);
         // Another leader may replace the batches of this one up to the same offset, so the index of
         // the last entry counts only within one leadership.
@@ -217,7 +220,7 @@ impl CopyAppender<'_> {
         }
     }
 
-    fn ending_at(self, id: PartitionId, end: i64) -> Result<Rc<Partition>, CopyAppendError> {
+    fn ending_at(self, id: PartitionId, end: i64) -> Result<Rc<Partition>, MirroredAppendError> {
         let partition = self.led(id)?;
         let log_end_offset = partition.state.borrow().log_end_offset();
         match log_end_offset == end {
@@ -278,13 +281,13 @@ impl CopyAppender<'_> {
         self.shard.log_start().propose_log_start(partition, to).map_err(|_| AppendError::NotLeader)
     }
 
-    /// Registers the waits that [`CopyAppender::committed`] ends with.
+    /// Registers the waits that [`MirroredAppender::committed`] ends with.
     fn track(
         self,
         partition: &Partition,
         log_start: i64,
         replica_acks: Option<(ReplicaAcks, u64)>,
-    ) -> PlacedCopy {
+    ) -> PlacedAppend {
         let (join, state) = (ProduceJoin::new(), partition.state.borrow());
         let (end, group) = (state.log_end_offset(), state.group());
         if state.high_watermark() < end {
@@ -301,6 +304,6 @@ impl CopyAppender<'_> {
             leadership_generation: state.leadership_generation(),
             replica_acks: replica_acks.map(|(acks, index)| (group, acks, index)),
         };
-        PlacedCopy { end, partition: partition.id, log_start, proposal, join }
+        PlacedAppend { end, partition: partition.id, log_start, proposal, join }
     }
 }

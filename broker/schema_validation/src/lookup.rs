@@ -8,33 +8,56 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
+use context::{Router, Sharded};
 use metadata::{FormatVersion, Image, LeaderEpoch, Offset, PartitionId};
 use registry_log::{Guid, SchemaId, Store, TOPIC, read_batches};
-use replica::{ReadLimits, ReadPart, SchemaQuery};
+use replica::{ReadLimits, ReadPart};
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, timeout};
 use serde::{Deserialize, Serialize};
 
-use crate::metadata_writer::Change;
-use crate::methods::RegisteredMethod;
-use crate::peer_calls::PeerCall;
-use crate::shard::ClusterShard;
-
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Parsed without yielding, unless one batch is larger.
 const READ_BYTES_MAX: usize = 32 << 10;
 
-/// The state of `_schemas` as far as this shard has read it.
-pub(crate) struct SchemaIndex {
+/// A schema id, and the subjects under which it must be registered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SchemaQuery {
+    /// The id or GUID.
+    pub id: SchemaId,
+    /// The name of the subject, or its prefix.
+    pub subject: String,
+    /// Whether `subject` is a prefix.
+    pub is_prefix: bool,
+}
+
+/// Makes and serves the lookups.
+pub(crate) struct SchemaLookup {
+    /// The state of `_schemas` as far as this shard has read it.
     store: RefCell<Option<(PartitionId, Store)>>,
     /// Held while reading.
     lock: Semaphore,
+    cluster: Rc<ClusterShard>,
 }
 
-impl Default for SchemaIndex {
-    fn default() -> SchemaIndex {
-        SchemaIndex { store: RefCell::default(), lock: Semaphore::new(1) }
+impl SchemaLookup {
+    pub fn new(cluster: &Rc<ClusterShard>) -> Rc<SchemaLookup> {
+        cluster.calls().register::<FindSchemaIds>();
+        cluster.calls().register::<FindSchemaGuids>();
+        let (store, lock) = (RefCell::default(), Semaphore::new(1));
+        cluster.router().register(SchemaLookup { store, lock, cluster: cluster.clone() })
+    }
+
+    pub async fn find(&self, queries: Vec<SchemaQuery>) -> Option<Vec<bool>> {
+        find_schema_ids(&self.cluster, queries).await
+    }
+}
+
+impl Sharded for SchemaLookup {
+    fn router(&self) -> &Router {
+        self.cluster.router()
     }
 }
 
@@ -128,7 +151,7 @@ async fn catch_up(shard: &Rc<ClusterShard>, id: PartitionId) -> Option<Store> {
         let state = partition.state.borrow();
         state.accepts_batches().then(|| (state.log_start_offset(), state.high_watermark()))?
     };
-    let index = &shard.schema_index;
+    let index = shard.router().service::<SchemaLookup>();
     let _lock = index.lock.acquire(1).await;
     let known = index.store.borrow().clone();
     let known = known.filter(|(of, store)| *of == id && store.next_offset() >= start);
@@ -173,7 +196,10 @@ mod tests {
     use metadata::TopicId;
 
     use super::*;
-    use crate::messages::encode;
+
+    fn encode(value: &impl Serialize) -> Vec<u8> {
+        postcard::to_allocvec(value).unwrap()
+    }
 
     #[test]
     fn the_bytes_of_the_calls_are_unchanged() {

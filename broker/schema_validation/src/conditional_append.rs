@@ -4,18 +4,15 @@
 //! of N + 1 means "append only if the log ends at N" (`registry_log::conditional_batch`). The check
 //! runs only for a batch that validation has rejected, so other appends do not pay for it.
 
-use crate::append::AppendPart;
-use crate::append_error::AppendError;
-use crate::shard::{Partition, ReplicaShard};
+use metadata::Image;
+use replica::{AppendError, Partition};
 
-/// The part as an ordinary one, if its condition holds. It must be placed without an await.
+/// Whether the log ends where a batch with this base offset expects.
 pub(crate) fn check_condition(
-    shard: &ReplicaShard,
+    image: &Image,
     partition: &Partition,
-    part: &AppendPart,
     base_offset: i64,
-) -> Result<AppendPart, AppendError> {
-    let image = shard.image();
+) -> Result<(), AppendError> {
     if image.topic_by_id(partition.id.topic).is_none_or(|it| *it.name != *registry_log::TOPIC) {
         return Err(record::BatchRejection::BaseOffset { base_offset }.into());
     }
@@ -24,8 +21,5 @@ pub(crate) fn check_condition(
     if base_offset != log_end_offset + 1 {
         return Err(AppendError::ConditionFailed { log_end_offset });
     }
-    let mut records = part.records.to_vec();
-    // The checksum does not cover the base offset.
-    records[record::layout::BASE_OFFSET..][..size_of::<i64>()].fill(0);
-    Ok(AppendPart { records: records.into(), ..part.clone() })
+    Ok(())
 }

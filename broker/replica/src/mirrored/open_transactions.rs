@@ -16,7 +16,7 @@ use crate::transaction_writer::TxnMarker;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Aborts such transactions in the partitions that this shard leads.
-pub(crate) async fn abort_copied_transactions(shard: &Rc<ReplicaShard>) {
+pub(crate) async fn abort_mirrored_transactions(shard: &Rc<ReplicaShard>) {
     let mut found = Vec::new();
     for partition in shard.owned() {
         runtime::task::yield_if_slice_used().await;

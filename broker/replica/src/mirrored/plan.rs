@@ -8,7 +8,7 @@ use bytes::Bytes;
 use record::{BatchHeader, BatchView, copied};
 use runtime::task::yield_if_slice_used;
 
-use super::append::{CopyAppend, CopyAppendError};
+use super::append::{MirroredAppend, MirroredAppendError};
 use crate::copy_buffer::{GAP_MAX, without_records};
 
 /// The most offsets that one append may advance a log by. A batch without records covers at most
@@ -16,18 +16,18 @@ use crate::copy_buffer::{GAP_MAX, without_records};
 pub(super) const ADVANCE_MAX: i64 = 1 << 45;
 
 /// Validated batches that begin at the expected log end offset and have no gaps.
-pub(super) struct CopyPlan {
+pub(super) struct AppendPlan {
     pub batches: Vec<Bytes>,
     /// The offset after the last batch.
     pub end: i64,
     end_max: i64,
 }
 
-impl CopyPlan {
-    pub async fn of(append: &CopyAppend) -> Result<CopyPlan, CopyAppendError> {
+impl AppendPlan {
+    pub async fn of(append: &MirroredAppend) -> Result<AppendPlan, MirroredAppendError> {
         let end = append.expected_end;
         let mut plan =
-            CopyPlan { batches: Vec::new(), end, end_max: end.saturating_add(ADVANCE_MAX) };
+            AppendPlan { batches: Vec::new(), end, end_max: end.saturating_add(ADVANCE_MAX) };
         let (mut rest, mut source_end) = (append.batches.clone(), 0);
         while !rest.is_empty() {
             let header = copied::check(&rest, source_end)?;
@@ -39,7 +39,7 @@ impl CopyPlan {
         Ok(plan)
     }
 
-    fn add(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), CopyAppendError> {
+    fn add(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), MirroredAppendError> {
         if header.last_offset() < self.end || copied::is_gap(header, &batch) {
             return Ok(());
         }
@@ -55,9 +55,9 @@ impl CopyPlan {
         Ok(())
     }
 
-    fn fill_to(&mut self, offset: i64) -> Result<(), CopyAppendError> {
+    fn fill_to(&mut self, offset: i64) -> Result<(), MirroredAppendError> {
         if offset > self.end_max {
-            return Err(CopyAppendError::GapTooLarge { from: self.end, to: offset });
+            return Err(MirroredAppendError::GapTooLarge { from: self.end, to: offset });
         }
         while self.end < offset {
             let count = (offset - self.end).min(GAP_MAX);

@@ -1,0 +1,17 @@
+//! The effect of an event on the requests that wait on a partition. The shard keeps their wakers.
+
+/// The waiting requests that an event concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "requests wait until they time out unless they are woken"]
+pub enum Wake {
+    /// None of them.
+    Nobody,
+    /// Fetches, because state that they report has changed.
+    Fetches,
+    /// Fetches, and the appends that end below this high watermark.
+    Committed(i64),
+    /// Fetches, and the deletions up to this log start offset.
+    LogStart(i64),
+    /// All, which then find that the partition or its leadership is gone.
+    All,
+}
