@@ -143,8 +143,7 @@ impl Appender<'_> {
         mut time_limit: Option<Duration>,
     ) -> Vec<AppendResponse> {
         let join = ProduceJoin::new();
-        let (now_ms, producer_clock_ms) =
-            (self.shard.clock_ms(), self.shard.producer_bound.clock_ms());
+        let (now_ms, producer_clock_ms) = (self.shard.clock_ms(), self.shard.producers.clock_ms());
         let request =
             Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
         let mut responses = Vec::with_capacity(parts.len());
@@ -179,10 +178,7 @@ impl Appender<'_> {
         if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.shard.produce_timeouts.watch(&join, time_limit);
-            if !join.done().await {
-                self.shard.replica_acks.borrow_mut().forget_expired();
-            }
+            self.shard.acknowledger.wait(&join, time_limit).await;
             self.shard.acknowledger().check_acknowledged(&parts, &mut responses);
         }
         responses
@@ -293,14 +289,6 @@ impl Appender<'_> {
         }
     }
 
-    /// The error for a partition that this shard does not have.
-    pub(crate) fn absent_partition_error(self, id: PartitionId) -> AppendError {
-        match self.shard.is_elsewhere(id) {
-            true => AppendError::NotLeader,
-            false => AppendError::UnknownPartition,
-        }
-    }
-
     /// Rejects a part that never reaches `try_append`.
     pub(crate) fn rejected_early(self, part: &AppendPart, error: AppendError) -> Rejected {
         self.note_missing(part);
@@ -309,7 +297,7 @@ impl Appender<'_> {
 
     fn note_missing(self, part: &AppendPart) {
         if let Some(missing) = part.missing {
-            self.shard.rejected.borrow_mut().note(part.partition, missing, Instant::now());
+            self.shard.retries.note(part.partition, missing);
         }
     }
 
@@ -337,7 +325,8 @@ impl Appender<'_> {
         let (origin, source) = (request.origin, (request.source_of)(part));
         let is_marker = matches!(source, BatchSource::Marker { .. });
         self.note_missing(part);
-        let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
+        let partition =
+            partition.ok_or_else(|| AppendError::absent(&self.shard.partitions, part.partition))?;
         if rejects_as_offline(self.shard, &partition) {
             return Err(AppendError::Offline);
         }
@@ -425,14 +414,12 @@ impl Appender<'_> {
             }
         }
         let batch = &validated.header;
-        if self.shard.rejected.borrow_mut().hold_back(partition.id, batch)
-            && !state.continues(batch)
-        {
+        if self.shard.retries.hold_back(partition.id, batch) && !state.continues(batch) {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
-        self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
+        self.shard.retries.record_appended(partition.id, batch);
         self.shard.producers().count_added(known, state.producers().counts());
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {

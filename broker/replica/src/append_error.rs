@@ -1,10 +1,12 @@
 //! Why an append fails, and which failures a client retries.
 
-use metadata::Offset;
+use metadata::{Offset, PartitionId};
 use partition::SequenceError;
 use record::BatchRejection;
 
 use crate::schema_ids::InvalidSchemaId;
+
+use crate::partition_table::Partitions;
 
 /// The reason why an append failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -69,6 +71,16 @@ pub enum AppendError {
     /// The shard no longer accepts anything.
     #[error("the node is stopping")]
     Stopping,
+}
+
+impl AppendError {
+    /// The error for a partition that this shard does not have.
+    pub(crate) fn absent(partitions: &Partitions, id: PartitionId) -> AppendError {
+        match partitions.is_elsewhere(id) {
+            true => AppendError::NotLeader,
+            false => AppendError::UnknownPartition,
+        }
+    }
 }
 
 /// A failed append, with the log start offset for the response.

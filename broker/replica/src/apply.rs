@@ -90,7 +90,7 @@ pub(crate) fn apply_item(
             let bytes = item.body.len();
             let body = unpinned(item.body);
             let known = state.producers().counts();
-            let news = state.commit(&header, body, shard.producer_bound.clock_ms());
+            let news = state.commit(&header, body, shard.producers.clock_ms());
             shard.producers().count_added(known, state.producers().counts());
             if news {
                 shard.tail.grew(cached_bytes(bytes));
@@ -135,7 +135,7 @@ pub(crate) fn apply_entry(shard: &Rc<ReplicaShard>, committed: &Committed) {
         EntryKind::ExtentRef => bytes += apply_reference(shard, committed),
     }
     shard.extents.entry_applied();
-    shard.replica_acks.borrow_mut().reached(group, ReplicaAcks::Held, index.0);
+    shard.acknowledger.reached(group, ReplicaAcks::Held, index.0);
     shard.segment_flush.entry_applied(group, index, bytes);
     shard.disk().count_written(bytes);
     shard.producers().bound_producers();
@@ -159,16 +159,12 @@ impl Apply for Applier {
         };
         let WindowTicket { raft_group, index, .. } = accepted.ticket;
         apply_items(&shard, raft_group, &accepted.payload, true);
-        shard.replica_acks.borrow_mut().reached(raft_group, ReplicaAcks::Held, index.0);
+        shard.acknowledger.reached(raft_group, ReplicaAcks::Held, index.0);
     }
 
     fn majority_staged(&mut self, ticket: WindowTicket) {
         if let Some(shard) = self.shard.upgrade() {
-            shard.replica_acks.borrow_mut().reached(
-                ticket.raft_group,
-                ReplicaAcks::Held,
-                ticket.index.0,
-            );
+            shard.acknowledger.reached(ticket.raft_group, ReplicaAcks::Held, ticket.index.0);
         }
     }
 
@@ -177,11 +173,7 @@ impl Apply for Applier {
             return;
         };
         let replica_acks = ReplicaAcks::Durable(replicated.voters);
-        shard.replica_acks.borrow_mut().reached(
-            replicated.raft_group,
-            replica_acks,
-            replicated.index.0,
-        );
+        shard.acknowledger.reached(replicated.raft_group, replica_acks, replicated.index.0);
     }
 
     fn leadership_changed(&mut self, change: LeadershipChange) {

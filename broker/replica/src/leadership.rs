@@ -28,12 +28,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use local_store::wal::FRAME_ALIGNMENT;
-use metadata::{Image, METADATA_GROUP, Offset, RaftGroupId};
-use partition::PartitionState;
+use metadata::{Image, METADATA_GROUP, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex};
 use runtime::Mutant;
 use runtime::collections::HashMap;
-use runtime::time::{Instant, sleep, timeout};
+use runtime::time::{sleep, timeout};
 
 use crate::append_error::AppendError;
 use crate::apply::apply_entry;
@@ -117,23 +116,6 @@ impl LeaderTracker<'_> {
     /// a later term, especially after this node was starved of CPU.
     pub fn leads_in(self, group: RaftGroupId, term: u64) -> bool {
         self.shard.leadership.led.borrow().get(&group) == Some(&term)
-    }
-
-    /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
-    /// nothing more for the consumer and its leader does not count it as in sync.
-    pub(crate) fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
-        let is_out_of_sync = || {
-            let image = self.shard.images.borrow();
-            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
-        };
-        // Beyond the high watermark, the fetch ends with an error of its own.
-        let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
-        self.is_leaderless(state.group())
-            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
-    }
-
-    pub(crate) fn is_leaderless(self, group: RaftGroupId) -> bool {
-        self.shard.raft.is_leaderless(group) && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
     /// Wakes the fetches that wait on a group which has become leaderless, so that they fail.
@@ -302,15 +284,14 @@ impl LeaderTracker<'_> {
             return;
         }
         tracing::debug!(%group, term, shard = %self.shard.id, "lost group leadership");
-        let now = Instant::now();
         for partition in self.shard.owned_in(group) {
             let (wake, uncommitted) = partition.state.borrow_mut().become_follower();
             partition.wake(wake);
             for missing in uncommitted {
-                self.shard.rejected.borrow_mut().note(partition.id, missing, now);
+                self.shard.retries.note(partition.id, missing);
             }
         }
-        self.shard.replica_acks.borrow_mut().forget(group);
+        self.shard.acknowledger.forget(group);
         self.shard.events().became_follower(group, term);
     }
 }

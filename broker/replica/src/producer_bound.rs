@@ -13,15 +13,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use config::Limits;
-use context::LogRateLimiter;
+use context::{Images, LogRateLimiter, ShardContext};
 use metadata::FormatVersion;
 use partition::{ProducerBudget, ProducerCounts, ProducerStates};
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::append_error::AppendError;
-use crate::shard::{Partition, ReplicaShard};
+use crate::partition_table::Partitions;
+use crate::shard::Partition;
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,8 +31,11 @@ const COPIED_PRODUCERS_MIN: usize = 50_000;
 /// Its transactional batches come from the group coordinator, which never sends one twice.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// A shard's budget, with the clock that ages its producer states.
-pub(crate) struct ProducerBound {
+/// A shard's budget for producer states, with the clock that ages them.
+pub struct ProducerLimiter {
+    shard: ShardContext,
+    images: Images,
+    partitions: Partitions,
     budget: RefCell<ProducerBudget>,
     /// The wall clock at the start, and the monotonic clock at the same moment.
     started: (i64, Instant),
@@ -40,19 +43,27 @@ pub(crate) struct ProducerBound {
     rejection_log: LogRateLimiter,
 }
 
-impl ProducerBound {
-    pub fn new(limits: &Limits) -> ProducerBound {
+impl ProducerLimiter {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        partitions: &Partitions,
+    ) -> Rc<ProducerLimiter> {
+        let limits = &shard.node.config.limits;
         let budget = ProducerBudget::new(limits.producer_ids_max, limits.producer_retry_window);
-        ProducerBound {
+        Rc::new(ProducerLimiter {
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
             budget: RefCell::new(budget),
             started: (wall_clock_ms(), Instant::now()),
             eviction_log: LogRateLimiter::default(),
             rejection_log: LogRateLimiter::default(),
-        }
+        })
     }
 
     /// Wall time that does not step, so that setting the clock cannot end a retry window.
-    pub(crate) fn clock_ms(&self) -> i64 {
+    pub fn clock_ms(&self) -> i64 {
         let (wall_ms, at) = self.started;
         wall_ms + at.elapsed().as_millis() as i64
     }
@@ -61,31 +72,23 @@ impl ProducerBound {
     fn ago_ms(&self, period: Duration) -> i64 {
         self.clock_ms().saturating_sub(i64::try_from(period.as_millis()).unwrap_or(i64::MAX))
     }
-}
 
-/// Bounds producer state.
-#[derive(Clone, Copy)]
-pub struct ProducerLimiter<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
-}
-
-impl ProducerLimiter<'_> {
     /// Decodes the producer states of a checkpoint or of another replica.
     ///
     /// # Errors
     /// Those of [`ProducerStates::restore`].
-    pub fn restore(self, snapshot: &[u8]) -> Result<ProducerStates, String> {
-        ProducerStates::restore(snapshot, self.shard.producer_bound.clock_ms())
+    pub fn restore(&self, snapshot: &[u8]) -> Result<ProducerStates, String> {
+        ProducerStates::restore(snapshot, self.clock_ms())
     }
 
     /// Rejects a batch that needs a new producer state while the shard has no room for one. No
     /// partition may be borrowed.
     pub(crate) fn admit_producer(
-        self,
+        &self,
         partition: &Partition,
         batch: &BatchHeader,
     ) -> Result<(), AppendError> {
-        let has_room = || self.shard.producer_bound.budget.borrow().has_room();
+        let has_room = || self.budget.borrow().has_room();
         if has_room()
             || !batch.has_producer_id()
             || partition.state.borrow().producers().knows(batch.producer_id)
@@ -97,9 +100,9 @@ impl ProducerLimiter<'_> {
             return Ok(());
         }
         self.shard.metrics.producer_state_rejections.add(1);
-        if self.shard.producer_bound.rejection_log.is_due(LOG_INTERVAL) {
+        if self.rejection_log.is_due(LOG_INTERVAL) {
             tracing::warn!(
-                states = self.shard.producer_bound.budget.borrow().states(),
+                states = self.budget.borrow().states(),
                 rejected_total = self.shard.metrics.producer_state_rejections.get(),
                 "rejecting new idempotent producers: all producer state is within its retry window; \
                  reuse producers or raise millrace.producer.ids.max"
@@ -109,11 +112,11 @@ impl ProducerLimiter<'_> {
     }
 
     /// Records the state or fence that one batch has added to a partition, if any.
-    pub(crate) fn count_added(self, before: ProducerCounts, after: ProducerCounts) {
+    pub(crate) fn count_added(&self, before: ProducerCounts, after: ProducerCounts) {
         if before == after {
             return;
         }
-        let mut budget = self.shard.producer_bound.budget.borrow_mut();
+        let mut budget = self.budget.borrow_mut();
         match after.states > before.states {
             true => budget.add(),
             false => budget.add_fence(),
@@ -123,59 +126,55 @@ impl ProducerLimiter<'_> {
 
     /// Evicts idle producers if new ones have brought the shard near its bound. No partition may be
     /// borrowed.
-    pub(crate) fn bound_producers(self) {
-        if self.shard.producer_bound.budget.borrow().has_grown() {
+    pub(crate) fn bound_producers(&self) {
+        if self.budget.borrow().has_grown() {
             self.audit_producers_if_due();
         }
     }
 
     /// Bounds the producers collected from copied batches, which may span a partition's whole
     /// history. Those within the retry window are the latest, and at most as many as the bound.
-    pub(crate) fn bound_copied_producers(self, partition: &Partition) {
+    pub fn bound_copied_producers(&self, partition: &Partition) {
         let keep = self.shard.node.config.limits.producer_ids_max.max(COPIED_PRODUCERS_MIN);
         let mut state = partition.state.borrow_mut();
         let producers = state.producers_mut();
         if producers.len() > keep + keep / 8 {
             self.shard.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
-            partition.log.evict_all_producers(self.shard.clock_ms());
+            partition.log.evict_all_producers(wall_clock_ms());
         }
         // All of them have the time of the copy, so none is known to be newer.
         if producers.counts().fences > keep + keep / 4 && self.may_drop_fences() {
             self.shard.metrics.producer_fence_evictions.add(producers.drop_fences(i64::MAX) as u64);
-            partition.log.evict_all_producers(self.shard.clock_ms());
+            partition.log.evict_all_producers(wall_clock_ms());
         }
     }
 
     /// Removes the producers that were idle for `producer.id.expiration.ms`.
-    pub(crate) fn expire_producers(self, partition: &Partition) {
-        let idle = self.shard.settings().producer_id_expiration;
+    pub fn expire_producers(&self, partition: &Partition) {
+        let idle = self.images.settings().producer_id_expiration;
         let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
         if !self.is_restored_within(partition, idle.min(self.retry_window())) {
-            partition
-                .state
-                .borrow_mut()
-                .producers_mut()
-                .expire(self.shard.producer_bound.ago_ms(idle));
+            partition.state.borrow_mut().producers_mut().expire(self.ago_ms(idle));
         }
-        partition.log.forget_producers(self.shard.clock_ms().saturating_sub(idle_ms));
+        partition.log.forget_producers(wall_clock_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
     }
 
-    fn retry_window(self) -> Duration {
+    fn retry_window(&self) -> Duration {
         self.shard.node.config.limits.producer_retry_window
     }
 
-    fn is_restored_within(self, partition: &Partition, period: Duration) -> bool {
-        let since_ms = self.shard.producer_bound.ago_ms(period);
+    fn is_restored_within(&self, partition: &Partition, period: Duration) -> bool {
+        let since_ms = self.ago_ms(period);
         partition.state.borrow().producers().is_restored_after(since_ms)
     }
 
-    fn audit_producers_if_due(self) {
-        let (now, mut budget) = (Instant::now(), self.shard.producer_bound.budget.borrow_mut());
+    fn audit_producers_if_due(&self) {
+        let (now, mut budget) = (Instant::now(), self.budget.borrow_mut());
         if !budget.is_audit_due(now) {
             return;
         }
-        let partitions = self.shard.owned();
+        let partitions = self.partitions.owned();
         let count = || partitions.iter().map(|p| p.state.borrow().producers().len()).sum::<usize>();
         let mut states = count();
         if budget.is_near_bound(states) {
@@ -185,7 +184,7 @@ impl ProducerLimiter<'_> {
         let last_appends_ms = partitions
             .iter()
             .flat_map(|p| p.state.borrow().producers().seen_ms().collect::<Vec<i64>>());
-        let now_ms = self.shard.producer_bound.clock_ms();
+        let now_ms = self.clock_ms();
         let (mut evicted, mut spared) = (0, 0);
         if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
             for partition in &partitions {
@@ -198,7 +197,7 @@ impl ProducerLimiter<'_> {
                 }
             }
             self.shard.metrics.producer_state_evictions.add(evicted as u64);
-            if evicted > 0 && self.shard.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
+            if evicted > 0 && self.eviction_log.is_due(LOG_INTERVAL) {
                 tracing::info!(
                     evicted,
                     evicted_total = self.shard.metrics.producer_state_evictions.get(),
@@ -213,19 +212,19 @@ impl ProducerLimiter<'_> {
     }
 
     /// These producers were never admitted, and need no retry window.
-    fn evict_offset_committers(self, partitions: &[Rc<Partition>]) {
-        let topic = self.shard.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);
+    fn evict_offset_committers(&self, partitions: &[Rc<Partition>]) {
+        let topic = self.images.current().topic(OFFSETS_TOPIC).map(|topic| topic.id);
         for partition in partitions.iter().filter(|it| Some(it.id.topic) == topic) {
             partition.state.borrow_mut().producers_mut().evict_transactional();
         }
     }
 
     /// An older node would take a missing fence for none.
-    fn may_drop_fences(self) -> bool {
-        self.shard.image().format_version() >= FormatVersion::V7
+    fn may_drop_fences(&self) -> bool {
+        self.images.current().format_version() >= FormatVersion::V7
     }
 
-    fn bound_fences(self, budget: &mut ProducerBudget, partitions: &[Rc<Partition>]) {
+    fn bound_fences(&self, budget: &mut ProducerBudget, partitions: &[Rc<Partition>]) {
         let mut fences: usize =
             partitions.iter().map(|p| p.state.borrow().producers().counts().fences).sum();
         let written_ms = partitions
@@ -238,7 +237,7 @@ impl ProducerLimiter<'_> {
             for partition in partitions {
                 let dropped = partition.state.borrow_mut().producers_mut().drop_fences(before_ms);
                 if dropped > 0 {
-                    partition.log.evict_all_producers(self.shard.clock_ms());
+                    partition.log.evict_all_producers(wall_clock_ms());
                     self.shard.metrics.producer_fence_evictions.add(dropped as u64);
                     fences -= dropped;
                 }
@@ -247,11 +246,11 @@ impl ProducerLimiter<'_> {
         budget.audited_fences(fences);
     }
 
-    fn evict_producers(self, partition: &Partition, before_ms: i64) -> usize {
+    fn evict_producers(&self, partition: &Partition, before_ms: i64) -> usize {
         let evicted = partition.state.borrow_mut().producers_mut().evict(before_ms);
         if evicted > 0 {
             // The log's own table, for Kafka's snapshot files, ages by client timestamps.
-            partition.log.evict_all_producers(self.shard.clock_ms());
+            partition.log.evict_all_producers(wall_clock_ms());
         }
         evicted
     }

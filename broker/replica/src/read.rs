@@ -7,7 +7,7 @@
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
 //! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
-//! the log ends. A follower that may be cut off rejects the read instead (`leadership.rs`).
+//! the log ends. A follower that may be cut off rejects the read instead.
 //!
 //! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
 //! the limits; every other batch fits both its partition's limit and the rest of the request's.
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use local_store::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
-use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
+use metadata::{LeaderEpoch, NodeId, Offset, PartitionId, RaftGroupId};
 use partition::{PartitionState, ReadStart};
 use record::BatchHeader;
 use runtime::Mutant;
@@ -27,7 +27,7 @@ use runtime::time::Instant;
 
 use crate::offline::access::rejects_as_offline;
 use crate::read_budget::ReadBudget;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::{Partition, Raft, ReplicaShard};
 use crate::stored_read::StoredRead;
 
 /// Minimum interval between log messages about unreadable segments.
@@ -202,7 +202,7 @@ impl PartitionReader<'_> {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            if !state.leads() && self.shard.leadership().would_hold_consumer(&state, part.offset) {
+            if !state.leads() && self.would_hold_consumer(&state, part.offset) {
                 return Err(ReadError::NotLeader);
             }
             let mut read = empty_read(&state);
@@ -270,6 +270,19 @@ impl PartitionReader<'_> {
         }
         partition.load.count_out(read.bytes);
         Ok(read)
+    }
+
+    /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
+    /// nothing more for the consumer and its leader does not count it as in sync.
+    fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
+        let is_out_of_sync = || {
+            let image = self.shard.images.borrow();
+            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
+        };
+        // Beyond the high watermark, the fetch ends with an error of its own.
+        let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
+        is_leaderless(&self.shard.raft, state.group())
+            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
     /// Reads for a consumer, starting in the segments and continuing until it finds records.
@@ -362,6 +375,11 @@ impl PartitionReader<'_> {
             tracing::error!(partition = partition.name(), %error, "failed to read segment");
         }
     }
+}
+
+/// Whether this replica may be cut off from its group, so that it must not keep consumers waiting.
+pub(crate) fn is_leaderless(raft: &Raft, group: RaftGroupId) -> bool {
+    raft.is_leaderless(group) && !Mutant::LeaderlessReplicaServes.is_on()
 }
 
 /// Reads from the tail cache for a consumer that skips empty batches. It copies, which is rare.

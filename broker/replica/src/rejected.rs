@@ -18,21 +18,20 @@
 //! Bound: one entry per producer and partition, [`ENTRIES_MAX`] per table, each kept for [`ENTRY_TTL`].
 //! A client that abandons a batch and continues after it gets the sequence error after that time.
 
+use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::Sharded;
+use context::{Images, Router, ShardContext, Sharded};
 use metadata::{ImageDelta, PartitionId};
 use partition::MissingBatch;
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
-use runtime::shards::ShardId;
 use runtime::time::Instant;
 
 use crate::append::AppendPart;
-use crate::shard::ReplicaShard;
 
 /// How long a rejected batch holds back later ones. This is the `request.timeout.ms` of Kafka's
 /// clients, so it exceeds the time that two batches can be in flight together.
@@ -42,7 +41,7 @@ const ENTRY_TTL: Duration = Duration::from_secs(30);
 const ENTRIES_MAX: usize = 16_384;
 
 /// The earliest rejected batch of each partition and producer that has not been retried yet.
-pub(crate) struct RejectedBatches<K> {
+struct RejectedBatches<K> {
     entries: HashMap<(K, i64), (MissingBatch, Instant)>,
     /// When the last entry was written.
     newest: Instant,
@@ -64,7 +63,7 @@ impl<K> Default for RejectedBatches<K> {
 
 impl<K: Copy + Eq + Hash> RejectedBatches<K> {
     /// Records a batch that is not in the log and will be retried.
-    pub fn note(&mut self, partition: K, missing: MissingBatch, now: Instant) {
+    fn note(&mut self, partition: K, missing: MissingBatch, now: Instant) {
         let key = (partition, missing.producer_id);
         if let Some((known, since)) = self.entries.get(&key)
             && known.epoch == missing.epoch
@@ -80,8 +79,7 @@ impl<K: Copy + Eq + Hash> RejectedBatches<K> {
         self.newest = now;
     }
 
-    /// Whether an earlier batch of this producer was rejected and has not been retried.
-    pub(crate) fn hold_back(&mut self, partition: K, batch: &BatchHeader) -> bool {
+    fn hold_back(&mut self, partition: K, batch: &BatchHeader) -> bool {
         !self.entries.is_empty()
             && !batch.is_control()
             && !Mutant::GapBehindARefusal.is_on()
@@ -98,8 +96,7 @@ impl<K: Copy + Eq + Hash> RejectedBatches<K> {
             && now - *since < ENTRY_TTL
     }
 
-    /// Clears the producer's entry if `batch`, which is now in the log, supersedes it.
-    pub(crate) fn record_appended(&mut self, partition: K, batch: &BatchHeader) {
+    fn record_appended(&mut self, partition: K, batch: &BatchHeader) {
         if self.entries.is_empty() || batch.is_control() {
             return;
         }
@@ -148,63 +145,92 @@ impl<K: Copy + Eq + Hash> RejectedBatches<K> {
 }
 
 /// Tracks rejected batches that producers will retry.
-#[derive(Clone, Copy)]
-pub struct RetryTracker<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct RetryTracker {
+    shard: ShardContext,
+    images: Images,
+    /// Rejected batches that clients will retry; later batches must wait for them.
+    rejected: RefCell<RejectedBatches<PartitionId>>,
+    /// The same, for partitions that this node did not know.
+    unplaced: RefCell<RejectedBatches<Unplaced>>,
 }
 
-impl RetryTracker<'_> {
+impl RetryTracker {
+    pub(crate) fn new(shard: &ShardContext, images: &Images) -> Rc<RetryTracker> {
+        shard.router.register(RetryTracker {
+            shard: shard.clone(),
+            images: images.clone(),
+            rejected: RefCell::default(),
+            unplaced: RefCell::default(),
+        })
+    }
+
     /// The key for a partition of `topic`, which is a topic name or id.
-    pub fn unplaced(self, topic: impl Hash, index: i32) -> Unplaced {
-        Unplaced { topic: self.shard.unplaced.borrow().entries.hasher().hash_one(topic), index }
+    pub fn unplaced(&self, topic: impl Hash, index: i32) -> Unplaced {
+        Unplaced { topic: self.unplaced.borrow().entries.hasher().hash_one(topic), index }
     }
 
     /// Records a batch that was rejected because this node does not know its partition.
-    pub fn record_unplaced(self, at: Unplaced, records: &[u8]) {
+    pub fn record_unplaced(&self, at: Unplaced, records: &[u8]) {
         if let Some(missing) = sequence_of(records).as_ref().and_then(MissingBatch::of) {
-            self.shard.unplaced.borrow_mut().note(at, missing, Instant::now());
+            self.unplaced.borrow_mut().note(at, missing, Instant::now());
         }
     }
 
     /// Takes the entry that `RetryTracker::record_unplaced` recorded for this batch's producer. It is
     /// passed once, to the partition's shard.
     pub fn take_unplaced(
-        self,
+        &self,
         at: impl FnOnce() -> Unplaced,
         records: &[u8],
     ) -> Option<MissingBatch> {
-        if self.shard.unplaced.borrow().entries.is_empty() {
+        if self.unplaced.borrow().entries.is_empty() {
             return None;
         }
         let (at, batch) = (at(), sequence_of(records)?);
-        self.shard.unplaced.borrow_mut().take(at, &batch, Instant::now())
+        self.unplaced.borrow_mut().take(at, &batch, Instant::now())
     }
 
     /// Sends the entries of partitions that the new image assigns to other shards to those shards.
-    pub(crate) fn forward_rejected(self, delta: &ImageDelta<'_>) {
-        if delta.topics.is_empty() || self.shard.rejected.borrow().entries.is_empty() {
+    pub(crate) fn forward_rejected(self: &Rc<Self>, delta: &ImageDelta<'_>) {
+        if delta.topics.is_empty() || self.rejected.borrow().entries.is_empty() {
             return;
         }
-        self.shard.rejected.borrow_mut().expire(Instant::now());
+        self.rejected.borrow_mut().expire(Instant::now());
         let other_shard =
             |id: &PartitionId| delta.image.shard_of(*id).filter(|shard| *shard != self.shard.id);
-        for (to, partition, missing) in self.shard.rejected.borrow_mut().leave(other_shard) {
-            self.record_on(to, partition, missing);
+        for (to, partition, missing) in self.rejected.borrow_mut().leave(other_shard) {
+            self.send_to(to, move |there| there.note(partition, missing));
         }
     }
 
     /// Records a rejected batch that will be retried, on the shard that now owns its partition.
-    pub(crate) fn record_rejected(self, part: &AppendPart) {
+    pub(crate) fn record_rejected(self: &Rc<Self>, part: &AppendPart) {
         if let Some(missing) = sequence_of(&part.records).as_ref().and_then(MissingBatch::of) {
-            let owner = self.shard.image().shard_of(part.partition).unwrap_or(self.shard.id);
-            self.record_on(owner, part.partition, missing);
+            let owner = self.images.current().shard_of(part.partition).unwrap_or(self.shard.id);
+            let partition = part.partition;
+            self.send_to(owner, move |there| there.note(partition, missing));
         }
     }
 
-    fn record_on(self, shard: ShardId, partition: PartitionId, missing: MissingBatch) {
-        self.shard.send_to(shard, move |there| {
-            there.rejected.borrow_mut().note(partition, missing, Instant::now());
-        });
+    /// Records a batch for one of this shard's partitions that is not in the log.
+    pub(crate) fn note(&self, partition: PartitionId, missing: MissingBatch) {
+        self.rejected.borrow_mut().note(partition, missing, Instant::now());
+    }
+
+    /// Whether an earlier batch of this producer was rejected and has not been retried.
+    pub(crate) fn hold_back(&self, partition: PartitionId, batch: &BatchHeader) -> bool {
+        self.rejected.borrow_mut().hold_back(partition, batch)
+    }
+
+    /// Clears the producer's entry if `batch`, which is now in the log, supersedes it.
+    pub(crate) fn record_appended(&self, partition: PartitionId, batch: &BatchHeader) {
+        self.rejected.borrow_mut().record_appended(partition, batch);
+    }
+}
+
+impl Sharded for RetryTracker {
+    fn router(&self) -> &Router {
+        &self.shard.router
     }
 }
 

@@ -84,7 +84,7 @@ impl Flusher<'_> {
         let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
         let written = headers.zip(batches.iter().map(|batch| &batch[..]));
-        let now_ms = self.shard.producer_bound.clock_ms();
+        let now_ms = self.shard.producers.clock_ms();
         let freed = partition.state.borrow_mut().commit_stored(written, &aborted, end, now_ms);
         self.shard.producers().bound_copied_producers(partition);
         self.shard.tail_shrank(freed);

@@ -16,8 +16,8 @@ impl ReplicaShard {
     }
 
     /// Decides when a batch may be acknowledged.
-    pub fn acknowledger(self: &Rc<Self>) -> Acknowledger<'_> {
-        Acknowledger { shard: self }
+    pub fn acknowledger(&self) -> &Rc<Acknowledger> {
+        &self.acknowledger
     }
 
     /// Appends batches to partitions.
@@ -101,8 +101,8 @@ impl ReplicaShard {
     }
 
     /// Bounds producer state.
-    pub fn producers(self: &Rc<Self>) -> ProducerLimiter<'_> {
-        ProducerLimiter { shard: self }
+    pub fn producers(&self) -> &Rc<ProducerLimiter> {
+        &self.producers
     }
 
     /// Reads committed batches.
@@ -121,8 +121,8 @@ impl ReplicaShard {
     }
 
     /// Tracks rejected batches that producers will retry.
-    pub fn retries(self: &Rc<Self>) -> RetryTracker<'_> {
-        RetryTracker { shard: self }
+    pub fn retries(&self) -> &Rc<RetryTracker> {
+        &self.retries
     }
 
     /// Removes directories that belong to no partition.
@@ -141,7 +141,7 @@ impl ReplicaShard {
     }
 
     /// Notifies waiting fetches of updates.
-    pub fn watcher(self: &Rc<Self>) -> Watcher<'_> {
-        Watcher { shard: self }
+    pub fn watcher(&self) -> &Rc<Watcher> {
+        &self.watcher
     }
 }

@@ -23,6 +23,7 @@ use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
 
+use crate::acknowledgement::Acknowledger;
 use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
@@ -38,12 +39,10 @@ use crate::membership::Membership;
 use crate::observers::Observers;
 use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
-use crate::produce_timeouts::ProduceTimeouts;
-use crate::producer_bound::ProducerBound;
+use crate::producer_bound::ProducerLimiter;
 use crate::recovery::within_wal_files;
-use crate::rejected::{RejectedBatches, Unplaced};
+use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
-use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
 use crate::schema_ids::SchemaIdCache;
 use crate::segments::{self, OpenerState};
@@ -51,7 +50,7 @@ use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
 use crate::waiters::Waiters;
-use crate::watch::Watches;
+use crate::watch::Watcher;
 
 /// The most bytes that one batch may decompress to during validation.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
@@ -115,6 +114,14 @@ pub struct ReplicaShard {
     pub traffic: Rc<TrafficCounters>,
     /// What awaits a flush or a checkpoint.
     pub backlog: Rc<Backlog>,
+    /// Decides when a batch may be acknowledged.
+    pub acknowledger: Rc<Acknowledger>,
+    /// Tracks rejected batches that producers will retry.
+    pub retries: Rc<RetryTracker>,
+    /// Bounds producer state.
+    pub producers: Rc<ProducerLimiter>,
+    /// Notifies waiting fetches of updates.
+    pub watcher: Rc<Watcher>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// The cluster layer; wired before the commit loop starts.
@@ -139,19 +146,11 @@ pub struct ReplicaShard {
     pub(crate) leftover_dirs: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
     pub(crate) offline: OfflineState,
     pub(crate) opener: OpenerState,
-    pub(crate) produce_timeouts: ProduceTimeouts,
-    pub(crate) producer_bound: ProducerBound,
-    /// Rejected batches that clients will retry; later batches must wait for them.
-    pub(crate) rejected: RefCell<RejectedBatches<PartitionId>>,
-    /// The same, for partitions that this node did not know.
-    pub(crate) unplaced: RefCell<RejectedBatches<Unplaced>>,
-    pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
     pub(crate) schema_ids: SchemaIdCache,
     pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
-    pub(crate) watches: Watches,
 }
 
 impl ReplicaShard {
@@ -175,6 +174,10 @@ impl ReplicaShard {
         let log_store = segments::log_store(&node);
         let maintenance = Semaphore::new(1);
         let traffic = Rc::new(TrafficCounters::default());
+        let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
+        let retries = RetryTracker::new(&shard, &images);
+        let producers = ProducerLimiter::new(&shard, &images, &partitions);
+        let watcher = Watcher::new(&partitions, &raft);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
         let events = Hook::default();
@@ -194,21 +197,19 @@ impl ReplicaShard {
             leftover_dirs: RefCell::default(),
             offline: OfflineState::default(),
             opener: OpenerState::default(),
-            produce_timeouts: ProduceTimeouts::default(),
-            producer_bound: ProducerBound::new(&node.config.limits),
-            rejected: RefCell::default(),
-            unplaced: RefCell::default(),
-            replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
             schema_ids: SchemaIdCache::default(),
             segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),
-            watches: Watches::default(),
             shard,
             images,
             partitions,
             membership,
+            acknowledger,
+            retries,
+            producers,
+            watcher,
             tail,
             raft,
             wal,

@@ -198,7 +198,7 @@ impl TransactionWriter<'_> {
         producer_id: i64,
         epoch: i16,
     ) -> Result<Option<TxnGuard>, AppendError> {
-        let absent = || self.shard.appender().absent_partition_error(partition);
+        let absent = || AppendError::absent(&self.shard.partitions, partition);
         let partition = self.shard.partition(partition).ok_or_else(absent)?;
         let state = partition.state.borrow();
         match state.accepts_batches() {
@@ -236,7 +236,7 @@ impl TransactionWriter<'_> {
     }
 
     pub(crate) async fn update_gauges(self) {
-        let now_ms = self.shard.producer_bound.clock_ms();
+        let now_ms = self.shard.producers.clock_ms();
         let (mut open, mut oldest_ms, mut lag) = (0, now_ms, 0);
         for partition in self.shard.owned() {
             task::yield_if_slice_used().await;

@@ -13,36 +13,42 @@ use metadata::{Offset, PartitionId};
 use runtime::collections::HashMap;
 use runtime::shards::ShardId;
 
-use crate::shard::ReplicaShard;
+use crate::partition_table::Partitions;
+use crate::read::is_leaderless;
+use crate::shard::Raft;
 use crate::waiters::FetchSignal;
 
 /// The shard that accepted the fetch, and that shard's sequence number for the watch.
 pub type WatchId = (ShardId, u64);
 
 /// The partitions that a fetch waits for on this shard.
-pub struct Watch {
+struct Watch {
     signal: Rc<FetchSignal>,
     /// Each partition with the high watermark that the fetch saw.
     parts: Vec<(PartitionId, Offset)>,
 }
 
-/// The watches of fetches that wait for data on a shard.
-#[derive(Default)]
-pub(crate) struct Watches {
+/// Notifies waiting fetches of updates.
+pub struct Watcher {
+    partitions: Partitions,
+    raft: Rc<Raft>,
     watches: RefCell<HashMap<WatchId, Watch>>,
     watch_number: Cell<u64>,
 }
 
-/// Notifies waiting fetches of updates.
-#[derive(Clone, Copy)]
-pub struct Watcher<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
-}
+impl Watcher {
+    pub(crate) fn new(partitions: &Partitions, raft: &Rc<Raft>) -> Rc<Watcher> {
+        Rc::new(Watcher {
+            partitions: partitions.clone(),
+            raft: raft.clone(),
+            watches: RefCell::default(),
+            watch_number: Cell::new(0),
+        })
+    }
 
-impl Watcher<'_> {
     /// The next watch number of this shard; the numbers increase.
-    pub fn next_watch(self) -> u64 {
-        self.shard.watches.watch_number.replace(self.shard.watches.watch_number.get() + 1)
+    pub fn next_watch(&self) -> u64 {
+        self.watch_number.replace(self.watch_number.get() + 1)
     }
 
     /// Starts watching `parts`. Resolves at their first update or after `Watcher::end_watch`;
@@ -52,45 +58,44 @@ impl Watcher<'_> {
     /// The watch is registered by the call, not by the first poll, so an end message sent right
     /// after it always finds it.
     pub fn watch(
-        self,
+        self: &Rc<Self>,
         id: WatchId,
         parts: Vec<(PartitionId, Offset)>,
     ) -> impl Future<Output = ()> + use<> {
         let signal = FetchSignal::new(self.next_watch());
         for (partition, seen) in &parts {
-            let Some(partition) = self.shard.partition(*partition) else {
+            let Some(partition) = self.partitions.get(*partition) else {
                 signal.fire();
                 break;
             };
             let state = partition.state.borrow();
-            let is_cut_off = !state.leads() && self.shard.leadership().is_leaderless(state.group());
+            let is_cut_off = !state.leads() && is_leaderless(&self.raft, state.group());
             if state.high_watermark() != seen.0 || is_cut_off {
                 signal.fire();
                 break;
             }
             partition.waiters.borrow_mut().wait_for_change(&signal);
         }
-        self.shard.watches.watches.borrow_mut().insert(id, Watch { signal: signal.clone(), parts });
-        let shard = self.shard.clone();
+        self.watches.borrow_mut().insert(id, Watch { signal: signal.clone(), parts });
+        let watcher = self.clone();
         async move {
             signal.fired().await;
-            shard.watcher().end_watch(id);
+            watcher.end_watch(id);
         }
     }
 
     /// The number of active watches.
-    pub fn count(self) -> usize {
-        self.shard.watches.watches.borrow().len()
+    pub fn count(&self) -> usize {
+        self.watches.borrow().len()
     }
 
     /// Ends a watch if it is still active.
-    pub fn end_watch(self, id: WatchId) {
-        let Some(Watch { signal, parts }) = self.shard.watches.watches.borrow_mut().remove(&id)
-        else {
+    pub fn end_watch(&self, id: WatchId) {
+        let Some(Watch { signal, parts }) = self.watches.borrow_mut().remove(&id) else {
             return;
         };
         for (partition, _) in &parts {
-            if let Some(partition) = self.shard.partition(*partition) {
+            if let Some(partition) = self.partitions.get(*partition) {
                 partition.waiters.borrow_mut().forget(&signal);
             }
         }

@@ -89,8 +89,8 @@ impl RequestContext {
     }
 
     /// Remembers rejected batches that their producers will retry.
-    pub fn retries(&self) -> RetryTracker<'_> {
-        self.shard.replicas.retries()
+    pub fn retries(&self) -> &RetryTracker {
+        &self.shard.replicas.retries
     }
 
     /// Reads partitions, waiting as `limits` specifies or until the client disconnects.

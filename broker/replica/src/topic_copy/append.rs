@@ -138,7 +138,7 @@ impl CopyAppender<'_> {
         let PlacedCopy { end, partition, log_start, proposal, join } = placed;
         if timeout(time_limit, join.done()).await.is_err() {
             join.expire();
-            self.shard.replica_acks.borrow_mut().forget_expired();
+            self.shard.acknowledger.forget_expired();
         }
         let (last, none) = (Offset(end - 1), Offset::NONE);
         let appended = Appended {
@@ -161,7 +161,7 @@ impl CopyAppender<'_> {
     }
 
     fn led(self, id: PartitionId) -> Result<Rc<Partition>, CopyAppendError> {
-        let absent = || self.shard.appender().absent_partition_error(id);
+        let absent = || AppendError::absent(&self.shard.partitions, id);
         let partition = self.shard.partition(id).ok_or_else(absent)?;
         if rejects_as_offline(self.shard, &partition) {
             return Err(AppendError::Offline.into());
@@ -263,7 +263,7 @@ impl CopyAppender<'_> {
             }
         }
         let known = state.producers().counts();
-        state.extend(&header, batch, self.shard.producer_bound.clock_ms());
+        state.extend(&header, batch, self.shard.producers.clock_ms());
         self.shard.producers().count_added(known, state.producers().counts());
         partition.traffic.count_in(data_records(&header), batch.len());
         partition.load.count_in(batch.len());
