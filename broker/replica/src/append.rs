@@ -37,11 +37,11 @@ use crate::append_rules::{is_rejected_by_the_log, validate};
 use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
 use crate::large_batch::{Validation, validate_large};
-use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
 use crate::schema_ids::{Unconfirmed, check_schema_ids, confirm_schema_ids};
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
 
@@ -338,13 +338,13 @@ impl Appender<'_> {
         let is_marker = matches!(source, BatchSource::Marker { .. });
         self.note_missing(part);
         let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
-        if rejects_as_offline(self.shard, &partition) {
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(AppendError::Offline);
         }
         if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader);
         }
-        check_online_replicas(self.shard, &partition, origin)?;
+        check_online_replicas(&self.shard.images, &partition, origin)?;
         if origin != Origin::Coordinator && self.shard.disk().lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }

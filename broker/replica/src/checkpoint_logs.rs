@@ -49,7 +49,7 @@ impl CheckpointedLogs<'_> {
             let synced =
                 self.shard.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
             if let Some(Err(error)) = synced.await?.pop() {
-                self.shard.offline().contain_failure(partition, error)?;
+                self.shard.spills.contain_failure(partition, error)?;
             }
             pause_after_write(self.shard, began.elapsed(), pace).await;
         }
@@ -79,7 +79,7 @@ impl CheckpointedLogs<'_> {
         for ((partition, log), state) in unsynced.into_iter().zip(logs).zip(states) {
             match state {
                 Ok(state) => synced.push((partition, log, state)),
-                Err(error) => self.shard.offline().contain_failure(&partition, error)?,
+                Err(error) => self.shard.spills.contain_failure(&partition, error)?,
             }
         }
         Ok(synced)

@@ -32,11 +32,11 @@ use serde::{Deserialize, Serialize};
 use crate::checkpoint_audit::audit_checkpoint;
 use crate::checkpoint_logs::CheckpointedLogs;
 use crate::checkpoint_update::CheckpointUpdate;
-use crate::offline::OfflineCheckpoint;
 use crate::pace::Pace;
 use crate::partition_extra::PartitionExtra;
 use crate::segments::RecoveredLog;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::OfflineCheckpoint;
 
 /// A checkpoint is due when more than this many WAL files are in use.
 const WAL_FILES_MAX: u64 = 4;
@@ -238,18 +238,18 @@ impl<'a> Checkpointer<'a> {
             let settled = self.shard.checkpoints.settled.get();
             let is_sweep = !self.shard.checkpoints.checkpoint_pruned.get();
             let mut update = CheckpointUpdate::begin(self.shard, is_sweep).await?;
-            let (snapshot, retired) = (update.snapshot.take(), self.shard.offline.retired_count());
+            let (snapshot, retired) = (update.snapshot.take(), self.shard.spills.retired_count());
             let logs = CheckpointedLogs { shard: self.shard };
             let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
             to_close.into_iter().flatten().for_each(|id| update.include(id));
             // The unsynced batches of a replica that goes offline here must reach its spill log first.
             let (mut applied, synced) = loop {
                 let applied = self.shard.flusher().flush_to_segments(pace).await?;
-                let failures = self.shard.offline.failures();
+                let failures = self.shard.spills.failures();
                 let partitions = update.partitions().await;
                 logs.sync_one_by_one(&partitions, pace).await?;
                 let synced = logs.sync_logs(partitions, leave).await?;
-                if failures == self.shard.offline.failures() {
+                if failures == self.shard.spills.failures() {
                     break (applied, synced);
                 }
             };
@@ -284,7 +284,7 @@ impl<'a> Checkpointer<'a> {
             if cfg!(any(simulation, test)) && settled {
                 audit_checkpoint(self.shard, image.as_deref()).await;
             }
-            self.shard.offline().delete_retired_spills(retired).await;
+            self.shard.spills.delete_retired(retired).await;
             Ok(())
         })
     }
@@ -406,7 +406,7 @@ pub(crate) fn within_segments(state: LogState) -> LogState {
 pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
     let state = within_segments(state);
     let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
-    extra.drives = crate::drives::ReplicaDrives::of(partition);
+    extra.drives = crate::replica_drives::ReplicaDrives::of(partition);
     let mut extra = extra.encode();
     if let Some(spill) = partition.files.spill() {
         let segments = within_segments(partition.log.synced_state());

@@ -118,7 +118,7 @@ impl Compactor<'_> {
     fn handle_failure(self, partition: &Rc<Partition>, error: &LogError) {
         if self.shard.still_has(partition) {
             tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
-            self.shard.offline().suspect_files(partition, error);
+            self.shard.observers.notify(|it| it.file_error(partition, error));
         }
     }
 

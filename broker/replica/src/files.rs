@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use local_store::log::Log;
 
-use crate::offline::Spill;
+use crate::spill::Spill;
 
 #[derive(Default)]
 enum Condition {
@@ -45,7 +45,7 @@ impl Files {
     }
 
     /// The spill log of an offline replica.
-    pub(crate) fn spill(&self) -> Option<Spill> {
+    pub fn spill(&self) -> Option<Spill> {
         match &*self.0.borrow() {
             Online | Resetting => None,
             Offline(spill) | OfflineWhileResetting(spill) => Some(spill.clone()),

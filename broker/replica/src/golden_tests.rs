@@ -5,8 +5,8 @@ use metadata::{FormatError, PartitionId, TopicId};
 
 use crate::checkpointing::OwnerState;
 use crate::entry::{ItemKind, item_header};
-use crate::offline::OfflineCheckpoint;
 use crate::partition_extra::PartitionExtra;
+use crate::spill::OfflineCheckpoint;
 
 #[test]
 fn item_headers_keep_their_bytes() {

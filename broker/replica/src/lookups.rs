@@ -9,8 +9,8 @@ use futures_util::future::LocalBoxFuture;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{ActiveProducer, PartitionState};
 
-use crate::offline::access::rejects_as_offline;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::rejects_as_offline;
 
 /// Special timestamps of ListOffsets.
 pub mod timestamp {
@@ -171,7 +171,7 @@ impl<'a> OffsetLookup<'a> {
 
     pub(crate) fn known(self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
         match self.shard.partition(id) {
-            Some(partition) if rejects_as_offline(self.shard, &partition) => {
+            Some(partition) if rejects_as_offline(&self.shard.images, &partition) => {
                 Err(LookupError::Storage)
             }
             Some(partition) => Ok(partition),

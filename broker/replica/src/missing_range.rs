@@ -27,7 +27,7 @@ pub async fn store_missing(
         return Ok(false);
     }
     if partition.is_offline() {
-        shard.offline().skip_spill_to(partition, gap.next_offset());
+        shard.spills.skip_to(partition, gap.next_offset());
         return Ok(true);
     }
     partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;

@@ -7,8 +7,8 @@ use partition::{PartitionState, ProducerStates, StoredPurge};
 use remote_log::RemoteLog;
 use serde::{Deserialize, Serialize};
 
-use crate::drives::{DRIVES_TAG, ReplicaDrives};
-use crate::offline::OfflineCheckpoint;
+use crate::replica_drives::{DRIVES_TAG, ReplicaDrives};
+use crate::spill::OfflineCheckpoint;
 
 const SHARD_MOVES_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;

@@ -187,7 +187,7 @@ impl ImageInstaller<'_> {
     pub(crate) fn forget(self, partitions: &[Rc<Partition>]) {
         self.shard.segment_flush.forget(partitions);
         for partition in partitions {
-            self.shard.offline().detach_spill(partition);
+            self.shard.spills.detach(partition);
             self.shard.extent_queues().forget(partition);
             let held = {
                 let mut state = partition.state.borrow_mut();

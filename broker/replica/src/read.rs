@@ -25,9 +25,9 @@ use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 
-use crate::offline::access::rejects_as_offline;
 use crate::read_budget::ReadBudget;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::rejects_as_offline;
 use crate::stored_read::StoredRead;
 
 /// Minimum interval between log messages about unreadable segments.
@@ -191,7 +191,7 @@ impl PartitionReader<'_> {
                 false => ReadError::UnknownPartition,
             }
         })?;
-        if rejects_as_offline(self.shard, &partition) {
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(ReadError::Storage);
         }
         let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
@@ -354,7 +354,7 @@ impl PartitionReader<'_> {
     /// per second and shard, because a consumer may retry the same offset indefinitely.
     pub(crate) fn handle_read_error(self, partition: &Partition, error: &LogError) {
         self.shard.metrics.segment_read_errors.add(1);
-        self.shard.offline().suspect_files(partition, error);
+        self.shard.observers.notify(|it| it.file_error(partition, error));
         if let Some(base_offset) = error.corrupt_segment() {
             self.shard.events().corruption_found(partition.id, base_offset);
         }

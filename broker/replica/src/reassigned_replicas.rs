@@ -212,7 +212,7 @@ impl ReassignedReplicas<'_> {
             return Ok(partition.clone());
         }
         if partition.is_offline() {
-            self.shard.offline().skip_spill_to(partition, start);
+            self.shard.spills.skip_to(partition, start);
             partition.state.borrow_mut().advance_log_start(start);
             partition.log.delete_before(start);
             return Ok(partition.clone());

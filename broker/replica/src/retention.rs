@@ -198,7 +198,7 @@ impl Retention<'_> {
             }
             Err(error) => {
                 warn_not_deleted(partition, &error);
-                self.shard.offline().suspect_files(partition, &error);
+                self.shard.observers.notify(|it| it.file_error(partition, &error));
             }
         }
         self.shard.producers().expire_producers(partition);

@@ -154,7 +154,7 @@ impl Scrubber {
         metrics.scrub_errors.add(1);
         let Some(base_offset) = error.corrupt_segment() else {
             tracing::warn!(partition = partition.name(), %error, "failed to scrub a segment");
-            self.shard.offline().suspect_files(partition, error);
+            self.shard.observers.notify(|it| it.file_error(partition, error));
             return;
         };
         self.corrupt_segments += 1;

@@ -23,9 +23,9 @@ use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::drives::space::isolates_full_drive;
 use crate::extents::{flush_all_extents, flush_extents};
-use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::backfill_spills;
 
 /// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
 /// yielding. Unthrottled writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
@@ -202,9 +202,8 @@ impl Flusher<'_> {
         let pinned = self.shard.segment_flush.pinned.get();
         // A replica that goes offline in one pass is flushed to its spill log in the next.
         let mut failures = None;
-        while failures.replace(self.shard.offline.failures()) != Some(self.shard.offline.failures())
-        {
-            backfill_spills(self.shard).await?;
+        while failures.replace(self.shard.spills.failures()) != Some(self.shard.spills.failures()) {
+            backfill_spills(&self.shard.spills).await?;
             let logs = self.shard.backlog.dirty_logs();
             self.shard.log_store.make_dirs(&logs).await?;
             let mut work = FlushInProgress::take(&self.shard.segment_flush);
@@ -264,7 +263,7 @@ impl Flusher<'_> {
             }
             let aborted = partition.state.borrow().transactions().aborted_among(&batches);
             if let Err(error) = log.append(&batches, &aborted).await {
-                return self.shard.offline().contain_failure(partition, error);
+                return self.shard.spills.contain_failure(partition, error);
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());
             self.shard.metrics.destaged_bytes.add(bytes as u64);

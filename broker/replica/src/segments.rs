@@ -26,9 +26,9 @@ use runtime::sync::Semaphore;
 
 use crate::files::compacted_offset;
 use crate::lookups::FoundOffset;
-use crate::offline::OfflineCheckpoint;
 use crate::partition_extra::PartitionExtra;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::OfflineCheckpoint;
 use crate::wal_ends::WalEnds;
 
 /// The checkpointed state of a partition.
@@ -178,9 +178,9 @@ impl LogOpener<'_> {
         partition.drive.replace(drive);
         if let Some(offline) = &offline {
             let spill_drive = drives.find(extra.drives.and_then(|it| it.spill));
-            self.shard.offline().resume_offline(&partition, offline, log_state, spill_drive);
+            self.shard.spills.resume(&partition, offline, log_state, spill_drive);
         } else if !partition.drive().is_online() {
-            self.shard.offline().open_offline(&partition);
+            self.shard.spills.open_without_drive(&partition);
         }
         self.shard.extent_replay().partition_opened(&partition);
         partition

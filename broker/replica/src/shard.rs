@@ -115,6 +115,8 @@ pub struct ReplicaShard {
     pub traffic: Rc<TrafficCounters>,
     /// What awaits a flush or a checkpoint.
     pub backlog: Rc<Backlog>,
+    /// The substitute logs of partitions whose segments cannot be written.
+    pub spills: Rc<Spills>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// The cluster layer; wired before the commit loop starts.
@@ -177,8 +179,19 @@ impl ReplicaShard {
         let traffic = Rc::new(TrafficCounters::default());
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
+        let spills = Spills::new(
+            &shard,
+            &membership,
+            &partitions,
+            &raft,
+            &wal,
+            &log_store,
+            &backlog,
+            &tail,
+            &observers,
+        );
         let events = Hook::default();
-        router.register(ReplicaShard {
+        let replicas = router.register(ReplicaShard {
             cached: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
@@ -216,9 +229,13 @@ impl ReplicaShard {
             maintenance,
             traffic,
             backlog,
+            spills,
             observers,
             events,
-        })
+        });
+        let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
+        replicas.observers.add(replicas.offline.policy.get_or_init(policy));
+        replicas
     }
 
     /// The shard's buffers for decompression.

@@ -243,7 +243,7 @@ impl ShardMoves<'_> {
             let entry = log_checkpoint(&partition, partition.flush_log().synced_state());
             logs.insert(*id, RecoveredLog { state: entry.state, extra: entry.blob.to_vec() });
             self.shard.checkpointer().keep_log(*id, entry);
-            let spill = self.shard.offline().take_spill(&partition).map(|spill| spill.log);
+            let spill = self.shard.spills.take(&partition).map(|spill| spill.log);
             let stage =
                 Stage::Departed { spill: spill.as_ref().map(|log| log.dir().to_path_buf()) };
             self.shard.moves.stages.borrow_mut().insert(*id, stage);

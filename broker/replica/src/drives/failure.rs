@@ -77,7 +77,7 @@ async fn take_replicas_offline(shard: &Rc<ReplicaShard>) {
 /// Restarts the spill logs of failed drives on other drives, at their last sync. The WAL has what
 /// follows, and other replicas have what precedes.
 async fn move_spills(shard: &Rc<ReplicaShard>) {
-    let mut partitions = shard.offline().offline_partitions();
+    let mut partitions = shard.spills.partitions();
     partitions.retain(|partition| must_move_spill(shard, partition));
     if partitions.is_empty() {
         return;
@@ -86,8 +86,8 @@ async fn move_spills(shard: &Rc<ReplicaShard>) {
     for partition in partitions.iter().filter(|partition| must_move_spill(shard, partition)) {
         let synced = partition.flush_log().synced_state().end_offset;
         match shard.has_other_replicas(partition.id) {
-            true => shard.offline().restart_spill(partition, synced),
-            false => shard.offline().abandon_spill(partition, synced),
+            true => shard.spills.restart(partition, synced),
+            false => shard.spills.abandon(partition, synced),
         }
         shard.segment_flush.mark_dirty(partition);
     }

@@ -20,7 +20,6 @@
 //! | `needed.rs` | what keeps a drive without replicas from being removed |
 //! | `space.rs` | the free space of each drive |
 
-mod assignment;
 pub(crate) mod failure;
 mod leftovers;
 mod mover;
@@ -28,7 +27,6 @@ mod needed;
 pub(crate) mod refill;
 pub(crate) mod space;
 
-pub(crate) use assignment::{DRIVES_TAG, ReplicaDrives};
 pub(crate) use failure::start_drive_tasks;
 pub use leftovers::clean_returned_drive;
 pub(crate) use leftovers::remove_future_dirs;

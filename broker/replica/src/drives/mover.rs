@@ -112,10 +112,10 @@ async fn copy_until_switched(
     to: &Arc<Drive>,
     copy: &mut Relocation,
 ) -> Result<bool, LogError> {
-    let failures = shard.offline.failures();
+    let failures = shard.spills.failures();
     let continues = |copy: &Relocation| {
         shard.still_has(partition)
-            && shard.offline.failures() == failures
+            && shard.spills.failures() == failures
             && to.is_online()
             && !to.is_full()
             && shard.node.drives.note_copied(partition.id, to.id, Some(copy.copied_bytes()))

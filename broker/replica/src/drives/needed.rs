@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use local_store::log::{DirOwner, last_batch_in, owner_of_dir};
 use runtime::fs;
 
-use crate::offline::partition_of_spill;
 use crate::shard::ReplicaShard;
+use crate::spill::partition_of_spill;
 use crate::stray_dirs::partition_of;
 
 /// Why a directory is needed.

@@ -94,7 +94,7 @@ pub(crate) async fn flush_extents(
     };
     // Boxed to keep the future of every flush small.
     if let Err(error) = Box::pin(stored).await {
-        return shard.offline().contain_failure(partition, error).map(|()| 0);
+        return shard.spills.contain_failure(partition, error).map(|()| 0);
     }
     partition.state.borrow_mut().mark_flushed(end);
     shard.metrics.destaged_bytes.add(batches.iter().map(|batch| batch.len() as u64).sum());

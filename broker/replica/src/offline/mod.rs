@@ -21,19 +21,14 @@
 //! | `rebuild.rs` | brings a replica back online |
 //! | `unused_spills.rs` | deletes or keeps the spill logs that no checkpoint names |
 
-pub(crate) mod access;
-mod backfill;
 mod monitor;
 mod rebuild;
 mod replicas;
-mod spill;
 #[cfg(test)]
 mod tests;
 mod unused_spills;
 
-pub(crate) use backfill::backfill_spills;
 pub(crate) use monitor::start;
-pub(crate) use replicas::OfflineState;
 pub use replicas::OfflineTransitions;
-pub(crate) use spill::{OfflineCheckpoint, Spill, partition_of_spill};
+pub(crate) use replicas::{OfflinePolicy, OfflineState};
 pub(crate) use unused_spills::{clean_up_spills, has_batch};

@@ -42,7 +42,7 @@ async fn run_report_loop(shard: Rc<ReplicaShard>) {
     let (mut reported, mut next_transfer) = (OfflineSet::new(), Instant::now());
     let mut trimming: Option<task::Task<()>> = None;
     loop {
-        let partitions = shard.offline().offline_partitions();
+        let partitions = shard.spills.partitions();
         shard.metrics.replicas_offline.set(partitions.len() as u64);
         shard.metrics.spill_bytes.set(partitions.iter().map(|it| it.flush_log().bytes()).sum());
         let offline = offline_set(&partitions);
@@ -102,8 +102,7 @@ async fn run_trim_loop(shard: Rc<ReplicaShard>) {
             let spill = partition.flush_log();
             spill.bytes() > u64::from(spill.config().segment_bytes)
         };
-        let large: Vec<_> =
-            shard.offline().offline_partitions().into_iter().filter(is_large).collect();
+        let large: Vec<_> = shard.spills.partitions().into_iter().filter(is_large).collect();
         let ids: Vec<_> = large.iter().map(|partition| partition.id).collect();
         let stored = shard.events().checkpointed_by_peers(&ids).await;
         for partition in large {

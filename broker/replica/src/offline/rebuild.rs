@@ -75,14 +75,14 @@ impl Attempts {
 pub(super) async fn run_rebuild_loop(shard: Rc<ReplicaShard>) {
     let mut attempts = BTreeMap::new();
     loop {
-        if shard.offline().offline_partitions().is_empty() {
+        if shard.spills.partitions().is_empty() {
             attempts.clear();
             shard.offline.added.notified().await;
         }
         // After a change of the shard count, an old checkpoint may still refer to a spill log.
         shard.strays().wait_checkpoints_pruned().await;
         sleep(ROUND_INTERVAL).await;
-        let partitions = shard.offline().offline_partitions();
+        let partitions = shard.spills.partitions();
         attempts.retain(|id, _| shard.partition(*id).is_some_and(|it| it.is_offline()));
         let mut ready = Vec::new();
         for partition in partitions {
@@ -267,7 +267,7 @@ async fn go_online(shard: &Rc<ReplicaShard>, partition: &Rc<Partition>) -> Resul
     let epochs = log.leader_epochs().await?;
     if shard.still_has(partition) {
         partition.state.borrow_mut().merge_epochs(&epochs);
-        shard.offline().detach_spill(partition);
+        shard.spills.detach(partition);
         shard.metrics.replicas_rebuilt.add(1);
         tracing::warn!(dir = %log.dir().display(), "replica was rebuilt and is online again");
     }

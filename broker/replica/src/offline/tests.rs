@@ -11,12 +11,12 @@ use metadata::PartitionId;
 use record::BatchBuilder;
 use runtime::fs;
 
-use super::OfflineCheckpoint;
 use super::rebuild::rebuild;
 use crate::append::{AppendPart, Origin};
 use crate::append_error::AppendError;
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::shard::Partition;
+use crate::spill::OfflineCheckpoint;
 
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 

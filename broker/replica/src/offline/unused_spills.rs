@@ -16,8 +16,8 @@ use record::BatchHeader;
 use runtime::fs;
 use runtime::task::Class;
 
-use super::spill::partition_of_spill;
 use crate::shard::ReplicaShard;
+use crate::spill::partition_of_spill;
 use crate::stray_dirs::is_deleted;
 
 /// Cleans up one drive in the background.
@@ -50,11 +50,7 @@ async fn dispose_of_unused(shard: &Rc<ReplicaShard>, dir: &Path) -> Result<(), L
 }
 
 fn used_spills(shard: &Rc<ReplicaShard>) -> Vec<PathBuf> {
-    let active =
-        shard.offline().offline_partitions().into_iter().map(|partition| partition.flush_log());
-    let retired = shard.offline.retired.borrow().clone();
-    let dirs = active.chain(retired).map(|log| log.dir().to_path_buf());
-    dirs.chain(shard.moves().departed_spills()).collect()
+    shard.spills.dirs().into_iter().chain(shard.moves().departed_spills()).collect()
 }
 
 async fn is_obsolete(

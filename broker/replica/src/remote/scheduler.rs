@@ -225,7 +225,7 @@ impl Tiering<'_> {
         {
             match partition.log.roll().await {
                 Ok(()) => self.shard.segment_flush.schedule_checkpoint(),
-                Err(error) => self.shard.offline().suspect_files(partition, &error),
+                Err(error) => self.shard.observers.notify(|it| it.file_error(partition, &error)),
             }
         }
         uploads.then_some(backlog.closed_bytes)
@@ -238,7 +238,8 @@ impl Tiering<'_> {
         }
         let start = upload_start(partition);
         let backlog = partition.log.backlog(start).await;
-        let backlog = backlog.inspect_err(|e| self.shard.offline().suspect_files(partition, e));
+        let backlog =
+            backlog.inspect_err(|e| self.shard.observers.notify(|it| it.file_error(partition, e)));
         backlog.ok().filter(|_| upload_start(partition) == start && !partition.is_offline())
     }
 

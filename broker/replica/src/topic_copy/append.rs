@@ -25,9 +25,9 @@ use crate::acknowledgement::Proposal;
 use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
 use crate::entry::{self, ItemKind};
-use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
 
@@ -163,7 +163,7 @@ impl CopyAppender<'_> {
     fn led(self, id: PartitionId) -> Result<Rc<Partition>, CopyAppendError> {
         let absent = || self.shard.appender().absent_partition_error(id);
         let partition = self.shard.partition(id).ok_or_else(absent)?;
-        if rejects_as_offline(self.shard, &partition) {
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(AppendError::Offline.into());
         }
         if !partition.state.borrow().accepts_batches() {
@@ -228,7 +228,7 @@ impl CopyAppender<'_> {
 
     /// Applies the checks of a produce, and returns the acknowledgements needed besides the commit.
     fn admit(self, partition: &Rc<Partition>) -> Result<Option<ReplicaAcks>, AppendError> {
-        check_online_replicas(self.shard, partition, ORIGIN)?;
+        check_online_replicas(&self.shard.images, partition, ORIGIN)?;
         if self.shard.disk().lacks_space_for_produce(partition) {
             return Err(AppendError::DiskFull);
         }

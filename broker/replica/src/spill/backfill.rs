@@ -26,9 +26,10 @@ use record::BatchHeader;
 use runtime::task::yield_if_needed;
 use runtime::time::timeout;
 
+use super::Spills;
 use crate::entry::{self, ItemKind};
 use crate::recovery::wal_options;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::Partition;
 
 /// Bytes held in memory between two writes to spill logs.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
@@ -70,10 +71,10 @@ type Selectors = BTreeMap<PartitionId, (Rc<Partition>, Selector)>;
 
 /// Extends every spill log to the end of what its partition has flushed. The caller holds the
 /// maintenance lock. After an error or a cancellation, the next call continues.
-pub(crate) async fn backfill_spills(shard: &Rc<ReplicaShard>) -> Result<(), LogError> {
+pub(crate) async fn backfill_spills(spills: &Spills) -> Result<(), LogError> {
     loop {
         let mut selectors = Selectors::new();
-        for partition in shard.offline().offline_partitions() {
+        for partition in spills.partitions() {
             copy_cached(&partition).await?;
             if let Some(next) = missing_from(&partition) {
                 selectors.insert(partition.id, (partition, Selector::new(next)));
@@ -83,12 +84,12 @@ pub(crate) async fn backfill_spills(shard: &Rc<ReplicaShard>) -> Result<(), LogE
             return Ok(());
         }
         let before: Vec<i64> = selectors.values().map(|(_, selector)| selector.next).collect();
-        scan_wal(shard, &mut selectors).await?;
+        scan_wal(spills, &mut selectors).await?;
         // Raft may rewrite old entries after newer ones, so only a scan without progress shows a
         // gap.
         for ((partition, selector), before) in selectors.values().zip(before) {
             if selector.next == before && missing_from(partition).is_some() {
-                skip_gap(shard, partition, selector)?;
+                skip_gap(spills, partition, selector)?;
             }
         }
     }
@@ -120,15 +121,15 @@ async fn spill(partition: &Partition, batches: &[Bytes]) -> Result<(), LogError>
     partition.flush_log().append(batches, &aborted).await.map(drop)
 }
 
-async fn scan_wal(shard: &Rc<ReplicaShard>, selectors: &mut Selectors) -> Result<(), LogError> {
-    let config = &shard.node.config;
-    let failed = |error: &dyn Display| wal_error(shard, error);
-    let all_durable = timeout(WAL_WAIT_MAX, shard.raft.all_durable()).await;
+async fn scan_wal(spills: &Spills, selectors: &mut Selectors) -> Result<(), LogError> {
+    let config = &spills.shard.node.config;
+    let failed = |error: &dyn Display| wal_error(spills, error);
+    let all_durable = timeout(WAL_WAIT_MAX, spills.raft.all_durable()).await;
     all_durable.map_err(|_| failed(&"writes are pending"))?.map_err(|error| failed(&error))?;
-    let end = shard.wal.durable_end();
-    let checkpoint = Checkpoint::load(&checkpoint_path(&config.data_dir, shard.id.0)).await;
+    let end = spills.wal.durable_end();
+    let checkpoint = Checkpoint::load(&checkpoint_path(&config.data_dir, spills.shard.id.0)).await;
     let from = checkpoint.map_err(|error| failed(&error))?.unwrap_or_default().replay_from;
-    let dir = stream_dir(&config.data_dir, shard.id.0);
+    let dir = stream_dir(&config.data_dir, spills.shard.id.0);
     let reader = WalReader::open(&dir, from, wal_options(config).backend).await;
     let mut reader = reader.map_err(|error| failed(&error))?;
     let mut buffered = 0;
@@ -168,26 +169,23 @@ async fn write_selected(selectors: &mut Selectors) -> Result<(), LogError> {
 
 /// Continues after batches that are not in the WAL. Either they were deleted, or they were copied
 /// from another replica, which can provide them again.
-fn skip_gap(
-    shard: &Rc<ReplicaShard>,
-    partition: &Partition,
-    selector: &Selector,
-) -> Result<(), LogError> {
+fn skip_gap(spills: &Spills, partition: &Partition, selector: &Selector) -> Result<(), LogError> {
     let resume = {
         let state = partition.state.borrow();
         let resume = selector.first_after_gap.min(state.flushed_end());
-        if resume > state.log_start_offset() && !shard.has_other_replicas(partition.id) {
+        if resume > state.log_start_offset() && !spills.membership.has_other_replicas(partition.id)
+        {
             let dir = partition.log.dir();
             let problem = format!("offset {} of {} is missing", selector.next, dir.display());
-            return Err(wal_error(shard, &problem));
+            return Err(wal_error(spills, &problem));
         }
         resume
     };
-    shard.offline().restart_spill(partition, resume);
+    spills.restart(partition, resume);
     Ok(())
 }
 
-fn wal_error(shard: &Rc<ReplicaShard>, error: &dyn Display) -> LogError {
-    let file = stream_dir(&shard.node.config.data_dir, shard.id.0);
+fn wal_error(spills: &Spills, error: &dyn Display) -> LogError {
+    let file = stream_dir(&spills.shard.node.config.data_dir, spills.shard.id.0);
     LogError::Io { operation: "read", file, kind: ErrorKind::Other, message: error.to_string() }
 }

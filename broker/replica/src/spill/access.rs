@@ -1,22 +1,21 @@
 //! What clients and peers get from an offline replica.
 
-use std::rc::Rc;
-
+use context::Images;
 use local_store::log::{ReadBatches, ReadRequest};
 
 use crate::append::Origin;
 use crate::append_error::AppendError;
 use crate::read::ReadError;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::Partition;
 
 /// Whether requests for the partition get KAFKA_STORAGE_ERROR here: the replica is offline,
 /// and this node is not the leader that has to serve it nevertheless
 /// (`Image::serving_leader`).
-pub(crate) fn rejects_as_offline(shard: &Rc<ReplicaShard>, partition: &Partition) -> bool {
+pub(crate) fn rejects_as_offline(images: &Images, partition: &Partition) -> bool {
     if !partition.is_offline() {
         return false;
     }
-    let image = shard.image();
+    let image = images.current();
     let leader = image.placement_by_id(partition.id).and_then(|it| image.serving_leader(&it));
     leader != Some(image.node) || !image.offline.contains(image.node, partition.id)
 }
@@ -24,11 +23,11 @@ pub(crate) fn rejects_as_offline(shard: &Rc<ReplicaShard>, partition: &Partition
 /// Enforces `min.insync.replicas` for a partition with offline replicas, which the ISR of its
 /// Raft group still includes.
 pub(crate) fn check_online_replicas(
-    shard: &Rc<ReplicaShard>,
+    images: &Images,
     partition: &Partition,
     origin: Origin,
 ) -> Result<(), AppendError> {
-    let image = shard.images.borrow();
+    let image = images.borrow();
     if !matches!(origin, Origin::Client { all: true, .. }) || !image.offline.affects(partition.id) {
         return Ok(());
     }

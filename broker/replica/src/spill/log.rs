@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use context::drives::Drive;
 use context::private_dir;
-use local_store::log::{Log, LogConfig, LogState};
+use local_store::log::{Log, LogConfig, LogState, LogStore};
 use metadata::{Extensions, FormatError, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use crate::checkpointing::parse_log_name;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::Partition;
 
 /// The prefix of every spill log's directory name.
 const SPILL_PREFIX: &str = "spill-";
@@ -25,30 +25,25 @@ const MARKER: &[u8] = &[0, 1, 0xff];
 
 /// Where an offline replica flushes committed batches.
 #[derive(Clone)]
-pub(crate) struct Spill {
+pub struct Spill {
     /// Makes the directory name unique.
-    pub id: u64,
+    pub(crate) id: u64,
+    /// The batches.
     pub log: Rc<Log>,
+    /// The drive that holds them.
     pub drive: Arc<Drive>,
 }
 
 impl Spill {
-    /// An empty spill log that starts at `offset`. Touches no file.
-    pub(super) fn create(shard: &Rc<ReplicaShard>, partition: &Partition, offset: i64) -> Spill {
-        let state = LogState::new(offset, shard.clock_ms());
-        let (drive, id) = (shard.node.drives.for_spill(&partition.drive()), runtime::random::u64());
-        Spill::open(shard, partition.id, &partition.log.config(), id, state, drive)
-    }
-
-    /// The spill log with this id, at `state`. `topic` is the config of the partition's own log.
+    /// The spill log with this id, at `state`. Touches no file.
     pub(super) fn open(
-        shard: &Rc<ReplicaShard>,
-        partition: PartitionId,
-        topic: &LogConfig,
+        store: &Rc<LogStore>,
+        partition: &Partition,
         id: u64,
         state: LogState,
         drive: Arc<Drive>,
     ) -> Spill {
+        let (topic, partition) = (partition.log.config(), partition.id);
         let name = format!("{SPILL_PREFIX}{}-{}-{id:016x}", partition.topic, partition.index);
         let dir = private_dir(&drive.path).join(name);
         let config = LogConfig {
@@ -58,33 +53,34 @@ impl Spill {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         };
-        Spill {
-            id,
-            drive,
-            log: Log::open(&shard.log_store, dir, partition.topic.0, config.into(), state),
-        }
+        Spill { id, drive, log: Log::open(store, dir, partition.topic.0, config.into(), state) }
     }
 }
 
 /// The partition of a spill log with this directory name, unless the directory was renamed.
-pub(crate) fn partition_of_spill(name: &str) -> Option<PartitionId> {
+pub fn partition_of_spill(name: &str) -> Option<PartitionId> {
     let (partition, id) = name.strip_prefix(SPILL_PREFIX)?.rsplit_once('-')?;
     u64::from_str_radix(id, 16).ok().and_then(|_| parse_log_name(partition))
 }
 
 /// The checkpoint blob of an offline replica. The [`LogState`] beside it is the spill log's.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OfflineCheckpoint {
+pub struct OfflineCheckpoint {
     pub(super) spill_id: u64,
     /// The encoded [`LogState`] of the partition's own segments.
     segments: Vec<u8>,
-    pub log_start_offset: i64,
+    pub(crate) log_start_offset: i64,
     /// The blob that an online replica would have.
-    pub extra: Vec<u8>,
+    pub(crate) extra: Vec<u8>,
 }
 
 impl OfflineCheckpoint {
-    pub fn new(spill_id: u64, segments: LogState, log_start_offset: i64, extra: Vec<u8>) -> Self {
+    pub(crate) fn new(
+        spill_id: u64,
+        segments: LogState,
+        log_start_offset: i64,
+        extra: Vec<u8>,
+    ) -> Self {
         let segments = segments.encode().to_vec();
         OfflineCheckpoint { spill_id, segments, log_start_offset, extra }
     }
@@ -94,12 +90,12 @@ impl OfflineCheckpoint {
         blob.starts_with(MARKER)
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         postcard::to_extend(self, MARKER.to_vec()).expect("all fields are serializable")
     }
 
     /// `None` for the blob of an online replica.
-    pub fn decode(blob: &[u8]) -> Result<Option<OfflineCheckpoint>, FormatError> {
+    pub(crate) fn decode(blob: &[u8]) -> Result<Option<OfflineCheckpoint>, FormatError> {
         let Some(body) = blob.strip_prefix(MARKER) else { return Ok(None) };
         let (checkpoint, extensions) = Extensions::decode_after::<OfflineCheckpoint>(body)?;
         extensions.finish()?;
@@ -110,7 +106,7 @@ impl OfflineCheckpoint {
     }
 
     /// The last synced state of the partition's own segments.
-    pub fn segments(&self) -> LogState {
+    pub(crate) fn segments(&self) -> LogState {
         LogState::decode(self.segments[..].try_into().expect("an encoded log state"))
     }
 }

@@ -40,7 +40,7 @@ impl Partition {
     }
 
     /// Assigns the replica to `drive`. Its log must be offline, or must have been copied there.
-    pub(crate) fn assign_drive(&self, drive: DriveLease) {
+    pub fn assign_drive(&self, drive: DriveLease) {
         self.log.set_dir(drive.path.join(self.name()));
         self.drive.replace(drive);
         self.state.mark_changed();

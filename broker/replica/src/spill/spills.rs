@@ -1,0 +1,224 @@
+//! The spill logs of a shard.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use context::ShardContext;
+use context::drives::Drive;
+use local_store::log::{Log, LogError, LogState, LogStore};
+use local_store::wal::Wal;
+use metadata::PartitionId;
+use runtime::Mutant;
+use runtime::time::wall_clock_ms;
+
+use super::log::{OfflineCheckpoint, Spill};
+use crate::{Backlog, Membership, Observers, Partition, Partitions, Raft, TailBytes};
+
+/// Directs the flushes of partitions to spill logs, and back to their segments.
+pub struct Spills {
+    ids: RefCell<BTreeSet<PartitionId>>,
+    /// How often a partition has begun to spill.
+    failures: Cell<u64>,
+    /// Spill logs that are no longer used but that the last checkpoint may still refer to.
+    retired: RefCell<Vec<Rc<Log>>>,
+    pub(super) shard: ShardContext,
+    pub(super) membership: Membership,
+    pub(super) raft: Rc<Raft>,
+    pub(super) wal: Rc<Wal>,
+    partitions: Partitions,
+    log_store: Rc<LogStore>,
+    backlog: Rc<Backlog>,
+    tail: TailBytes,
+    observers: Observers,
+}
+
+impl Partition {
+    /// Whether this replica is offline. Its `log` must then be left alone: it is closed, or it is
+    /// being rebuilt.
+    pub fn is_offline(&self) -> bool {
+        self.files.are_offline()
+    }
+
+    /// The log that committed batches are flushed to.
+    pub fn flush_log(&self) -> Rc<Log> {
+        self.files.spill().map_or_else(|| self.log.clone(), |spill| spill.log)
+    }
+}
+
+impl Spills {
+    #[expect(clippy::too_many_arguments, reason = "the list of what this part may touch")]
+    pub(crate) fn new(
+        shard: &ShardContext,
+        membership: &Membership,
+        partitions: &Partitions,
+        raft: &Rc<Raft>,
+        wal: &Rc<Wal>,
+        log_store: &Rc<LogStore>,
+        backlog: &Rc<Backlog>,
+        tail: &TailBytes,
+        observers: &Observers,
+    ) -> Rc<Spills> {
+        Rc::new(Spills {
+            ids: RefCell::default(),
+            failures: Cell::new(0),
+            retired: RefCell::default(),
+            shard: shard.clone(),
+            membership: membership.clone(),
+            raft: raft.clone(),
+            wal: wal.clone(),
+            partitions: partitions.clone(),
+            log_store: log_store.clone(),
+            backlog: backlog.clone(),
+            tail: tail.clone(),
+            observers: observers.clone(),
+        })
+    }
+
+    /// The partitions that have a spill log.
+    pub fn partitions(&self) -> Vec<Rc<Partition>> {
+        self.ids.borrow().iter().filter_map(|id| self.partitions.get(*id)).collect()
+    }
+
+    /// Increases whenever a partition begins to spill.
+    pub fn failures(&self) -> u64 {
+        self.failures.get()
+    }
+
+    /// The directories of the spill logs that are in use, or that the last checkpoint may name.
+    pub fn dirs(&self) -> Vec<PathBuf> {
+        let active = self.partitions().into_iter().map(|partition| partition.flush_log());
+        active.chain(self.retired.borrow().clone()).map(|log| log.dir().to_path_buf()).collect()
+    }
+
+    /// Reports a failed write or sync of [`Partition::flush_log`]. Returns the error if it concerns
+    /// the whole node: the spill log has failed, or no observer has started one, as on a full disk.
+    /// The caller holds the maintenance lock.
+    pub(crate) fn contain_failure(
+        &self,
+        partition: &Rc<Partition>,
+        error: LogError,
+    ) -> Result<(), LogError> {
+        if !self.partitions.still_has(partition) {
+            return Ok(());
+        }
+        if partition.is_offline() {
+            if !error.is_disk_full() && !error.is_failed_sync() {
+                partition.flush_log().recheck_files();
+            }
+            return Err(error);
+        }
+        self.observers.notify(|it| it.write_failed(partition, &error));
+        let is_ignored = Mutant::NeverOffline.is_on() && !error.is_disk_full();
+        if partition.is_offline() || is_ignored { Ok(()) } else { Err(error) }
+    }
+
+    /// Starts a spill log at the last sync of the segments. The caller holds the maintenance lock.
+    pub fn begin(&self, partition: &Rc<Partition>) {
+        self.attach(partition, self.create(partition, partition.log.synced_state().end_offset));
+        self.failures.set(self.failures.get() + 1);
+        self.backlog.mark_dirty(partition);
+        partition.state.mark_changed();
+        partition.waiters.borrow_mut().wake_fetches();
+    }
+
+    /// Restores a spill log from a checkpoint, at the state `spilled`.
+    pub(crate) fn resume(
+        &self,
+        partition: &Partition,
+        checkpoint: &OfflineCheckpoint,
+        spilled: LogState,
+        drive: Arc<Drive>,
+    ) {
+        tracing::error!(
+            dir = %partition.log.dir().display(),
+            "replica is offline since before the restart; it is rebuilt once its files work again"
+        );
+        partition.log.delete_before(checkpoint.log_start_offset);
+        let spill = Spill::open(&self.log_store, partition, checkpoint.spill_id, spilled, drive);
+        self.attach(partition, spill);
+    }
+
+    /// Starts a spill log for a partition that is opened while its drive is not in use.
+    pub(crate) fn open_without_drive(&self, partition: &Partition) {
+        tracing::warn!(dir = %partition.log.dir().display(), "replica is offline with its drive");
+        self.attach(partition, self.create(partition, partition.log.end_offset()));
+    }
+
+    /// An empty spill log that starts at `offset`. Touches no file.
+    fn create(&self, partition: &Partition, offset: i64) -> Spill {
+        let state = LogState::new(offset, wall_clock_ms());
+        let drive = self.shard.node.drives.for_spill(&partition.drive());
+        Spill::open(&self.log_store, partition, runtime::random::u64(), state, drive)
+    }
+
+    fn attach(&self, partition: &Partition, spill: Spill) {
+        partition.log.take_offline();
+        partition.files.replace_spill(Some(spill));
+        self.ids.borrow_mut().insert(partition.id);
+        self.observers.notify(|it| it.spill_changed(partition));
+    }
+
+    /// Ends the spilling of a partition whose segments are complete again, or that this shard no
+    /// longer owns.
+    pub fn detach(&self, partition: &Partition) {
+        if let Some(spill) = self.take(partition) {
+            self.retire(spill);
+        }
+    }
+
+    /// Like [`Spills::detach`], but keeps the spill log's files.
+    pub(crate) fn take(&self, partition: &Partition) -> Option<Spill> {
+        let spill = partition.files.replace_spill(None)?;
+        self.ids.borrow_mut().remove(&partition.id);
+        self.observers.notify(|it| it.spill_changed(partition));
+        Some(spill)
+    }
+
+    /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
+    /// stored on another replica. The caller holds the maintenance lock.
+    pub fn restart(&self, partition: &Partition, offset: i64) {
+        if let Some(old) = partition.files.spill() {
+            partition.files.replace_spill(Some(self.create(partition, offset)));
+            self.retire(old);
+        }
+    }
+
+    /// Like [`Spills::restart`], but leaves the old files alone, because their batches may exist
+    /// nowhere else.
+    pub fn abandon(&self, partition: &Partition, offset: i64) {
+        let spill = self.create(partition, offset);
+        partition.files.replace_spill(Some(spill)).inspect(|old| old.log.take_offline());
+        self.backlog.schedule_checkpoint();
+    }
+
+    /// Moves a follower that spills forward to `offset` without the batches in between; those that
+    /// still exist must be copied before it ends spilling. The caller holds the maintenance lock.
+    pub fn skip_to(&self, partition: &Partition, offset: i64) {
+        let skipped = partition.state.borrow_mut().skip_to(offset);
+        if let Some(freed) = skipped {
+            self.tail.shrank(freed);
+            self.restart(partition, offset);
+        }
+    }
+
+    fn retire(&self, spill: Spill) {
+        self.retired.borrow_mut().push(spill.log);
+        self.backlog.schedule_checkpoint();
+    }
+
+    /// The number of spill logs that a checkpoint taken now would make obsolete.
+    pub(crate) fn retired_count(&self) -> usize {
+        self.retired.borrow().len()
+    }
+
+    /// Deletes the `count` oldest retired spill logs, after a checkpoint that omits them.
+    pub(crate) async fn delete_retired(&self, count: usize) {
+        let logs: Vec<_> = self.retired.borrow_mut().drain(..count).collect();
+        if let Err(error) = self.log_store.delete_all(&logs).await {
+            tracing::warn!(%error, "failed to delete a spill log; will retry at the next start");
+        }
+    }
+}
