@@ -46,6 +46,7 @@ use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
 use crate::schema_ids::SchemaIdCache;
 use crate::segments::{self, OpenerState};
+use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
@@ -122,6 +123,8 @@ pub struct ReplicaShard {
     pub producers: Rc<ProducerLimiter>,
     /// Notifies waiting fetches of updates.
     pub watcher: Rc<Watcher>,
+    /// The substitute logs of partitions whose segments cannot be written.
+    pub spills: Rc<Spills>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// The cluster layer; wired before the commit loop starts.
@@ -180,8 +183,19 @@ impl ReplicaShard {
         let watcher = Watcher::new(&partitions, &raft);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
+        let spills = Spills::new(
+            &shard,
+            &membership,
+            &partitions,
+            &raft,
+            &wal,
+            &log_store,
+            &backlog,
+            &tail,
+            &observers,
+        );
         let events = Hook::default();
-        router.register(ReplicaShard {
+        let replicas = router.register(ReplicaShard {
             cached: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
@@ -217,9 +231,13 @@ impl ReplicaShard {
             maintenance,
             traffic,
             backlog,
+            spills,
             observers,
             events,
-        })
+        });
+        let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
+        replicas.observers.add(replicas.offline.policy.get_or_init(policy));
+        replicas
     }
 
     /// The shard's buffers for decompression.
