@@ -7,7 +7,7 @@
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
 //! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
-//! the log ends. A follower that may be cut off rejects the read instead (`leadership.rs`).
+//! the log ends. A follower that may be cut off rejects the read instead.
 //!
 //! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
 //! the limits; every other batch fits both its partition's limit and the rest of the request's.
@@ -18,16 +18,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use local_store::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
-use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
+use metadata::{LeaderEpoch, NodeId, Offset, PartitionId, RaftGroupId};
 use partition::{PartitionState, ReadStart};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 
-use crate::offline::access::rejects_as_offline;
 use crate::read_budget::ReadBudget;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::{Partition, Raft, ReplicaShard};
+use crate::spill::access::rejects_as_offline;
 use crate::stored_read::StoredRead;
 
 /// Minimum interval between log messages about unreadable segments.
@@ -191,7 +191,7 @@ impl PartitionReader<'_> {
                 false => ReadError::UnknownPartition,
             }
         })?;
-        if rejects_as_offline(self.shard, &partition) {
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(ReadError::Storage);
         }
         let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
@@ -202,7 +202,7 @@ impl PartitionReader<'_> {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            if !state.leads() && self.shard.leadership().would_hold_consumer(&state, part.offset) {
+            if !state.leads() && self.would_hold_consumer(&state, part.offset) {
                 return Err(ReadError::NotLeader);
             }
             let mut read = empty_read(&state);
@@ -270,6 +270,19 @@ impl PartitionReader<'_> {
         }
         partition.load.count_out(read.bytes);
         Ok(read)
+    }
+
+    /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
+    /// nothing more for the consumer and its leader does not count it as in sync.
+    fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
+        let is_out_of_sync = || {
+            let image = self.shard.images.borrow();
+            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
+        };
+        // Beyond the high watermark, the fetch ends with an error of its own.
+        let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
+        is_leaderless(&self.shard.raft, state.group())
+            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
     /// Reads for a consumer, starting in the segments and continuing until it finds records.
@@ -354,7 +367,7 @@ impl PartitionReader<'_> {
     /// per second and shard, because a consumer may retry the same offset indefinitely.
     pub(crate) fn handle_read_error(self, partition: &Partition, error: &LogError) {
         self.shard.metrics.segment_read_errors.add(1);
-        self.shard.offline().suspect_files(partition, error);
+        self.shard.observers.notify(|it| it.file_error(partition, error));
         if let Some(base_offset) = error.corrupt_segment() {
             self.shard.events().corruption_found(partition.id, base_offset);
         }
@@ -362,6 +375,11 @@ impl PartitionReader<'_> {
             tracing::error!(partition = partition.name(), %error, "failed to read segment");
         }
     }
+}
+
+/// Whether this replica may be cut off from its group, so that it must not keep consumers waiting.
+pub(crate) fn is_leaderless(raft: &Raft, group: RaftGroupId) -> bool {
+    raft.is_leaderless(group) && !Mutant::LeaderlessReplicaServes.is_on()
 }
 
 /// Reads from the tail cache for a consumer that skips empty batches. It copies, which is rare.

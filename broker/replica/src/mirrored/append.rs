@@ -25,9 +25,9 @@ use crate::acknowledgement::Proposal;
 use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
 use crate::entry::{self, ItemKind};
-use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
 
@@ -138,7 +138,7 @@ impl MirroredAppender<'_> {
         let PlacedAppend { end, partition, log_start, proposal, join } = placed;
         if timeout(time_limit, join.done()).await.is_err() {
             join.expire();
-            self.shard.replica_acks.borrow_mut().forget_expired();
+            self.shard.acknowledger.forget_expired();
         }
         let (last, none) = (Offset(end - 1), Offset::NONE);
         let appended = Appended {
@@ -161,9 +161,9 @@ impl MirroredAppender<'_> {
     }
 
     fn led(self, id: PartitionId) -> Result<Rc<Partition>, MirroredAppendError> {
-        let absent = || self.shard.appender().absent_partition_error(id);
+        let absent = || AppendError::absent(&self.shard.partitions, id);
         let partition = self.shard.partition(id).ok_or_else(absent)?;
-        if rejects_as_offline(self.shard, &partition) {
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(AppendError::Offline.into());
         }
         if !partition.state.borrow().accepts_batches() {
@@ -231,7 +231,7 @@ impl MirroredAppender<'_> {
 
     /// Applies the checks of a produce, and returns the acknowledgements needed besides the commit.
     fn admit(self, partition: &Rc<Partition>) -> Result<Option<ReplicaAcks>, AppendError> {
-        check_online_replicas(self.shard, partition, ORIGIN)?;
+        check_online_replicas(&self.shard.images, partition, ORIGIN)?;
         if self.shard.disk().lacks_space_for_produce(partition) {
             return Err(AppendError::DiskFull);
         }
@@ -266,7 +266,7 @@ impl MirroredAppender<'_> {
             }
         }
         let known = state.producers().counts();
-        state.extend(&header, batch, self.shard.producer_bound.clock_ms());
+        state.extend(&header, batch, self.shard.producers.clock_ms());
         self.shard.producers().count_added(known, state.producers().counts());
         partition.traffic.count_in(data_records(&header), batch.len());
         partition.load.count_in(batch.len());
