@@ -9,8 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
-use context::Sharded;
+use cluster::{Method, PeerCall};
 use context::in_process::{Error, RESPONSE_TIMEOUT, Request, Response};
 use metadata::{FormatVersion, NodeId};
 use protocol::RequestHeader;
@@ -31,7 +30,7 @@ pub async fn call(shard: Rc<ApiShard>, request: Request) -> Result<Response, Err
         return serve(shard, request).await;
     }
     let (to, forwarded) = (peer_of(&shard, node)?, Forwarded::of(request));
-    let response = shard.cluster.calls().call(to, forwarded, RESPONSE_TIMEOUT).await;
+    let response = shard.cluster.peers.call(to, forwarded, RESPONSE_TIMEOUT).await;
     let (frame, throttle_ms) = response
         .ok_or(Error::Unavailable(node))?
         .map_err(|reason| reason.map_or(Error::Unavailable(node), Error::Rejected))?;
@@ -50,9 +49,9 @@ pub(crate) fn peer_of(shard: &ApiShard, node: NodeId) -> Result<PeerId, Error> {
 }
 
 /// Lets other nodes forward requests to this shard.
-pub(crate) fn register(cluster: &Rc<ClusterShard>) {
-    cluster.calls().register::<Forwarded>();
-    cluster.calls().register::<crate::node_stats::StatsCall>();
+pub(crate) fn register(shard: &Rc<ApiShard>) {
+    shard.cluster.peers.register(shard, Forwarded::serve);
+    shard.cluster.peers.register(shard, crate::node_stats::StatsCall::serve);
 }
 
 async fn serve(shard: Rc<ApiShard>, request: Request) -> Result<Response, Error> {
@@ -100,17 +99,19 @@ impl Forwarded {
 }
 
 impl PeerCall for Forwarded {
-    const METHOD: RegisteredMethod = RegisteredMethod::ForwardRequest;
+    const METHOD: Method = Method::ForwardRequest;
     /// The frame and the throttle time in milliseconds. An error without a reason means that the
     /// node does not serve clients now.
     type Response = Result<(Frame, u64), Option<String>>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
+impl Forwarded {
+    async fn serve(self, shard: Rc<ApiShard>) -> Result<(Frame, u64), Option<String>> {
         let Forwarded { listener, principal, roles, via_token, authenticated, is_node, .. } = self;
         let identity = Identity { principal, roles, via_token, authenticated, is_node };
-        let (node, peer, frame) = (cluster.node.node_id(), self.peer, self.frame.0);
+        let (node, peer, frame) = (shard.node.node_id(), self.peer, self.frame.0);
         let request = Request { node, listener, identity, peer, frame };
-        match serve(cluster.router().service(), request).await {
+        match serve(shard, request).await {
             Ok(Response { segments, throttle }) => {
                 Ok((Frame(segments.concat().into()), throttle.as_millis() as u64))
             }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{Method, PeerCall};
 use context::in_process::Error;
 use context::node_stats::{
     CoordinatedGroup, GroupLag, LedPartition, LedTopic, NodeLoad, NodeStats, Query, ShardLoad,
@@ -31,7 +31,7 @@ pub async fn call(shard: Rc<ApiShard>, node: NodeId, query: Query) -> Result<Nod
     if node == shard.node.node_id() {
         return Ok(collect(shard.node.clone(), query).await);
     }
-    let call = shard.cluster.calls().call(peer_of(&shard, node)?, StatsCall(query), TIMEOUT);
+    let call = shard.cluster.peers.call(peer_of(&shard, node)?, StatsCall(query), TIMEOUT);
     call.await.ok_or(Error::Unavailable(node))
 }
 
@@ -39,11 +39,13 @@ pub async fn call(shard: Rc<ApiShard>, node: NodeId, query: Query) -> Result<Nod
 pub(crate) struct StatsCall(Query);
 
 impl PeerCall for StatsCall {
-    const METHOD: RegisteredMethod = RegisteredMethod::NodeStats;
+    const METHOD: Method = Method::NodeStats;
     type Response = NodeStats;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> NodeStats {
-        collect(cluster.node.clone(), self.0).await
+impl StatsCall {
+    pub(crate) async fn serve(self, shard: Rc<ApiShard>) -> NodeStats {
+        collect(shard.node.clone(), self.0).await
     }
 }
 

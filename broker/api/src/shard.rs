@@ -73,8 +73,7 @@ impl ApiShard {
         let replicas = &groups.replicas;
         let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
-        crate::in_process::register(&groups.cluster);
-        replicas.router().register(ApiShard {
+        let shard = replicas.router().register(ApiShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
@@ -97,7 +96,9 @@ impl ApiShard {
             move_policy: MovePolicy::default(),
             rejections: RefCell::default(),
             unsupported: RefCell::default(),
-        })
+        });
+        crate::in_process::register(&shard);
+        shard
     }
 
     /// The memory of this shard's fetch sessions.

@@ -302,7 +302,7 @@ impl ReplicaCopier<'_> {
         }
         let writer = self.shard.metadata_writer();
         writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
-        self.shard.formation().publish_soon();
+        self.shard.metadata_writer.publish_soon();
         self.shard.replicas.checkpointer().checkpoint_metadata().await?;
         Ok(RaftIndex(snapshot.index))
     }

@@ -1,24 +1,19 @@
 //! A shard's cluster state: connections, leases, snapshot offers, and replica and node progress.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use metadata::{LeaderAnnouncement, METADATA_GROUP, MetadataRecord, PartitionId, RaftGroupId};
+use metadata::{LeaderAnnouncement, METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{ReplicaId, SnapshotOffer};
-use runtime::sync::{Notify, Semaphore, oneshot};
+use runtime::sync::{Notify, Semaphore};
 
 use crate::corrupt_source::SkipDelay;
 use crate::isr_monitor::IsrMonitor;
 use crate::leader_silence::LeaderSilence;
-use crate::metadata_writer::ChangeError;
 use crate::paged_calls::HeldResponses;
 use crate::quorum::LastResponse;
 use crate::reassignment::{CopyProgress, Side, TokenBucket};
-
-/// Completes a leased change: carries its records and the channel for the outcome.
-pub(crate) type LeaseSender =
-    oneshot::Sender<(Vec<MetadataRecord>, oneshot::Sender<Result<u64, ChangeError>>)>;
 
 /// How well the replicas of a group keep up with its commits; used to choose a leader.
 pub(crate) struct GroupPace {
@@ -39,11 +34,6 @@ pub(crate) struct Pace {
 pub struct Cluster {
     /// Connections to the shards of other nodes.
     pub(crate) peers: Rc<rpc::Peers>,
-    /// Notified when there is an image that not every shard has.
-    pub(crate) unpublished: Notify,
-    /// Leases granted to other nodes, by number; on the metadata shard.
-    pub(crate) leases: RefCell<BTreeMap<u64, LeaseSender>>,
-    pub(crate) next_lease: Cell<u64>,
     /// The newest snapshot offer of each group that cannot catch up from its leader's log.
     pub(crate) offers: RefCell<BTreeMap<RaftGroupId, SnapshotOffer>>,
     /// One group is copied at a time.
@@ -92,9 +82,6 @@ impl Cluster {
         let first_number = runtime::random::u64() >> 1;
         Rc::new(Cluster {
             peers,
-            unpublished: Notify::new(),
-            leases: RefCell::default(),
-            next_lease: Cell::new(first_number),
             offers: RefCell::default(),
             copying: Semaphore::new(1),
             held_responses: HeldResponses::new(first_number),

@@ -15,7 +15,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use context::{Sharded, set_cluster_id};
+use context::Sharded;
 use controller::{JoinStep, Joiners, form_cluster};
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId};
 use raft_group::{ConfChange, MemberChange, Membership, ProposeError};
@@ -101,64 +101,6 @@ impl ClusterFormation<'_> {
         }
     }
 
-    /// Schedules publication of the newest image to all shards. On a standalone node the change
-    /// itself publishes it.
-    pub(crate) fn publish_soon(self) {
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.unpublished.notify_one();
-        }
-    }
-
-    /// Publishes images as entries of the metadata log arrive; runs as long as the metadata shard.
-    pub(crate) async fn run_publish_loop(self) {
-        let Some(cluster) = self.shard.cluster().cloned() else { return };
-        loop {
-            cluster.unpublished.notified().await;
-            self.learn_cluster_id().await;
-            self.shard.controller().publish_metadata().await;
-        }
-    }
-
-    /// Stores the cluster id in the data directory once the metadata contains it.
-    async fn learn_cluster_id(self) {
-        let image = self.shard.metadata_writer().latest();
-        let node = &self.shard.node;
-        let (Some(identity), false) = (node.identity.get(), image.cluster_id.is_empty()) else {
-            return;
-        };
-        let known = node.cluster_id.get().map_or(identity.cluster_id.as_str(), String::as_str);
-        if known == &*image.cluster_id {
-            return self.use_cluster_id(&image);
-        }
-        if !known.is_empty() {
-            node.fail(format!(
-                "{} belongs to cluster {known}, but the voters are cluster {}; name the voters of \
-                 that cluster or use an empty directory",
-                node.config.data_dir.display(),
-                image.cluster_id
-            ));
-            runtime::shards::fail_stop("the data directory belongs to another cluster");
-        }
-        let written = set_cluster_id(&node.drives, identity, &image.cluster_id).await;
-        if let Err(error) = written {
-            node.fail(error.to_string());
-            runtime::shards::fail_stop("the cluster id cannot be written");
-        }
-        let _ = node.cluster_id.set(image.cluster_id.to_string());
-        self.use_cluster_id(&image);
-    }
-
-    fn use_cluster_id(self, image: &Image) {
-        let Some(id) = cluster_bytes(&image.cluster_id) else { return };
-        for to in self.shard.shards() {
-            self.shard.send_to(to, move |there| {
-                if let Some(cluster) = there.cluster() {
-                    cluster.peers.set_cluster_id(id);
-                }
-            });
-        }
-    }
-
     /// Commits the cluster id and the metadata group, if missing; a new metadata leader's first
     /// step.
     async fn begin_cluster(self) {
@@ -239,24 +181,6 @@ impl Cluster {
         self.quorum_responses.borrow_mut().clear();
         shard.spawn(Class::Latency, |shard| async move { shard.formation().begin_cluster().await });
     }
-}
-
-/// The 16-byte form of a cluster id; Kafka allows any string as an id.
-pub(crate) fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
-    if id.is_empty() {
-        return None;
-    }
-    if let Ok(bytes) = URL_SAFE_NO_PAD.decode(id)
-        && let Ok(bytes) = <[u8; 16]>::try_from(bytes.as_slice())
-    {
-        return Some(bytes);
-    }
-    // An id in any other format is hashed.
-    let mut folded = [0u8; 16];
-    for (i, byte) in id.bytes().enumerate() {
-        folded[i % 16] = folded[i % 16].wrapping_mul(31).wrapping_add(byte);
-    }
-    Some(folded)
 }
 
 #[cfg(test)]

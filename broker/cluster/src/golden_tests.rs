@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use crate::catch_up::{GroupState, MetadataSnapshot};
 use crate::founding::MetadataLog;
 use crate::messages::*;
-use crate::methods::{BuiltInMethod, RegisteredMethod};
+use crate::metadata_writer::under_lease::{Commit, Lease};
+use crate::methods::Method;
 use crate::quorum::QuorumReport;
 use crate::reassignment::calls::{ReassignmentRef, SealedAt};
 use crate::replica_reads::ReadBatches;
@@ -94,29 +95,19 @@ fn every_body_keeps_its_bytes() {
 #[test]
 fn messages_and_calls_keep_their_numbers() {
     assert_eq!([RAFT, HEARTBEAT, LEADERS], [1, 2, 3]);
+    let method = |number| Some(format!("{number}={:?}", Method::from_number(number)?));
     assert_eq!(
-        numbered(BuiltInMethod::from_number),
+        (0..=u16::MAX).filter_map(method).collect::<Vec<_>>().join(" "),
         "1=FindLeader 2=Join 3=BeginChange 4=CommitChange 5=MetadataSnapshot 6=DescribeGroup \
-         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged \
-         20=ReassignmentProgress 21=SealPartitions \
-         22=CompleteCopies 23=DescribePartition 30=TransferLeadership 31=Quorum 32=ChangeVoters \
-         45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds 90=FormatSupport \
-         150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 270=LeaderChanges"
+         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged 20=ReassignmentProgress \
+         21=SealPartitions 22=CompleteCopies 23=DescribePartition 30=TransferLeadership \
+         31=Quorum 32=ChangeVoters 45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds \
+         90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
+         120=ShareCoordinator 121=ShareHasMembers 122=ShareHighWatermark 123=ShareAppend \
+         150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 160=ForwardRequest \
+         161=NodeStats 170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
+         191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 220=LinkProgress 221=LinkCommit \
+         222=LinkDrain 223=LinkNotices 240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \
+         281=NodeHealth"
     );
-    assert_eq!(
-        numbered(RegisteredMethod::from_number),
-        "100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
-         120=ShareCoordinator 121=ShareHasMembers \
-         122=ShareHighWatermark 123=ShareAppend 160=ForwardRequest 161=NodeStats \
-         170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
-         191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd \
-         220=LinkProgress 221=LinkCommit 222=LinkDrain 223=LinkNotices 240=MeasureLoad \
-         241=DescribeBalancer 281=NodeHealth"
-    );
-}
-
-/// Every method that a node serves, with its number.
-fn numbered<M: Debug>(from_number: fn(u16) -> Option<M>) -> String {
-    let method = |number| Some(format!("{number}={:?}", from_number(number)?));
-    (0..=u16::MAX).filter_map(method).collect::<Vec<_>>().join(" ")
 }

@@ -14,8 +14,8 @@ use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, stalene
 use rpc::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::methods::RegisteredMethod;
-use crate::peer_calls::PeerCall;
+use crate::methods::Method;
+use crate::peers::PeerCall;
 use crate::redundancy::quorum_size;
 use crate::shard::ClusterShard;
 use crate::upgrade::supports;
@@ -48,10 +48,12 @@ pub(crate) struct NodeReport {
 }
 
 impl PeerCall for NodeHealth {
-    const METHOD: RegisteredMethod = RegisteredMethod::NodeHealth;
+    const METHOD: Method = Method::NodeHealth;
     type Response = Option<NodeReport>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Option<NodeReport> {
+impl NodeHealth {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<NodeReport> {
         (shard.id == METADATA_SHARD).then(|| NodeReport {
             problems: shard.node.problems.list(),
             may_be_stale: staleness::may_be_stale(&shard.image()),
@@ -75,7 +77,7 @@ pub async fn collect_health(shard: Rc<ClusterShard>) -> HealthReport {
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
         match knows_call {
             Some(true) => {
-                Some((node, shard.calls().call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
+                Some((node, shard.peers.call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
             }
             Some(false) => None,
             None => Some((node, None)),

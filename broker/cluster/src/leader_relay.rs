@@ -28,7 +28,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_state::Cluster;
 use crate::messages::{LEADERS, decode_call, encode};
 use crate::methods::BuiltInMethod;
-use crate::offline_announcer::publish_offline;
 use crate::shard::ClusterShard;
 
 /// How long a call waits for a change; also the least time between two requests for all leaders.
@@ -199,7 +198,7 @@ impl RelayFollower<'_> {
                 if image.offline.count_on(*other) > 0
                     && !changes.with_offline_replicas.contains(other)
                 {
-                    publish_offline(self.shard, *other, OfflineSet::new());
+                    self.shard.metadata_writer.publish_offline(*other, OfflineSet::new());
                 }
             }
         }
@@ -231,7 +230,7 @@ pub(crate) async fn handle_leader_changes(
         return Err(CallFailure::unknown_method(BuiltInMethod::LeaderChanges.number()));
     };
     if !query.has_offline_replicas {
-        publish_offline(shard, from, OfflineSet::new());
+        shard.metadata_writer.publish_offline(from, OfflineSet::new());
     }
     let last = cluster.relay.responses.borrow_mut().remove(&from);
     let before =

@@ -182,7 +182,7 @@ impl GroupLeaders<'_> {
                 image.silent_leaders = silent.into_iter().collect();
                 true
             });
-            self.shard.formation().publish_soon();
+            self.shard.metadata_writer.publish_soon();
         }
     }
 

@@ -36,10 +36,11 @@
 //! - `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
 
+mod applied_metadata;
 mod balancing;
 pub mod capacity;
 mod catch_up;
-mod change;
+mod cluster_id;
 mod cluster_state;
 mod compaction_peers;
 pub mod configured_voters;
@@ -56,17 +57,18 @@ mod leader_log_start;
 mod leader_relay;
 mod leader_silence;
 mod leaders;
+mod leases;
 mod left_over_groups;
 mod link;
 mod liveness;
-mod messages;
+pub mod messages;
 mod metadata_writer;
 mod methods;
 mod offline_announcer;
 mod offline_peers;
 mod paged_calls;
-mod peer_calls;
 mod peer_disks;
+mod peers;
 pub mod predecessor;
 mod producer_ids;
 mod quorum;
@@ -87,19 +89,20 @@ mod unregistration;
 pub mod upgrade;
 mod voters;
 
+pub use applied_metadata::AppliedMetadata;
 pub use balancing::{BalancerReport, MoveReport, describe_balancer, operator_holds};
 pub use catch_up::ReplicaCopier;
-pub use change::ChangeLeases;
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use formation::ClusterFormation;
 pub use health::{HealthReport, collect_health};
 pub use isr_monitor::IsrTracker;
 pub use leaders::GroupLeaders;
+pub use leases::Leases;
 pub use link::{PeerLink, PeerTransport};
-pub use metadata_writer::{Change, ChangeError, Controller, MetadataWriter};
-pub use methods::RegisteredMethod;
-pub use peer_calls::{PeerCall, PeerCalls};
+pub use metadata_writer::{Change, ChangeError, MetadataWriter};
+pub use methods::Method;
 pub use peer_disks::DiskReports;
+pub use peers::{Extended, Payload, PeerCall, PeerMessage, Peers, RawBytes};
 pub use producer_ids::next_producer_id;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use reassignment::{ReassignmentCalls, ReassignmentCopier, ReassignmentDriver};

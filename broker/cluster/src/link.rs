@@ -12,24 +12,21 @@ use bytes::Bytes;
 use context::Sharded;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, NodeLink,
-    RaftGroupId, hosting_shard,
+    Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, RaftGroupId,
 };
 use raft_group::{
     Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
 };
 use replica::{node_of, replica_of};
-use rpc::{BadMessage, Body, CallFailure, Handler, HandlerFuture, NodeAddress, PeerId, Peers};
-use runtime::net::TcpListener;
-use runtime::shards::ShardId;
+use rpc::{BadMessage, Body, CallFailure, Handler, HandlerFuture, NodeAddress, PeerId};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
+use crate::cluster_id::run_publish_loop;
 use crate::cluster_state::Cluster;
 use crate::compaction_peers::{handle_cleaned_offset, handle_copy_batches};
 use crate::corrupt_source::find_resume_point;
 use crate::entry_admission::admit_entries;
-use crate::formation::cluster_bytes;
 use crate::founding::MetadataLog;
 use crate::leader_relay::{handle_leader_changes, run_relay_loop};
 use crate::left_over_groups::run_group_retirement_loop;
@@ -37,6 +34,7 @@ use crate::liveness::run_heartbeat_loop;
 use crate::messages::{HEARTBEAT, Heartbeat, LEADERS, RAFT, decode, encode};
 use crate::methods::BuiltInMethod;
 use crate::paged_calls::handle_paged;
+use crate::peers::address_of;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
@@ -124,7 +122,7 @@ impl Handler for Receiver {
                 });
                 Ok(())
             }
-            other => Err(BadMessage(format!("unexpected message kind {other}"))),
+            other => shard.peers.receive(other, from, &body),
         }
     }
 
@@ -137,8 +135,8 @@ impl Handler for Receiver {
         let Some(shard) = self.shard.upgrade() else {
             return Box::pin(async move { Err(CallFailure::unknown_method(method)) });
         };
-        if let Some(serve) = shard.peer_methods.get(method) {
-            return serve(shard, body);
+        if let Some(served) = shard.peers.serve_encoded(method, from, body.clone()) {
+            return served;
         }
         Box::pin(async move {
             let unknown = || CallFailure::unknown_method(method);
@@ -180,8 +178,7 @@ impl Handler for Receiver {
                     shard.disks().handle_disk_report(NodeId(from.node), body).await
                 }
                 BuiltInMethod::Join => shard.formation().handle_join(&body),
-                BuiltInMethod::BeginChange => shard.leases().grant_lease().await,
-                BuiltInMethod::CommitChange => shard.leases().handle_commit_change(body).await,
+                _ => Err(unknown()),
             }
         })
     }
@@ -204,30 +201,17 @@ pub struct PeerLink<'a> {
 }
 
 impl<'a> PeerLink<'a> {
+    /// Use `peers.host_on`.
+    pub fn host_on(self, node: NodeId, group: RaftGroupId) -> Option<runtime::shards::ShardId> {
+        self.shard.peers.host_on(node, group)
+    }
+
     /// Makes this a shard of a registered cluster node that reaches no other node.
     #[cfg(test)]
     pub(crate) fn enter_cluster(self) {
-        let directory =
-            self.shard.node.identity.get().expect("the data directory is open").directory.0;
-        let options = rpc::Options::new(
-            self.shard.node.node_id().0,
-            directory,
-            self.shard.id,
-            self.shard.count as u16,
-        );
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
         self.shard.replicas.membership.set_registered();
-        self.shard.set_cluster(Cluster::new(Rc::new(Peers::new(options, receiver))));
-    }
-
-    /// The shard of `node` that hosts `group`.
-    pub(crate) fn host_on(self, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
-        if group == METADATA_GROUP {
-            return Some(METADATA_SHARD);
-        }
-        let image = self.shard.image();
-        let link = image.nodes.get(&node)?.link.as_ref()?;
-        Some(hosting_shard(group, usize::from(link.shards)))
+        self.shard.set_cluster(Cluster::new(self.shard.peers.open_unreachable(receiver)));
     }
 
     /// The connection to a peer shard broke: the groups that it leads may need a new leader.
@@ -237,12 +221,12 @@ impl<'a> PeerLink<'a> {
             let suspect_leaders =
                 |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());
             if there.metadata_writer().annotate(suspect_leaders) {
-                there.formation().publish_soon();
+                there.metadata_writer.publish_soon();
             }
         });
         for status in self.shard.raft.statuses() {
             let group = status.raft_group;
-            if self.host_on(node, group) == Some(peer.shard) {
+            if self.shard.peers.host_on(node, group) == Some(peer.shard) {
                 self.shard.raft.suspect(group, replica_of(node));
             }
         }
@@ -290,56 +274,13 @@ impl<'a> PeerLink<'a> {
         }
     }
 
-    /// The bytes that this shard has queued for other nodes.
-    pub fn queued_bytes(self) -> usize {
-        self.shard.cluster().map_or(0, |cluster| cluster.peers.stats().queued_bytes)
-    }
-
     /// Starts peer communication; on every shard, before the metadata group starts.
     pub fn start_cluster(self) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let node = &self.shard.node;
-            let identity = node.identity.get().expect("the data directory is open");
-            let (me, directory) = (node.node_id(), identity.directory.0);
-            let mut options =
-                rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
-            for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
-                *bytes = node.memory.peer_queue_bytes_max(*bytes);
-            }
-            options.handshakes_max = node.memory.peer_handshakes_max(options.handshakes_max);
             let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
-            let peers = Rc::new(Peers::new(options, receiver));
-            if let Some(security) = self.shard.peer_security.get() {
-                peers.set_security(security.clone());
-            }
-            if let Some(id) = cluster_bytes(&identity.cluster_id) {
-                peers.set_cluster_id(id);
-            }
-            let mut known = self.nodes_in_log();
-            for voter in &node.config.quorum.voters {
-                let (host, port) = (voter.address.host.clone(), voter.address.port);
-                let directory = known.get(&NodeId(voter.node_id)).and_then(|node| node.directory);
-                peers.prefer_address(voter.node_id, &host, port);
-                known.insert(NodeId(voter.node_id), NodeAddress { host, port, directory });
-            }
-            for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {
-                peers.set_node(id.0, address);
-            }
-            let listener = self.peer_listener()?;
+            let peers = self.shard.peers.listen(receiver, self.nodes_in_log())?;
             self.shard.replicas.membership.join();
-            self.shard.set_cluster(Cluster::new(peers.clone()));
-            let weak = Rc::downgrade(self.shard);
-            let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
-                if let Some(shard) = weak.upgrade() {
-                    shard.send_to(to, move |there| {
-                        if let Some(cluster) = there.cluster() {
-                            cluster.peers.adopt(handed);
-                        }
-                    });
-                }
-            };
-            let accept = async move { peers.accept(listener, hand_over).await };
-            task::spawn(Class::Control, accept).detach();
+            self.shard.set_cluster(Cluster::new(peers));
             self.shard
                 .spawn(Class::Control, |shard| async move { shard.link().run_tick_loop().await });
             self.shard.spawn(Class::Control, |shard| async move {
@@ -351,9 +292,10 @@ impl<'a> PeerLink<'a> {
                 shard.reassignment_copier().run_reassignment_copy_loop().await
             });
             if self.shard.id == METADATA_SHARD {
-                self.shard.spawn(Class::Latency, |shard| async move {
-                    shard.formation().run_publish_loop().await
-                });
+                let (writer, peers) =
+                    (self.shard.metadata_writer.clone(), self.shard.peers.clone());
+                let publish = run_publish_loop(self.shard.node.clone(), writer, peers);
+                task::spawn(Class::Latency, publish).detach();
                 self.shard
                     .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
                 task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
@@ -426,14 +368,6 @@ impl<'a> PeerLink<'a> {
         nodes
     }
 
-    fn peer_listener(self) -> Result<TcpListener, String> {
-        let listener =
-            self.shard.node.addresses.get().and_then(|addresses| addresses.peers.as_ref());
-        let address = listener.ok_or("a node of a cluster needs a listener for its peers")?.address;
-        TcpListener::bind(address, rpc::BACKLOG)
-            .map_err(|error| format!("cannot listen on {address} for other nodes: {error}"))
-    }
-
     async fn run_tick_loop(self) {
         loop {
             sleep(TICK).await;
@@ -442,29 +376,6 @@ impl<'a> PeerLink<'a> {
             }
         }
     }
-}
-
-impl Cluster {
-    /// Updates the peer addresses from a newer image.
-    pub(crate) fn update_peer_addresses(&self, before: &Image, image: &Image) {
-        for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
-            let Some(link) = &node.link else { continue };
-            let known = before.nodes.get(id).and_then(|node| node.link.as_ref());
-            if known
-                .is_none_or(|known| known.peer != link.peer || known.directory != link.directory)
-            {
-                self.peers.set_node(id.0, address_of(link));
-            }
-        }
-        for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(*id)) {
-            self.peers.remove_node(id.0);
-        }
-    }
-}
-
-pub(crate) fn address_of(link: &NodeLink) -> NodeAddress {
-    let (host, port) = (link.peer.0.to_string(), link.peer.1);
-    NodeAddress { host, port, directory: Some(link.directory.0) }
 }
 
 #[cfg(test)]

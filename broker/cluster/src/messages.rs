@@ -31,6 +31,8 @@ pub const UNAVAILABLE: u16 = 3;
 pub const THROTTLED: u16 = 7;
 /// The requested batches are corrupt on that replica.
 pub const CORRUPT: u16 = 8;
+/// A response could not be decoded. Only the caller produces this code; it is never sent.
+pub const INVALID_RESPONSE: u16 = 21;
 
 /// Shows that a node is alive.
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,24 +59,6 @@ pub struct TransferLeadership {
     pub group: u64,
     /// The transferee, a voter of the group.
     pub to: NodeId,
-}
-
-/// A lease to change metadata.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Lease {
-    /// Identifies the lease.
-    pub number: u64,
-    /// The change must be validated against metadata of this index.
-    pub index: u64,
-}
-
-/// A change under a lease.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Commit {
-    /// The number of the lease.
-    pub lease: u64,
-    /// Encoded records; empty releases the lease without a change.
-    pub records: Vec<u8>,
 }
 
 /// Encodes a message.

@@ -13,11 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use context::Sharded;
 use futures_util::future::join_all;
-use metadata::{Image, METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
 use runtime::sync::Notify;
-use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
 
 use crate::leader_relay::{is_large, relays};
@@ -85,22 +84,8 @@ pub(crate) fn receive(
 ) -> Result<Vec<Bytes>, CallFailure> {
     let offline: Announcement = decode_call(body)?;
     let offline = offline.into_iter().map(|(id, group)| (id, RaftGroupId(group)));
-    publish_offline(shard, NodeId(from.node), offline.collect());
+    shard.metadata_writer.publish_offline(NodeId(from.node), offline.collect());
     Ok(Vec::new())
-}
-
-/// Puts the offline replicas of `node` into the image of every shard; on the metadata shard.
-pub(crate) fn publish_offline(shard: &Rc<ClusterShard>, node: NodeId, offline: OfflineSet) {
-    if *shard.metadata_writer().latest().offline.of(node) == offline {
-        return;
-    }
-    shard.metadata_writer().annotate(|image: &mut Image| {
-        image.offline.set(node, offline);
-        true
-    });
-    let shard = shard.clone();
-    task::spawn(Class::Latency, async move { shard.controller().publish_metadata().await })
-        .detach();
 }
 
 /// Publishes and announces the offline replicas of this shard.
@@ -110,7 +95,7 @@ pub(crate) fn report_offline(shard: &Rc<ClusterShard>, offline: OfflineSet) {
         let reports = &there.offline_reports;
         reports.by_shard.borrow_mut().insert(from, offline);
         let all = reports.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
-        publish_offline(there, there.node.node_id(), all);
+        there.metadata_writer.publish_offline(there.node.node_id(), all);
         reports.changed.notify_one();
     });
 }

@@ -8,16 +8,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use metadata::{METADATA_GROUP, NodeId, TopicId};
+use metadata::{METADATA_GROUP, METADATA_SHARD, NodeId, TopicId};
 use raft_group::{GroupProgress, MemberProgress, ReplicaId};
 use replica::{node_of, replica_of};
+use rpc::PeerId;
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_state::Cluster;
-use crate::messages::decode_call;
-use crate::methods::BuiltInMethod;
+use crate::methods::Method;
+use crate::peers::PeerCall;
 use crate::shard::ClusterShard;
 
 /// How long to wait for a leader that can respond.
@@ -61,6 +61,16 @@ pub struct ReplicaReport {
     pub caught_up: i64,
 }
 
+/// Asks the metadata leader for its report.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DescribeQuorum;
+
+impl PeerCall for DescribeQuorum {
+    const METHOD: Method = Method::Quorum;
+    /// `None` if the node does not lead.
+    type Response = Option<QuorumReport>;
+}
+
 /// Reports the progress of the metadata group.
 #[derive(Clone, Copy)]
 pub struct QuorumMonitor<'a> {
@@ -77,12 +87,9 @@ impl QuorumMonitor<'_> {
             }
             if let Some(leader) = self.shard.leases().metadata_leader()
                 && leader != self.shard.node.node_id()
-                && let Ok(response) = self
-                    .shard
-                    .leases()
-                    .call_leader(leader, BuiltInMethod::Quorum, Bytes::new())
-                    .await
-                && let Ok(Some(report)) = decode_call::<Option<QuorumReport>>(&response)
+                && let peer = (PeerId { node: leader.0, shard: METADATA_SHARD })
+                && let Ok(Some(report)) =
+                    self.shard.peers.call_remote(peer, DescribeQuorum, TIMEOUT).await
             {
                 return Some(report);
             }

@@ -292,7 +292,7 @@ impl Registration<'_> {
                 && cluster.peers.node_state(id.0).is_none()
                 && *id != image.node
             {
-                cluster.peers.set_node(id.0, super::link::address_of(link));
+                cluster.peers.set_node(id.0, crate::peers::address_of(link));
             }
         }
         let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));

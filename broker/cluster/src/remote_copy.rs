@@ -15,8 +15,8 @@ use rpc::PeerId;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 
-use crate::methods::RegisteredMethod;
-use crate::peer_calls::PeerCall;
+use crate::methods::Method;
+use crate::peers::PeerCall;
 use crate::shard::ClusterShard;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,11 +54,16 @@ pub(crate) struct RemoteSegments {
 }
 
 impl PeerCall for RemoteSegments {
-    const METHOD: RegisteredMethod = RegisteredMethod::RemoteSegments;
+    const METHOD: Method = Method::RemoteSegments;
     /// With the leader epochs that begin before the local log, as `(epoch, start offset)`.
     type Response = Option<(RemoteUpdate, Vec<(i32, i64)>)>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl RemoteSegments {
+    pub(crate) async fn serve(
+        self,
+        shard: Rc<ClusterShard>,
+    ) -> Option<(RemoteUpdate, Vec<(i32, i64)>)> {
         let partition = shard.replicas.partition(self.id)?;
         let state = partition.state.borrow();
         let epochs = state.epochs().entries().iter().map(|it| (it.epoch, it.start_offset));
@@ -73,10 +78,12 @@ impl PeerCall for RemoteSegments {
 pub(crate) struct BegunEnd(PartitionId);
 
 impl PeerCall for BegunEnd {
-    const METHOD: RegisteredMethod = RegisteredMethod::BegunEnd;
+    const METHOD: Method = Method::BegunEnd;
     type Response = Option<i64>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl BegunEnd {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<i64> {
         shard.replicas.partition(self.0).and_then(|it| it.state.borrow().begun_end())
     }
 }
@@ -92,7 +99,7 @@ pub(crate) async fn copy_remote_log(
 ) -> Result<LeaderEpochs, CopyError> {
     let is_tiered = mark.is_set() || partition.state.borrow().is_tiered();
     if is_tiered && shard.image().format_version() >= FormatVersion::V7 {
-        let response = shard.calls().call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
+        let response = shard.peers.call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
         let silent = || CopyError::Invalid("the source did not describe its uploads".to_owned());
         if let Some(end) = response.ok_or_else(silent)? {
             partition.state.borrow_mut().remote_mut().begin(end);
@@ -104,7 +111,7 @@ pub(crate) async fn copy_remote_log(
     }
     let last = partition.state.borrow().remote().and_then(|it| it.segments().back().copied());
     let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
-    if let Some(Some((update, starts))) = shard.calls().call(source, call, CALL_TIMEOUT).await {
+    if let Some(Some((update, starts))) = shard.peers.call(source, call, CALL_TIMEOUT).await {
         shard.replicas.tiering().adopt(partition, update);
         starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
     }

@@ -8,13 +8,12 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::{
-    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId,
-    RaftGroupId,
+    Image, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId,
 };
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
-    AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    PeerCompaction, ReadError, node_of,
+    AbortQuery, ClusterEvents, CopyBuffer, CopyError, OtherReplicas, Partition, PeerCompaction,
+    ReadError, node_of,
 };
 use runtime::task::Class;
 
@@ -26,14 +25,6 @@ use crate::resume_points;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 
-impl ImageSubscriber for ClusterShard {
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        if let Some(cluster) = self.cluster().filter(|_| delta.nodes_changed()) {
-            cluster.update_peer_addresses(delta.before, delta.image);
-        }
-    }
-}
-
 impl ClusterEvents for ClusterShard {
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
@@ -41,7 +32,7 @@ impl ClusterEvents for ClusterShard {
             EntryKind::Control => self.metadata_writer().apply(index, term, &entry.payload),
             _ => self.metadata_writer().advance(index, term),
         }
-        self.formation().publish_soon();
+        self.metadata_writer.publish_soon();
     }
 
     fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
@@ -71,7 +62,7 @@ impl ClusterEvents for ClusterShard {
             changed
         };
         if self.metadata_writer().annotate(note) {
-            self.formation().publish_soon();
+            self.metadata_writer.publish_soon();
         }
         if change.leadership == Leadership::Ready {
             self.metrics.elections.add(1);
@@ -102,7 +93,7 @@ impl ClusterEvents for ClusterShard {
         let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         self.send_to(METADATA_SHARD, move |there| {
             if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
-                there.formation().publish_soon();
+                there.metadata_writer.publish_soon();
             }
             there.spawn(Class::Latency, |shard| async move {
                 shard.controller().note_leaders(vec![announced]).await

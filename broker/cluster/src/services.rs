@@ -3,20 +3,15 @@
 use std::rc::Rc;
 
 use crate::{
-    ChangeLeases, ClusterFormation, ClusterShard, Controller, DiskReports, GroupLeaders,
-    IsrTracker, PeerCalls, PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier,
-    ReassignmentDriver, Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
+    ClusterFormation, ClusterShard, DiskReports, GroupLeaders, IsrTracker, MetadataWriter,
+    PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier, ReassignmentDriver,
+    Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
 };
 
 impl ClusterShard {
-    /// Calls the leaders of partitions for the layers above.
-    pub fn calls(self: &Rc<Self>) -> PeerCalls<'_> {
-        PeerCalls { shard: self }
-    }
-
-    /// Changes the metadata and publishes its images.
-    pub fn controller(self: &Rc<Self>) -> Controller<'_> {
-        Controller { shard: self }
+    /// Use the field `metadata_writer`.
+    pub fn controller(&self) -> &Rc<MetadataWriter> {
+        &self.metadata_writer
     }
 
     /// Copies what a lagging replica cannot get from the Raft log.
@@ -44,9 +39,9 @@ impl ClusterShard {
         GroupLeaders { shard: self }
     }
 
-    /// Changes metadata from a node that does not lead the metadata group.
-    pub fn leases(self: &Rc<Self>) -> ChangeLeases<'_> {
-        ChangeLeases { shard: self }
+    /// Use the field `metadata_writer`.
+    pub fn leases(&self) -> &Rc<MetadataWriter> {
+        &self.metadata_writer
     }
 
     /// Connects this shard to other nodes.

@@ -5,15 +5,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
-use metadata::{Image, METADATA_SHARD};
+use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
+use crate::applied_metadata::AppliedMetadata;
 use crate::balancing::{BalancingState, DescribeBalancer, MeasureLoad};
 use crate::cluster_state::Cluster;
+use crate::leases::Leases;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
-use crate::peer_calls::PeerMethods;
+use crate::peers::Peers;
 use crate::producer_ids::ProducerIdBlock;
 
 /// A shard's access to the metadata log and to other nodes.
@@ -28,44 +30,48 @@ pub struct ClusterShard {
     pub metrics: Arc<ShardMetrics>,
     /// The layer below.
     pub replicas: Rc<ReplicaShard>,
-    /// TLS and SCRAM for peer connections; set before the cluster starts, if they are configured.
-    pub peer_security: OnceCell<Rc<dyn rpc::Security>>,
+    /// Calls the shards of all nodes.
+    pub peers: Rc<Peers>,
+    /// Changes the metadata and publishes its images.
+    pub metadata_writer: Rc<MetadataWriter>,
+    /// Lets other nodes change the metadata while this one leads it.
+    pub leases: Rc<Leases>,
     pub(crate) raft: Rc<Raft>,
     pub(crate) producer_id_block: ProducerIdBlock,
-    pub(crate) peer_methods: PeerMethods,
     pub(crate) balancing: BalancingState,
     pub(crate) offline_reports: OfflineReports,
     /// Rate-limits the log line about invalid Raft messages.
     pub(crate) rejected_message_log: LogRateLimiter,
-    metadata_writer: Option<MetadataWriter>,
     cluster: OnceCell<Rc<Cluster>>,
 }
 
 impl ClusterShard {
     /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
-        let writes_metadata = replicas.id == METADATA_SHARD;
+        let ReplicaShard { shard: context, images, raft, .. } = &**replicas;
+        let peers = Peers::new(context, images);
+        let metadata_writer = MetadataWriter::new(context, images, raft, replicas, &peers);
         let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             replicas: replicas.clone(),
-            peer_security: OnceCell::new(),
+            leases: Leases::new(context, &peers, &metadata_writer),
+            peers,
+            metadata_writer,
             raft: replicas.raft.clone(),
             producer_id_block: ProducerIdBlock::default(),
-            peer_methods: PeerMethods::default(),
             balancing: BalancingState::default(),
             offline_reports: OfflineReports::default(),
             rejected_message_log: LogRateLimiter::default(),
-            metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),
             cluster: OnceCell::new(),
         });
-        shard.calls().register::<MeasureLoad>();
-        shard.calls().register::<DescribeBalancer>();
-        shard.calls().register::<crate::health::NodeHealth>();
-        shard.calls().register::<crate::remote_copy::RemoteSegments>();
-        shard.calls().register::<crate::remote_copy::BegunEnd>();
+        shard.peers.register(&shard, MeasureLoad::serve);
+        shard.peers.register(&shard, DescribeBalancer::serve);
+        shard.peers.register(&shard, crate::health::NodeHealth::serve);
+        shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
+        shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
         shard
     }
 
@@ -74,12 +80,9 @@ impl ClusterShard {
         self.replicas.image()
     }
 
-    /// The writer of the metadata log; only on [`METADATA_SHARD`].
-    ///
-    /// # Panics
-    /// On any other shard: a defect in routing.
-    pub fn metadata_writer(&self) -> &MetadataWriter {
-        self.metadata_writer.as_ref().expect("only the metadata shard writes metadata")
+    /// Use the field `metadata_writer`.
+    pub fn metadata_writer(&self) -> &AppliedMetadata {
+        self.metadata_writer.applied()
     }
 
     /// This shard's connections and cluster state; `None` on a standalone node.

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
-use context::{Sharded, excerpt};
+use cluster::{Change, Method, PeerCall};
+use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
     CopyRecord, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, PartitionId, TopicId,
@@ -146,11 +146,15 @@ pub(crate) struct DrainCall {
 }
 
 impl PeerCall for DrainCall {
-    const METHOD: RegisteredMethod = RegisteredMethod::LinkDrain;
+    const METHOD: Method = Method::LinkDrain;
     type Response = Result<BTreeMap<TopicId, usize>, LinkError>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let shard = cluster.router().service::<LinkShard>();
+impl DrainCall {
+    pub(crate) async fn serve(
+        self,
+        shard: Rc<LinkShard>,
+    ) -> Result<BTreeMap<TopicId, usize>, LinkError> {
         let syncer = shard.syncer(&self.link).ok_or_else(no_syncer)?;
         if self.force {
             let _ = timeout(FORCE_TIMEOUT, syncer.reapply_offsets(&shard)).await;

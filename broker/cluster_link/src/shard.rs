@@ -71,13 +71,8 @@ pub struct LinkShard {
 impl LinkShard {
     /// The layer above `groups`. The caller subscribes it to images.
     pub fn new(groups: &Rc<GroupShard>, create_topics: CreateTopics) -> Rc<LinkShard> {
-        let calls = groups.cluster.calls();
-        calls.register::<ProgressCall>();
-        calls.register::<CommitCall>();
-        calls.register::<DrainCall>();
-        calls.register::<NoticesCall>();
         let bytes = groups.node.memory.shard_bytes(MemoryShare::Links).max(1);
-        groups.router().register(LinkShard {
+        let shard = groups.router().register(LinkShard {
             replicas: groups.replicas.clone(),
             cluster: groups.cluster.clone(),
             groups: groups.clone(),
@@ -88,7 +83,13 @@ impl LinkShard {
             syncers: RefCell::default(),
             is_started: Cell::new(false),
             changed: Notify::new(),
-        })
+        });
+        let peers = &groups.cluster.peers;
+        peers.register(&shard, ProgressCall::serve);
+        peers.register(&shard, CommitCall::serve);
+        peers.register(&shard, DrainCall::serve);
+        peers.register(&shard, NoticesCall::serve);
+        shard
     }
 
     pub(crate) fn copier(&self, link: &str) -> Option<Rc<Copier>> {

@@ -3,8 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
-use context::Sharded;
+use cluster::{Method, PeerCall};
 use futures_util::future::{LocalBoxFuture, join};
 use metadata::{MirrorState, PartitionId};
 use runtime::task::yield_if_slice_used;
@@ -51,11 +50,13 @@ pub struct PartitionStatus {
 pub(crate) struct NoticesCall(String);
 
 impl PeerCall for NoticesCall {
-    const METHOD: RegisteredMethod = RegisteredMethod::LinkNotices;
+    const METHOD: Method = Method::LinkNotices;
     type Response = Vec<String>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let syncer = cluster.router().service::<LinkShard>().syncer(&self.0);
+impl NoticesCall {
+    pub(crate) async fn serve(self, shard: Rc<LinkShard>) -> Vec<String> {
+        let syncer = shard.syncer(&self.0);
         syncer.map(|it| it.notices.borrow().clone()).unwrap_or_default()
     }
 }

@@ -50,7 +50,7 @@ fn source_of(shard: &MonitorShard, image: &Image, id: PartitionId) -> Option<Pee
     let placement = image.placement_by_id(id)?;
     match placement.in_sync.contains(&image.node) {
         true => Some(PeerId { node: image.node.0, shard: placement.shard }),
-        false => shard.cluster.calls().leader_of(&placement),
+        false => shard.cluster.peers.leader_of(&placement),
     }
 }
 

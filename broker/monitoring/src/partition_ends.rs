@@ -6,8 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
-use context::Sharded;
+use cluster::{Method, PeerCall};
 use metadata::PartitionId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
@@ -44,12 +43,13 @@ pub(crate) enum Next {
 }
 
 impl PeerCall for PartitionEnds {
-    const METHOD: RegisteredMethod = RegisteredMethod::PartitionEnds;
+    const METHOD: Method = Method::PartitionEnds;
     /// One entry per position; `None` if the shard has no replica of the partition.
     type Response = Vec<Option<PartitionEnd>>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let shard = cluster.router().service::<MonitorShard>();
+impl PartitionEnds {
+    pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> Vec<Option<PartitionEnd>> {
         let deadline = Instant::now() + Duration::from_millis(self.read_ms_max.into());
         let mut lookup = Lookup::new(&shard, deadline);
         let mut ends = Vec::with_capacity(self.positions.len());

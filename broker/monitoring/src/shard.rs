@@ -35,15 +35,16 @@ impl MonitorShard {
     /// The layer above `groups`. The caller subscribes it to images.
     pub fn new(groups: &Rc<GroupShard>) -> Rc<MonitorShard> {
         groups.metrics.load.get_or_init(Load::current);
-        groups.cluster.calls().register::<PartitionEnds>();
-        groups.cluster.calls().register::<SharePositions>();
-        groups.router().register(MonitorShard {
+        let shard = groups.router().register(MonitorShard {
             replicas: groups.replicas.clone(),
             cluster: groups.cluster.clone(),
             groups: groups.clone(),
             record_times: RecordTimes::default(),
             logs_changes: Cell::new(false),
-        })
+        });
+        groups.cluster.peers.register(&shard, PartitionEnds::serve);
+        groups.cluster.peers.register(&shard, SharePositions::serve);
+        shard
     }
 
     /// Begins to serve snapshots and to log changes. Called on shard 0 once the node has started.
@@ -64,7 +65,7 @@ impl MonitorShard {
         if node != image.node && !is_callable {
             return None;
         }
-        self.cluster.calls().call(to, call, CALL_TIMEOUT).await
+        self.cluster.peers.call(to, call, CALL_TIMEOUT).await
     }
 }
 

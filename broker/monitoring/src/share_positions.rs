@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{Method, PeerCall};
 use context::Sharded;
 use coordinator_runtime::ShareStateShard;
 use futures_util::future::join_all;
@@ -26,12 +26,14 @@ const GROUPS_PER_CALL_MAX: usize = 128;
 pub(crate) struct SharePositions(Vec<(i32, String)>);
 
 impl PeerCall for SharePositions {
-    const METHOD: RegisteredMethod = RegisteredMethod::SharePositions;
+    const METHOD: Method = Method::SharePositions;
     /// The positions of each group; none if its coordinator is not loaded on that shard.
     type Response = Vec<Vec<Summary>>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let coordinators = cluster.router().service::<ShareStateShard>();
+impl SharePositions {
+    pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> Vec<Vec<Summary>> {
+        let coordinators = shard.replicas.router().service::<ShareStateShard>();
         let mut positions = Vec::new();
         for (index, group_id) in self.0 {
             let summaries = coordinators.inspect_partition(index, |it| it.describe(&group_id));
@@ -51,7 +53,7 @@ pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
     let mut wanted = BTreeMap::<PeerId, Vec<Wanted>>::new();
     for &group in &groups.share_groups {
         if let Some(placement) = coordinators.placement_of(&groups.stats[group].name)
-            && let Some(leader) = shard.cluster.calls().leader_of(&placement)
+            && let Some(leader) = shard.cluster.peers.leader_of(&placement)
         {
             wanted.entry(leader).or_default().push((group, placement.id.index));
         }

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{Change, ClusterShard, Method, PeerCall};
 use context::{Router, Sharded};
 use metadata::{FormatVersion, Image, LeaderEpoch, Offset, PartitionId};
 use registry_log::{Guid, SchemaId, Store, TOPIC, read_batches};
@@ -44,8 +44,8 @@ pub(crate) struct SchemaLookup {
 
 impl SchemaLookup {
     pub fn new(cluster: &Rc<ClusterShard>) -> Rc<SchemaLookup> {
-        cluster.calls().register::<FindSchemaIds>();
-        cluster.calls().register::<FindSchemaGuids>();
+        cluster.peers.register(cluster, FindSchemaIds::serve);
+        cluster.peers.register(cluster, FindSchemaGuids::serve);
         let (store, lock) = (RefCell::default(), Semaphore::new(1));
         cluster.router().register(SchemaLookup { store, lock, cluster: cluster.clone() })
     }
@@ -66,10 +66,12 @@ impl Sharded for SchemaLookup {
 pub(crate) struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
 
 impl PeerCall for FindSchemaIds {
-    const METHOD: RegisteredMethod = RegisteredMethod::FindSchemaIds;
+    const METHOD: Method = Method::FindSchemaIds;
     type Response = Option<Vec<bool>>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl FindSchemaIds {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
         look_up(&shard, self.0, &self.1, SchemaId::Number).await
     }
 }
@@ -79,10 +81,12 @@ impl PeerCall for FindSchemaIds {
 pub(crate) struct FindSchemaGuids(PartitionId, Vec<([u8; 16], String, bool)>);
 
 impl PeerCall for FindSchemaGuids {
-    const METHOD: RegisteredMethod = RegisteredMethod::FindSchemaGuids;
+    const METHOD: Method = Method::FindSchemaGuids;
     type Response = Option<Vec<bool>>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl FindSchemaGuids {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
         look_up(&shard, self.0, &self.1, |bytes| SchemaId::Guid(Guid(bytes))).await
     }
 }
@@ -114,7 +118,7 @@ pub(crate) async fn find_schema_ids(
         return (exists.ok()? == Ok(false)).then(|| vec![false; count]);
     };
     let placement = image.placement(topic, 0)?;
-    let leader = shard.calls().leader_of(&placement)?;
+    let leader = shard.peers.leader_of(&placement)?;
     let (mut ids, mut guids) = (Vec::new(), Vec::new());
     for SchemaQuery { id, subject, is_prefix } in &queries {
         match *id {
@@ -126,7 +130,7 @@ pub(crate) async fn find_schema_ids(
     if leader.node != image.node.0 && image.format_version() < needed {
         return None;
     }
-    let (calls, mut found) = (shard.calls(), [Vec::new(), Vec::new()]);
+    let (calls, mut found) = (shard.peers, [Vec::new(), Vec::new()]);
     if !ids.is_empty() {
         found[0] = calls.call(leader, FindSchemaIds(placement.id, ids), CALL_TIMEOUT).await??;
     }

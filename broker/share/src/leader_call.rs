@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
-use context::Sharded;
+use cluster::{Method, PeerCall};
 use group_coordinator::GroupError;
 use metadata::{PartitionId, PartitionPlacement};
 use replica::{AppendError, AppendPart, Origin};
@@ -26,11 +25,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const PRODUCE_VERSION: i16 = 13;
 
 /// Serves the calls of other nodes on this shard.
-pub(crate) fn register(cluster: &Rc<ClusterShard>) {
-    cluster.calls().register::<CoordinatorCall>();
-    cluster.calls().register::<HasMembers>();
-    cluster.calls().register::<HighWatermark>();
-    cluster.calls().register::<Append>();
+pub(crate) fn register(shard: &Rc<ShareShard>) {
+    let peers = &shard.groups.cluster.peers;
+    peers.register(shard, CoordinatorCall::serve);
+    peers.register(shard, HasMembers::serve);
+    peers.register(shard, HighWatermark::serve);
+    peers.register(shard, Append::serve);
 }
 
 async fn call<C: PeerCall>(
@@ -38,19 +38,20 @@ async fn call<C: PeerCall>(
     partition: Option<PartitionPlacement>,
     call: C,
 ) -> Option<C::Response> {
-    let calls = shard.groups.cluster.calls();
-    calls.call(calls.leader_of(&partition?)?, call, CALL_TIMEOUT).await
+    let peers = &shard.groups.cluster.peers;
+    peers.call(peers.leader_of(&partition?)?, call, CALL_TIMEOUT).await
 }
 
 #[derive(Serialize, Deserialize)]
 struct CoordinatorCall(Request);
 
 impl PeerCall for CoordinatorCall {
-    const METHOD: RegisteredMethod = RegisteredMethod::ShareCoordinator;
+    const METHOD: Method = Method::ShareCoordinator;
     type Response = Result<Response, ShareError>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let shard = cluster.router().service::<ShareShard>();
+impl CoordinatorCall {
+    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Result<Response, ShareError> {
         let group_id = self.0.group_id().to_owned();
         shard.coordinators.call_coordinator(&group_id, self.0).await?
     }
@@ -79,11 +80,12 @@ pub(crate) async fn call_share_coordinator(
 struct HasMembers(String);
 
 impl PeerCall for HasMembers {
-    const METHOD: RegisteredMethod = RegisteredMethod::ShareHasMembers;
+    const METHOD: Method = Method::ShareHasMembers;
     type Response = Option<bool>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Option<bool> {
-        let shard = cluster.router().service::<ShareShard>();
+impl HasMembers {
+    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Option<bool> {
         let group_id = Arc::from(&*self.0);
         let request = group_coordinator::Request::CheckShareGroup { group_id, create: false };
         match shard.groups.call_coordinator(&self.0, request).await {
@@ -107,11 +109,12 @@ pub(crate) async fn has_members(shard: &Rc<ShareShard>, group_id: &str) -> Optio
 struct HighWatermark(PartitionId);
 
 impl PeerCall for HighWatermark {
-    const METHOD: RegisteredMethod = RegisteredMethod::ShareHighWatermark;
+    const METHOD: Method = Method::ShareHighWatermark;
     type Response = Option<i64>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Option<i64> {
-        let shard = cluster.router().service::<ShareShard>();
+impl HighWatermark {
+    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Option<i64> {
         shard.led(self.0).ok().map(|partition| partition.state.borrow().high_watermark())
     }
 }
@@ -124,11 +127,12 @@ pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> O
 struct Append(PartitionId, Vec<u8>);
 
 impl PeerCall for Append {
-    const METHOD: RegisteredMethod = RegisteredMethod::ShareAppend;
+    const METHOD: Method = Method::ShareAppend;
     type Response = Result<(), Failure>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let shard = cluster.router().service::<ShareShard>();
+impl Append {
+    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Result<(), Failure> {
         // Validation rejects an invalid batch with the reason.
         let records = with_timestamp(&self.1, shard.replicas.clock_ms());
         let records = records.unwrap_or_else(|| self.1.into());

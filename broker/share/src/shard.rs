@@ -56,8 +56,7 @@ impl ShareShard {
         let replicas = groups.replicas.clone();
         let session_partitions =
             replicas.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
-        crate::leader_call::register(&groups.cluster);
-        groups.router().register(ShareShard {
+        let shard = groups.router().register(ShareShard {
             coordinators: ShareStateShard::new(&groups.cluster),
             groups: groups.clone(),
             metrics: replicas.metrics.clone(),
@@ -70,7 +69,9 @@ impl ShareShard {
             configs_version: Cell::default(),
             created: Instant::now(),
             replicas,
-        })
+        });
+        crate::leader_call::register(&shard);
+        shard
     }
 
     /// The effective configs of a group.

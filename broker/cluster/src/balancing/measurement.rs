@@ -16,8 +16,8 @@ use runtime::task::{compute, yield_if_slice_used};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use crate::methods::RegisteredMethod;
-use crate::peer_calls::PeerCall;
+use crate::methods::Method;
+use crate::peers::PeerCall;
 use crate::shard::ClusterShard;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,10 +47,12 @@ struct PartitionSample {
 }
 
 impl PeerCall for MeasureLoad {
-    const METHOD: RegisteredMethod = RegisteredMethod::MeasureLoad;
+    const METHOD: Method = Method::MeasureLoad;
     type Response = ShardSample;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> ShardSample {
+impl MeasureLoad {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> ShardSample {
         let elapsed_ms =
             shard.balancing.sampled.replace(Instant::now()).elapsed().as_millis() as u64;
         let mut partitions = Vec::new();
@@ -116,7 +118,7 @@ pub(super) async fn measure(shard: &Rc<ClusterShard>, earlier: Option<Measuremen
             return (node, None);
         }
         let to = PeerId { node: node.0, shard: to };
-        (node, shard.calls().call(to, MeasureLoad, CALL_TIMEOUT).await)
+        (node, shard.peers.call(to, MeasureLoad, CALL_TIMEOUT).await)
     });
     let samples = join_all(calls).await;
     compute(move || combine(samples, earlier.filter(|earlier| earlier.silent.is_none()))).await

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::measurement::measure;
 use super::rounds::{complete_plan, survey};
 use super::survey::{PlannedMove, Survey, obstacle};
-use crate::methods::RegisteredMethod;
-use crate::peer_calls::PeerCall;
+use crate::methods::Method;
+use crate::peers::PeerCall;
 use crate::shard::ClusterShard;
 
 /// The window of a measurement on request.
@@ -199,11 +199,13 @@ impl BalancerReport {
 pub(crate) struct DescribeBalancer;
 
 impl PeerCall for DescribeBalancer {
-    const METHOD: RegisteredMethod = RegisteredMethod::DescribeBalancer;
+    const METHOD: Method = Method::DescribeBalancer;
     /// `None` if the node is not the controller.
     type Response = Option<BalancerReport>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Option<BalancerReport> {
+impl DescribeBalancer {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<BalancerReport> {
         if !shard.controller().leads_metadata() {
             return None;
         }
@@ -231,7 +233,7 @@ pub async fn describe_balancer(shard: &Rc<ClusterShard>) -> Option<BalancerRepor
     assert!(image.format_version() >= FormatVersion::V5, "older nodes lack the call");
     let controller = if shard.cluster().is_some() { image.controller? } else { image.node };
     let to = PeerId { node: controller.0, shard: METADATA_SHARD };
-    shard.calls().call(to, DescribeBalancer, CALL_TIMEOUT).await?
+    shard.peers.call(to, DescribeBalancer, CALL_TIMEOUT).await?
 }
 
 #[cfg(test)]

@@ -84,7 +84,7 @@ async fn send(
             groups.push(group);
         }
         let call = CommitCall { link: link.to_owned(), stamp, groups };
-        let Some(failed) = shard.cluster.calls().call(to, call, CALL_TIMEOUT).await else {
+        let Some(failed) = shard.cluster.peers.call(to, call, CALL_TIMEOUT).await else {
             problems.push(format!("node {} did not confirm the offsets of its groups", node.0));
             break;
         };

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
-use context::{Sharded, excerpt};
+use cluster::{Method, PeerCall};
+use context::excerpt;
 use futures_util::future::join_all;
 use group_coordinator::{
     CommittedOffset, GroupError, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
@@ -57,12 +57,13 @@ pub(crate) struct CommitCall {
 }
 
 impl PeerCall for CommitCall {
-    const METHOD: RegisteredMethod = RegisteredMethod::LinkCommit;
+    const METHOD: Method = Method::LinkCommit;
     /// A sentence for each group that failed.
     type Response = Vec<String>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let shard = cluster.router().service::<LinkShard>();
+impl CommitCall {
+    pub(crate) async fn serve(self, shard: Rc<LinkShard>) -> Vec<String> {
         let _lock = shard.offset_writer.lock.acquire(1).await;
         {
             let (image, mut stamps) =

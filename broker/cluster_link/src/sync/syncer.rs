@@ -41,7 +41,7 @@ pub(crate) async fn call_syncer<C: PeerCall>(
     limit: Duration,
 ) -> Option<C::Response> {
     let to = PeerId { node: syncing_node(&shard.replicas.image())?.0, shard: METADATA_SHARD };
-    shard.cluster.calls().call(to, call, limit).await
+    shard.cluster.peers.call(to, call, limit).await
 }
 
 pub(crate) struct Syncer {

@@ -25,9 +25,9 @@ pub type TransactionShard = CoordinatorRuntime<TransactionCoordinator>;
 
 /// Creates a shard's transaction runtime and serves the related calls of other nodes.
 pub fn start_transactions(cluster: &Rc<ClusterShard>) -> Rc<TransactionShard> {
-    cluster.calls().register::<VerifyPartitions>();
-    cluster.calls().register::<WriteMarkers>();
-    cluster.calls().register::<WriteMarkersFrom>();
+    cluster.peers.register(cluster, VerifyPartitions::serve);
+    cluster.peers.register(cluster, WriteMarkers::serve);
+    cluster.peers.register(cluster, WriteMarkersFrom::serve);
     TransactionShard::new(cluster)
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{Change, ClusterShard, Method, PeerCall};
 use context::Sharded;
 use coordinator_core::{Marker, Producer};
 use futures_util::future::{join, join_all};
@@ -58,10 +58,12 @@ pub(super) struct WriteMarkers {
 }
 
 impl PeerCall for WriteMarkers {
-    const METHOD: RegisteredMethod = RegisteredMethod::WriteMarkers;
+    const METHOD: Method = Method::WriteMarkers;
     type Response = Vec<Result<(), MarkerError>>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl WriteMarkers {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Vec<Result<(), MarkerError>> {
         let WriteMarkers { is_commit, coordinator_epoch, bumps_epoch, .. } = self;
         let producer = Producer { id: self.producer_id, epoch: self.producer_epoch };
         let marker = Marker { producer, is_commit, coordinator_epoch, bumps_epoch };
@@ -90,10 +92,12 @@ impl WriteMarkersFrom {
 }
 
 impl PeerCall for WriteMarkersFrom {
-    const METHOD: RegisteredMethod = RegisteredMethod::WriteMarkersFrom;
+    const METHOD: Method = Method::WriteMarkersFrom;
     type Response = Vec<Result<(), MarkerError>>;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+impl WriteMarkersFrom {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Vec<Result<(), MarkerError>> {
         let (writer, partitions) = (shard.replicas.transactions(), &self.markers.partitions);
         // The epoch of the next coordinator may have been dropped with a fence.
         if self.is_from_replaced_coordinator(&shard.image())
@@ -144,7 +148,7 @@ async fn attempt_delivery(
     let mut by_leader: BTreeMap<PeerId, Vec<(TopicPartition, TopicId)>> = BTreeMap::new();
     for partition in partitions {
         let placement = placement_of(&shard.image(), &partition);
-        match placement.map(|it| (shard.calls().leader_of(&it), it.id.topic)) {
+        match placement.map(|it| (shard.peers.leader_of(&it), it.id.topic)) {
             Some((Some(to), topic)) => by_leader.entry(to).or_default().push((partition, topic)),
             Some((None, _)) => pending.push(partition),
             None => unknown.push(partition),
@@ -162,9 +166,9 @@ async fn attempt_delivery(
         let results = if shard.image().format_version() >= FormatVersion::V7 {
             let coordinator = (coordinator.topic, coordinator.index);
             let call = WriteMarkersFrom { coordinator, markers: call };
-            shard.calls().call(to, call, CALL_TIMEOUT).await
+            shard.peers.call(to, call, CALL_TIMEOUT).await
         } else {
-            shard.calls().call(to, call, CALL_TIMEOUT).await
+            shard.peers.call(to, call, CALL_TIMEOUT).await
         };
         let mut results = results.into_iter().flatten();
         // With a higher epoch on the partition, an earlier marker has ended the transaction. A

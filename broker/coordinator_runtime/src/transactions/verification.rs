@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{ClusterShard, Method, PeerCall};
 use context::Sharded;
 use coordinator_core::Producer;
 use metadata::FormatVersion;
@@ -37,10 +37,12 @@ pub(super) enum Verdict {
 }
 
 impl PeerCall for VerifyPartitions {
-    const METHOD: RegisteredMethod = RegisteredMethod::VerifyPartitions;
+    const METHOD: Method = Method::VerifyPartitions;
     type Response = Verdict;
+}
 
-    async fn serve(self, shard: Rc<ClusterShard>) -> Verdict {
+impl VerifyPartitions {
+    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Verdict {
         let producer = Producer { id: self.producer_id, epoch: self.producer_epoch };
         let count = self.partitions.len();
         let partitions =
@@ -85,11 +87,11 @@ pub async fn verify_partitions(
     let placement = shard.router().service::<TransactionShard>().placement_of(transactional_id);
     let coordinator = placement
         .filter(|_| shard.image().format_version() >= FormatVersion::V3)
-        .and_then(|placement| shard.calls().leader_of(&placement));
+        .and_then(|placement| shard.peers.leader_of(&placement));
     let Some(to) = coordinator else { return vec![Err(VerifyError::Unavailable); count] };
     let transactional_id = transactional_id.to_owned();
     let call = VerifyPartitions { transactional_id, producer_id, producer_epoch, adds, partitions };
-    let error = match shard.calls().call(to, call, CALL_TIMEOUT).await {
+    let error = match shard.peers.call(to, call, CALL_TIMEOUT).await {
         Some(Verdict::Checked(checked)) if checked.len() == count => {
             return checked.into_iter().map(|is_in| is_in.then_some(()).ok_or(absent)).collect();
         }

@@ -149,7 +149,7 @@ async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
     let connections = metrics.network.get().map_or(0, |it| it.connections.get());
     [
         log_bytes + raft.window_bytes,
-        shard.cluster.link().queued_bytes(),
+        shard.cluster.peers.queued_bytes(),
         metrics.partitions.get() as usize * PARTITION_BYTES,
         metrics.producer_states.get() as usize * PRODUCER_STATE_BYTES
             + shard.groups.memory_bytes()

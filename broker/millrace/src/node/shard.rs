@@ -66,14 +66,14 @@ impl Shard {
             bound_server: RefCell::new(None),
         });
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
-            shard.cluster.peer_security.get_or_init(|| peers);
+            shard.cluster.peers.set_security(peers);
         }
         shard.replicas.connect(&shard.cluster);
         shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
         shard.replicas.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
-        shard.replicas.subscribe(&shard.cluster);
+        shard.replicas.subscribe(&shard.cluster.peers);
         shard.replicas.subscribe(&shard.groups);
         shard.replicas.subscribe(&shard.transactions);
         shard.replicas.subscribe(&shard.api.share.coordinators);

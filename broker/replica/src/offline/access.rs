@@ -1,0 +1,63 @@
+//! What clients and peers get from an offline replica.
+
+use std::rc::Rc;
+
+use local_store::log::{ReadBatches, ReadRequest};
+
+use crate::append::Origin;
+use crate::append_error::AppendError;
+use crate::read::ReadError;
+use crate::shard::{Partition, ReplicaShard};
+
+/// Whether requests for the partition get KAFKA_STORAGE_ERROR here: the replica is offline,
+/// and this node is not the leader that has to serve it nevertheless
+/// (`Image::serving_leader`).
+pub(crate) fn rejects_as_offline(shard: &Rc<ReplicaShard>, partition: &Partition) -> bool {
+    if !partition.is_offline() {
+        return false;
+    }
+    let image = shard.image();
+    let leader = image.placement_by_id(partition.id).and_then(|it| image.serving_leader(&it));
+    leader != Some(image.node) || !image.offline.contains(image.node, partition.id)
+}
+
+/// Enforces `min.insync.replicas` for a partition with offline replicas, which the ISR of its
+/// Raft group still includes.
+pub(crate) fn check_online_replicas(
+    shard: &Rc<ReplicaShard>,
+    partition: &Partition,
+    origin: Origin,
+) -> Result<(), AppendError> {
+    let image = shard.image.borrow();
+    if !matches!(origin, Origin::Client { all: true, .. }) || !image.offline.affects(partition.id) {
+        return Ok(());
+    }
+    let Some(placement) = image.placement_by_id(partition.id) else { return Ok(()) };
+    let required = partition.state.borrow().config.min_insync_replicas;
+    let required = usize::try_from(required).unwrap_or(1).min(placement.replicas.len());
+    match placement.in_sync.len() < required {
+        true => Err(AppendError::NotEnoughReplicas),
+        false => Ok(()),
+    }
+}
+
+impl Partition {
+    /// Reads from the spill log of an offline replica, or from its segments during a rebuild.
+    pub(crate) async fn read_offline(
+        &self,
+        request: ReadRequest,
+    ) -> Result<ReadBatches, ReadError> {
+        for log in [self.flush_log(), self.log.clone()] {
+            let has_offset = || {
+                let offsets = log.log_start_offset()..log.end_offset();
+                !log.is_offline() && offsets.contains(&request.offset)
+            };
+            if has_offset() {
+                // Checked again because a rebuild may truncate the segments during the read.
+                let read = log.read(request).await;
+                return read.ok().filter(|_| has_offset()).ok_or(ReadError::Storage);
+            }
+        }
+        Err(ReadError::Storage)
+    }
+}

@@ -1,0 +1,139 @@
+//! The spill log of an offline replica, and how a checkpoint records it.
+//!
+//! A spill log is an ordinary [`Log`] in a directory of its own. Each one has a unique name, so a
+//! checkpoint never refers to files that a later spill log has reused.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use context::drives::Drive;
+use context::private_dir;
+use local_store::log::{Log, LogConfig, LogState};
+use metadata::{Extensions, FormatError, PartitionId};
+use serde::{Deserialize, Serialize};
+
+use crate::checkpointing::parse_log_name;
+use crate::shard::{Partition, ReplicaShard};
+
+/// The prefix of every spill log's directory name.
+const SPILL_PREFIX: &str = "spill-";
+/// Spill logs are trimmed by whole segments.
+const SEGMENT_BYTES_MAX: u32 = 16 << 20;
+/// Starts the checkpoint blob of an offline replica. Versions without offline replicas decode it
+/// as invalid producer state and abort, instead of applying the spill log's state to the segments.
+const MARKER: &[u8] = &[0, 1, 0xff];
+
+/// Where an offline replica flushes committed batches.
+#[derive(Clone)]
+pub(crate) struct Spill {
+    /// Makes the directory name unique.
+    pub id: u64,
+    pub log: Rc<Log>,
+    pub drive: Arc<Drive>,
+}
+
+impl Spill {
+    /// An empty spill log that starts at `offset`. Touches no file.
+    pub(super) fn create(shard: &Rc<ReplicaShard>, partition: &Partition, offset: i64) -> Spill {
+        let state = LogState::new(offset, shard.clock_ms());
+        let (drive, id) = (shard.node.drives.for_spill(&partition.drive()), runtime::random::u64());
+        Spill::open(shard, partition.id, &partition.log.config(), id, state, drive)
+    }
+
+    /// The spill log with this id, at `state`. `topic` is the config of the partition's own log.
+    pub(super) fn open(
+        shard: &Rc<ReplicaShard>,
+        partition: PartitionId,
+        topic: &LogConfig,
+        id: u64,
+        state: LogState,
+        drive: Arc<Drive>,
+    ) -> Spill {
+        let name = format!("{SPILL_PREFIX}{}-{}-{id:016x}", partition.topic, partition.index);
+        let dir = private_dir(&drive.path).join(name);
+        let config = LogConfig {
+            segment_bytes: topic.segment_bytes.min(SEGMENT_BYTES_MAX),
+            segment_ms: i64::MAX,
+            delete: false,
+            file_delete_delay_ms: 0,
+            ..LogConfig::default()
+        };
+        Spill {
+            id,
+            drive,
+            log: Log::open(&shard.log_store, dir, partition.topic.0, config.into(), state),
+        }
+    }
+}
+
+/// The partition of a spill log with this directory name, unless the directory was renamed.
+pub(crate) fn partition_of_spill(name: &str) -> Option<PartitionId> {
+    let (partition, id) = name.strip_prefix(SPILL_PREFIX)?.rsplit_once('-')?;
+    u64::from_str_radix(id, 16).ok().and_then(|_| parse_log_name(partition))
+}
+
+/// The checkpoint blob of an offline replica. The [`LogState`] beside it is the spill log's.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OfflineCheckpoint {
+    pub(super) spill_id: u64,
+    /// The encoded [`LogState`] of the partition's own segments.
+    segments: Vec<u8>,
+    pub log_start_offset: i64,
+    /// The blob that an online replica would have.
+    pub extra: Vec<u8>,
+}
+
+impl OfflineCheckpoint {
+    pub fn new(spill_id: u64, segments: LogState, log_start_offset: i64, extra: Vec<u8>) -> Self {
+        let segments = segments.encode().to_vec();
+        OfflineCheckpoint { spill_id, segments, log_start_offset, extra }
+    }
+
+    /// Whether `blob` belongs to an offline replica.
+    pub fn matches(blob: &[u8]) -> bool {
+        blob.starts_with(MARKER)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, MARKER.to_vec()).expect("all fields are serializable")
+    }
+
+    /// `None` for the blob of an online replica.
+    pub fn decode(blob: &[u8]) -> Result<Option<OfflineCheckpoint>, FormatError> {
+        let Some(body) = blob.strip_prefix(MARKER) else { return Ok(None) };
+        let (checkpoint, extensions) = Extensions::decode_after::<OfflineCheckpoint>(body)?;
+        extensions.finish()?;
+        match checkpoint.segments.len() == LogState::new(0, 0).encode().len() {
+            true => Ok(Some(checkpoint)),
+            false => Err(FormatError::Malformed("the state of the segments".to_owned())),
+        }
+    }
+
+    /// The last synced state of the partition's own segments.
+    pub fn segments(&self) -> LogState {
+        LogState::decode(self.segments[..].try_into().expect("an encoded log state"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offline_checkpoint_round_trips_and_an_online_one_is_not_mistaken_for_it() {
+        let segments = LogState { end_offset: 9, ..LogState::new(3, 77) };
+        let offline = OfflineCheckpoint::new(5, segments, 4, vec![1, 2]);
+        let decoded = OfflineCheckpoint::decode(&offline.encode()).unwrap().unwrap();
+        assert_eq!((decoded.segments(), &decoded), (segments, &offline));
+        assert_eq!(OfflineCheckpoint::decode(&[0, 0]), Ok(None));
+        assert_eq!(OfflineCheckpoint::decode(&[0, 1, 0]), Ok(None));
+    }
+
+    #[test]
+    fn a_version_without_offline_replicas_rejects_the_checkpoint() {
+        type ReleasedBlob = (Vec<(i32, i64)>, Vec<u8>);
+        let blob = OfflineCheckpoint::new(5, LogState::new(0, 0), 0, Vec::new()).encode();
+        let (_epochs, producers): ReleasedBlob = postcard::from_bytes(&blob).unwrap();
+        assert!(!producers.is_empty() && postcard::from_bytes::<Vec<u8>>(&producers).is_err());
+    }
+}

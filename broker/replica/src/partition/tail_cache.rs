@@ -1,0 +1,257 @@
+//! The newest committed batches of one partition, held as slices of their WAL frames' payloads.
+//!
+//! Reads at the tail never touch a file, and the flush to segments takes its batches from here. A
+//! batch is evicted once it is flushed and the shard's budget needs the space. A slice pins its
+//! payload (the frame itself if it is large, otherwise a copy). Payloads are released oldest first,
+//! because flushing and eviction run in offset order.
+//!
+//! Invariants: batches ascend without gaps (`b[i].last_offset + 1 == b[i + 1].base_offset` unless
+//! the log start offset moved past them), and the flushed batches form a prefix.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+/// The memory of a cached batch beyond its bytes: its slot in a queue that is half full, the
+/// allocator's header and a reference count. That is more than the smallest batches take.
+const BATCH_OVERHEAD_BYTES: usize = 2 * size_of::<TailBatch>() + 48;
+
+/// The memory of a batch of `bytes` in the cache. All sizes but those of reads are in this measure.
+pub fn cached_bytes(bytes: usize) -> usize {
+    bytes + BATCH_OVERHEAD_BYTES
+}
+
+/// One committed batch.
+#[derive(Clone, Debug)]
+pub struct TailBatch {
+    /// First offset.
+    pub base_offset: i64,
+    /// Last offset.
+    pub last_offset: i64,
+    /// The stored batch.
+    pub bytes: Bytes,
+}
+
+/// The cached committed batches of one partition, in offset order.
+#[derive(Debug, Default)]
+pub struct TailCache {
+    batches: VecDeque<TailBatch>,
+    /// The number of batches at the front that are also in segments.
+    flushed: usize,
+    bytes: usize,
+    flushed_bytes: usize,
+    /// The offset after the last batch without records, which consumers must not be sent.
+    pub empty_end: i64,
+}
+
+impl TailCache {
+    /// Appends a batch after the last one.
+    pub fn push(&mut self, batch: TailBatch) {
+        if let Some(last) = self.batches.back() {
+            assert_eq!(
+                last.last_offset + 1,
+                batch.base_offset,
+                "tail cache: batch at {} does not follow {}",
+                batch.base_offset,
+                last.last_offset
+            );
+        }
+        self.bytes += cached_bytes(batch.bytes.len());
+        self.batches.push_back(batch);
+    }
+
+    /// First offset held; absent when empty.
+    pub fn start(&self) -> Option<i64> {
+        self.batches.front().map(|b| b.base_offset)
+    }
+
+    /// Bytes held.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Bytes that have not been flushed to segments.
+    pub fn unflushed_bytes(&self) -> usize {
+        self.bytes - self.flushed_bytes
+    }
+
+    /// The bytes that a flush will add to the segments, without the cache's overhead.
+    pub fn unflushed_record_bytes(&self) -> usize {
+        self.unflushed_bytes() - (self.batches.len() - self.flushed) * BATCH_OVERHEAD_BYTES
+    }
+
+    /// True if any batch has not been flushed.
+    pub fn is_dirty(&self) -> bool {
+        self.flushed < self.batches.len()
+    }
+
+    /// Pushes whole batches to `out`, starting with the one that holds `offset`, up to `bytes_max`
+    /// in total. With `at_least_one`, the first batch may exceed that. Stops before the batch that
+    /// holds `limit`. Returns the bytes pushed, or `None` if `offset` precedes the cache.
+    pub fn read(
+        &self,
+        offset: i64,
+        limit: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+        out: &mut Vec<Bytes>,
+    ) -> Option<usize> {
+        if self.start()? > offset {
+            return None;
+        }
+        let first = self.batches.partition_point(|b| b.last_offset < offset);
+        let mut total = 0;
+        for b in self.batches.range(first..) {
+            let forced = at_least_one && total == 0;
+            if b.last_offset >= limit || (total + b.bytes.len() > bytes_max && !forced) {
+                break;
+            }
+            total += b.bytes.len();
+            out.push(b.bytes.clone());
+        }
+        Some(total)
+    }
+
+    /// The batches that have not been flushed to segments, oldest first.
+    pub fn iter_unflushed(&self) -> impl Iterator<Item = &TailBatch> {
+        self.batches.range(self.flushed..)
+    }
+
+    /// The cached batches that begin at or after `offset`.
+    pub fn batches_from(&self, offset: i64) -> Vec<Bytes> {
+        let first = self.batches.partition_point(|b| b.base_offset < offset);
+        self.batches.range(first..).map(|b| b.bytes.clone()).collect()
+    }
+
+    /// The oldest unflushed batches, up to `bytes_max` but at least one.
+    pub fn unflushed(&self, bytes_max: usize) -> Vec<TailBatch> {
+        let mut total = 0;
+        let mut out = Vec::new();
+        for b in self.iter_unflushed() {
+            if !out.is_empty() && total + b.bytes.len() > bytes_max {
+                break;
+            }
+            total += b.bytes.len();
+            out.push(b.clone());
+        }
+        out
+    }
+
+    /// Records that everything below `end` is in segments.
+    pub fn mark_flushed(&mut self, end: i64) {
+        while let Some(b) = self.batches.get(self.flushed) {
+            if b.last_offset >= end {
+                break;
+            }
+            self.flushed_bytes += cached_bytes(b.bytes.len());
+            self.flushed += 1;
+        }
+    }
+
+    /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
+    pub fn evict(&mut self, bytes: usize) -> usize {
+        let mut freed = 0;
+        while freed < bytes && self.flushed > 0 {
+            freed += self.pop_front();
+        }
+        self.shrink();
+        freed
+    }
+
+    /// Drops batches that lie wholly below the new log start; returns the bytes freed.
+    pub fn trim(&mut self, log_start_offset: i64) -> usize {
+        let mut freed = 0;
+        while self.batches.front().is_some_and(|b| b.last_offset < log_start_offset) {
+            freed += self.pop_front();
+        }
+        self.shrink();
+        freed
+    }
+
+    /// Drops all batches, flushed or not. Returns the bytes freed.
+    pub fn clear(&mut self) -> usize {
+        std::mem::take(self).bytes
+    }
+
+    fn pop_front(&mut self) -> usize {
+        let Some(b) = self.batches.pop_front() else {
+            return 0;
+        };
+        let bytes = cached_bytes(b.bytes.len());
+        self.bytes -= bytes;
+        if self.flushed > 0 {
+            self.flushed -= 1;
+            self.flushed_bytes -= bytes;
+        }
+        bytes
+    }
+
+    /// Otherwise every partition would keep the capacity of its largest burst.
+    fn shrink(&mut self) {
+        if self.batches.len() <= self.batches.capacity() / 4 {
+            self.batches.shrink_to(2 * self.batches.len());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cache(n: i64) -> TailCache {
+        let mut c = TailCache::default();
+        for i in 0..n {
+            let bytes = Bytes::from(vec![i as u8; 10]);
+            c.push(TailBatch { base_offset: i * 2, last_offset: i * 2 + 1, bytes });
+        }
+        c
+    }
+
+    #[test]
+    fn clearing_frees_the_cached_bytes_once() {
+        let mut c = cache(3);
+        c.mark_flushed(2);
+        assert_eq!((c.clear(), c.clear()), (3 * cached_bytes(10), 0));
+        c.mark_flushed(6);
+        assert_eq!((c.evict(30), c.bytes(), c.unflushed_bytes()), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_read_starts_in_the_batch_that_holds_the_offset_and_stops_at_the_limit() {
+        let c = cache(5);
+        let mut out = Vec::new();
+        assert_eq!(c.read(3, 8, 1000, true, &mut out), Some(30));
+        assert_eq!(out[0][0], 1);
+        out.clear();
+        assert_eq!(c.read(0, 10, 25, true, &mut out), Some(20));
+        out.clear();
+        assert_eq!(c.read(0, 10, 5, true, &mut out), Some(10), "the first batch always fits");
+        assert_eq!(c.read(0, 10, 5, false, &mut out), Some(0));
+    }
+
+    #[test]
+    fn only_flushed_batches_are_evicted_and_byte_counts_stay_correct() {
+        let mut c = cache(4);
+        assert_eq!(c.evict(1000), 0);
+        c.mark_flushed(4);
+        assert_eq!(c.unflushed(1000).len(), 2);
+        let one = cached_bytes(10);
+        assert_eq!((c.unflushed_bytes(), c.unflushed_record_bytes()), (2 * one, 20));
+        assert_eq!(c.evict(one + 1), 2 * one);
+        assert_eq!((c.bytes(), c.start()), (2 * one, Some(4)));
+        let mut out = Vec::new();
+        assert_eq!(c.read(1, 8, 100, true, &mut out), None, "evicted offsets are not here");
+        assert_eq!(c.trim(6), one);
+        assert!(c.is_dirty());
+    }
+
+    #[test]
+    fn the_queue_shrinks_with_the_batches_of_a_burst() {
+        let mut c = cache(10_000);
+        c.mark_flushed(20_000);
+        c.evict(9_990 * cached_bytes(10));
+        assert!(c.batches.capacity() <= 40, "{}", c.batches.capacity());
+        c.trim(20_000);
+        assert_eq!((c.batches.capacity(), c.bytes()), (0, 0));
+    }
+}
