@@ -71,7 +71,7 @@ impl PeerCall for FindSchemaIds {
 }
 
 impl FindSchemaIds {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
+    async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
         look_up(&shard, self.0, &self.1, SchemaId::Number).await
     }
 }
@@ -86,7 +86,7 @@ impl PeerCall for FindSchemaGuids {
 }
 
 impl FindSchemaGuids {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
+    async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
         look_up(&shard, self.0, &self.1, |bytes| SchemaId::Guid(Guid(bytes))).await
     }
 }
@@ -130,7 +130,7 @@ pub(crate) async fn find_schema_ids(
     if leader.node != image.node.0 && image.format_version() < needed {
         return None;
     }
-    let (calls, mut found) = (shard.peers, [Vec::new(), Vec::new()]);
+    let (calls, mut found) = (&shard.peers, [Vec::new(), Vec::new()]);
     if !ids.is_empty() {
         found[0] = calls.call(leader, FindSchemaIds(placement.id, ids), CALL_TIMEOUT).await??;
     }

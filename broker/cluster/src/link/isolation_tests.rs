@@ -2,6 +2,7 @@
 
 use raft_group::{Membership, Term};
 use replica::fixture::on_a_shard;
+use runtime::shards::ShardId;
 
 use super::*;
 
