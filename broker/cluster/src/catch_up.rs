@@ -380,7 +380,7 @@ impl ReplicaCopier<'_> {
             if can_wait && !may_copy(self.shard, id, Side::Follower) {
                 return Err(CopyError::Throttled);
             }
-            if self.shard.replicas.disk().is_scarce() {
+            if self.shard.replicas.disk.is_scarce() {
                 return Err(CopyError::NoSpace);
             }
             if can_wait && self.shard.cluster().is_some_and(|cluster| cluster.needs_catch_up()) {

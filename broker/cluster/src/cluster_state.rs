@@ -59,8 +59,6 @@ pub struct Cluster {
     pub(crate) corruption_found: Notify,
     /// Incoming partitions whose reassignment has run into corruption.
     pub(crate) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
-    /// Recent reports on the disks of other nodes.
-    pub(crate) peer_disks: RefCell<super::peer_disks::PeerDisks>,
     /// Follower progress of each group that this shard leads.
     pub(crate) caught_up: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
     /// The ISRs of the groups that this shard leads.
@@ -102,7 +100,6 @@ impl Cluster {
             copying: Semaphore::new(1),
             held_responses: HeldResponses::new(first_number),
             corrupt: RefCell::default(),
-            peer_disks: RefCell::default(),
             corruption_found: Notify::new(),
             skip_delays: RefCell::default(),
             caught_up: RefCell::default(),

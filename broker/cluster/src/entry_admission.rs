@@ -6,7 +6,7 @@
 //! A Raft log has no gaps, so one dropped entry blocks all later ones, including the first entry of
 //! a new leader. A follower that is short of space therefore also accepts produced batches when the
 //! group cannot commit without it. Their number is bounded, because the leader rejects produce in
-//! that state (`DiskReports::majority_lacks_space`).
+//! that state (`DiskState::majority_lacks_space`).
 
 use std::rc::Rc;
 
@@ -61,7 +61,7 @@ pub(crate) fn admit_entries(shard: &Rc<ClusterShard>, group: RaftGroupId, messag
     if message.entries.is_empty() || group == METADATA_GROUP {
         return;
     }
-    let mut allowance = match shard.replicas.disk().lacks_space() {
+    let mut allowance = match shard.replicas.disk.lacks_space() {
         true => allowance(shard, group, message.commit),
         false if shard.replicas.flusher().is_far_backlogged() => Allowance::NONE,
         false => return,
@@ -79,14 +79,15 @@ fn allowance(shard: &Rc<ClusterShard>, group: RaftGroupId, committed: u64) -> Al
     let Some(view) = image.groups.get(&group) else { return Allowance::NONE };
     let majority = view.voters.len() / 2 + 1;
     let is_live_peer = |node: &&NodeId| **node != image.node && image.is_live(**node);
-    let has_space = |node: &&NodeId| shard.disks().disk_of(**node) != Some(DiskReport::Full);
+    let has_space =
+        |node: &&NodeId| shard.replicas.disk.report_of(**node) != Some(DiskReport::Full);
     if view.voters.iter().filter(is_live_peer).filter(has_space).count() >= majority {
         return Allowance::NONE;
     }
     // If a majority without this follower has the committed entries, those peers take the rest.
     let others_are_current = view.in_sync().iter().filter(is_live_peer).count() >= majority;
     let from_index = if others_are_current { committed + 1 } else { 0 };
-    Allowance { from_index, bytes: shard.replicas.disk().wal_bytes_to_spare() }
+    Allowance { from_index, bytes: shard.replicas.disk.wal_bytes_to_spare() }
 }
 
 #[cfg(test)]

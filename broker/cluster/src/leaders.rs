@@ -93,9 +93,10 @@ impl GroupLeaders<'_> {
             let (image, statuses) = (self.shard.image(), self.shard.raft.statuses());
             let has_data = |status: &GroupStatus| status.raft_group != METADATA_GROUP;
             let has_space = |transferee| {
-                node_of(transferee).is_some_and(|node| self.shard.disks().has_space_to_lead(node))
+                node_of(transferee)
+                    .is_some_and(|node| self.shard.replicas.disk.has_space_to_lead(node))
             };
-            if !self.shard.replicas.disk().is_full() {
+            if !self.shard.replicas.disk.is_full() {
                 rounds_full = 0;
             } else if rounds_full % ROUNDS_FULL != 0
                 || self.transfer_led_groups(&image, &statuses, |it, transferee| {
@@ -227,7 +228,7 @@ impl GroupLeaders<'_> {
                 || !keeps_up
                 || is_worse
                 || !image.is_live(preferred)
-                || !self.shard.disks().has_space_to_lead(preferred)
+                || !self.shard.replicas.disk.has_space_to_lead(preferred)
             {
                 rounds.remove(&group);
                 continue;

@@ -181,7 +181,7 @@ impl Repairer<'_> {
         offsets: Range<i64>,
         source: PeerId,
     ) -> Result<RepairChunk, CopyError> {
-        if self.shard.replicas.disk().is_full() {
+        if self.shard.replicas.disk.is_full() {
             return Err(CopyError::NoSpace);
         }
         let began = Instant::now();

@@ -8,8 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::{
-    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId,
-    RaftGroupId,
+    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId,
 };
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
@@ -133,18 +132,10 @@ impl ClusterEvents for ClusterShard {
     fn disk_state_changed(self: Rc<Self>) {
         if self.cluster().is_some() {
             self.spawn(Class::Latency, |shard| async move {
-                let report = shard.replicas.disk().disk_report().await;
+                let report = replica::disk_report(&shard.replicas).await;
                 shard.disks().exchange_disk_reports(report).await;
             });
         }
-    }
-
-    fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool {
-        self.disks().has_space_to_lead(node)
-    }
-
-    fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool {
-        self.disks().majority_lacks_space(group)
     }
 }
 

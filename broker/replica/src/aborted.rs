@@ -156,7 +156,7 @@ impl AbortLookup<'_> {
             Ok(found) if offsets.start >= log.log_start_offset() => found,
             _ if was_offline => return Err(ReadError::Storage),
             Ok(_) => {
-                self.shard.retention().follow_log_start(partition);
+                partition.follow_log_start(&self.shard.tail);
                 return Err(ReadError::OutOfRange);
             }
             Err(error) => {

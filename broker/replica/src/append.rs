@@ -193,7 +193,7 @@ impl Appender<'_> {
         part: &AppendPart,
         request: &Request<'_>,
     ) -> Option<Result<Appended, Rejected>> {
-        self.shard.disk().report_if_wal_is_full();
+        self.shard.disk.report_if_wal_is_full();
         let partition = self.shard.partition(part.partition);
         if let Some(partition) = &partition
             && partition.append_lock.try_acquire(1).is_none()
@@ -235,7 +235,7 @@ impl Appender<'_> {
             }
             let partition = self.shard.partition(part.partition);
             // Checked first to avoid validating the batch again. On a full disk it is rejected.
-            let may_wait = !self.shard.disk().is_full() || request.origin == Origin::Coordinator;
+            let may_wait = !self.shard.disk.is_full() || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
                 self.shard.raft.window_closed().await;
                 continue;
@@ -271,7 +271,7 @@ impl Appender<'_> {
     }
 
     fn waits_for_flush(self) -> bool {
-        self.shard.flusher().is_backlogged() && !self.shard.disk().is_full()
+        self.shard.flusher().is_backlogged() && !self.shard.disk.is_full()
     }
 
     /// Whether the window is temporarily too full for this batch.
@@ -344,7 +344,7 @@ impl Appender<'_> {
             return Err(AppendError::NotLeader);
         }
         check_online_replicas(self.shard, &partition, origin)?;
-        if origin != Origin::Coordinator && self.shard.disk().lacks_space_for_produce(&partition) {
+        if origin != Origin::Coordinator && self.shard.disk.lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config.clone();

@@ -114,7 +114,8 @@ pub(crate) fn apply_item(
             if !Mutant::DeletionForgotten.is_on() {
                 partition.log.delete_before(to);
             }
-            shard.retention.log_start_moved(partition.id);
+            drop(state);
+            shard.observers.notify(|it| it.log_start_moved(partition.id));
             true
         }
     }
@@ -137,7 +138,7 @@ pub(crate) fn apply_entry(shard: &Rc<ReplicaShard>, committed: &Committed) {
     shard.extents.entry_applied();
     shard.replica_acks.borrow_mut().reached(group, ReplicaAcks::Held, index.0);
     shard.segment_flush.entry_applied(group, index, bytes);
-    shard.disk().count_written(bytes);
+    shard.disk.count_written(bytes);
     shard.producers().bound_producers();
 }
 

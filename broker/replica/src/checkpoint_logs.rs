@@ -123,7 +123,7 @@ impl CheckpointedLogs<'_> {
             (partition.mark.take(), partition.state.borrow().log_start_offset());
         partition.flush_log().mark_checkpointed(&within_segments(state));
         partition.state.borrow_mut().release_aborted(state.end_offset);
-        self.shard.retention().follow_log_start(partition);
+        partition.follow_log_start(&self.shard.tail);
         // An offline replica keeps its mark, because its spill log sets none.
         if !has_changed
             && partition.state.borrow().log_start_offset() == start

@@ -14,9 +14,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use context::checkpoint_path;
+use context::{Sharded, checkpoint_path};
 use futures_util::future::LocalBoxFuture;
 use local_store::checkpoint::{
     ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint, OwnerCheckpoint,
@@ -26,7 +27,7 @@ use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, Partitio
 use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
 use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
-use runtime::time::Instant;
+use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint_audit::audit_checkpoint;
@@ -37,6 +38,9 @@ use crate::pace::Pace;
 use crate::partition_extra::PartitionExtra;
 use crate::segments::RecoveredLog;
 use crate::shard::{Partition, ReplicaShard};
+
+/// The delay between attempts at checkpoints that omit the reassigned partitions.
+const PRUNE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A checkpoint is due when more than this many WAL files are in use.
 const WAL_FILES_MAX: u64 = 4;
@@ -318,7 +322,7 @@ impl<'a> Checkpointer<'a> {
         Checkpoint::amend_log_starts(&path, log_starts).await?;
         for (partition, state) in amended {
             partition.log.mark_checkpointed(&state);
-            self.shard.retention().follow_log_start(&partition);
+            partition.follow_log_start(&self.shard.tail);
         }
         Ok(())
     }
@@ -353,6 +357,16 @@ impl<'a> Checkpointer<'a> {
     /// Whether node startup is complete, so that no logs are carried any more (`Checkpointer::carry`).
     pub fn is_settled(self) -> bool {
         self.shard.checkpoints.settled.get()
+    }
+
+    /// Waits until every shard's checkpoint lists only partitions that the shard owns.
+    pub async fn wait_checkpoints_pruned(self) {
+        let forgotten = |there: Rc<ReplicaShard>| async move {
+            there.checkpointer().ensure_checkpoint_pruned().await
+        };
+        while !self.shard.all_shards(forgotten).await {
+            sleep(PRUNE_RETRY_AFTER).await;
+        }
     }
 
     /// Whether this shard's checkpoint lists only partitions that it owns; writes one if necessary.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 
 use crate::aborted::AbortQuery;
@@ -42,10 +42,6 @@ pub trait ClusterEvents: OtherReplicas {
     fn offline_replicas_changed(self: Rc<Self>, offline: OfflineSet);
     /// The disk is full, or was at the last check; on the metadata shard.
     fn disk_state_changed(self: Rc<Self>);
-    /// Whether `node` has the disk space to take over leadership.
-    fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool;
-    /// Whether full disks of other voters leave no majority to store a produced batch.
-    fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool;
     /// Whether each schema id is registered; `None` if `_schemas` is unavailable.
     fn find_schema_ids(
         self: Rc<Self>,

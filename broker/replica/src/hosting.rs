@@ -52,7 +52,7 @@ pub struct GroupHost<'a> {
 impl GroupHost<'_> {
     /// Starts the commit loop and the background tasks that live as long as the shard.
     pub fn start(self, transport: impl Transport + 'static) {
-        crate::stray_dirs::supply_proofs(self.shard);
+        crate::obsolete_files::supply_proofs(self.shard);
         let shard = self.shard.clone();
         let commit = async move {
             if let Err(error) = shard.raft.run(Applier::new(&shard), transport).await {
@@ -65,6 +65,7 @@ impl GroupHost<'_> {
         // are ready, so that each write carries all their requests.
         let is_clustered = self.shard.node.config.quorum.is_clustered();
         task::spawn(if is_clustered { Class::Control } else { Class::Latency }, commit).detach();
+        self.shard.observers.add(self.shard);
         self.shard.retention().run_retention();
         self.shard.compactor().run_compaction();
         self.shard.transactions().run_gauges();

@@ -19,6 +19,15 @@ pub trait ReplicaObserver {
 
     /// The config of a partition's topic has changed, or whether it has other replicas.
     fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {}
+
+    /// A partition's log start offset has moved; the segments before it are still there.
+    fn log_start_moved(self: Rc<Self>, id: metadata::PartitionId) {}
+
+    /// The shard has written its share of the disk reserve since the last such event.
+    fn space_consumed(self: Rc<Self>) {}
+
+    /// A write has failed with ENOSPC, or the WAL has no next file.
+    fn write_found_no_space(self: Rc<Self>) {}
 }
 
 /// The observers of a shard. Cheap to clone.

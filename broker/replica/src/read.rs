@@ -339,7 +339,7 @@ impl PartitionReader<'_> {
             _ if partition.is_offline() => Err(ReadError::Storage),
             Ok(read) => Ok(read),
             Err(LogError::OutOfRange { .. }) => {
-                self.shard.retention().follow_log_start(partition);
+                partition.follow_log_start(&self.shard.tail);
                 Err(ReadError::OutOfRange)
             }
             Err(error) => {

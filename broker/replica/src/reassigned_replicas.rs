@@ -171,13 +171,21 @@ impl ReassignedReplicas<'_> {
             }
         }
         // Another shard may have hosted some of them before the number of shards changed.
-        self.shard.strays().wait_checkpoints_pruned().await;
+        self.shard.checkpointer().wait_checkpoints_pruned().await;
         match is_last_copy {
-            true => self.shard.strays().keep_logs(&left).await,
+            true => self.keep_logs(&left).await,
             false => self.shard.installer().delete_logs(&left).await,
         }
         for partition in left {
             self.shard.partitions.end_removal(partition.id);
+        }
+    }
+
+    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
+    async fn keep_logs(self, left: &[Rc<Partition>]) {
+        let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
+        if let Err(error) = self.shard.log_store.keep_as_strays(&logs).await {
+            tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
         }
     }
 

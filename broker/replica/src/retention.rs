@@ -70,7 +70,7 @@ impl Retention<'_> {
         loop {
             let mut interval =
                 pause_between_passes(self.shard, self.shard.node.config.retention_check_interval);
-            if self.shard.disk().is_full() {
+            if self.shard.disk.is_full() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }
             let wait = interval.saturating_sub(last_check.elapsed());
@@ -80,7 +80,7 @@ impl Retention<'_> {
             let moved = self.shard.retention.moved.take();
             let requested = self.shard.retention.check_requested.take();
             if timed_out || requested || last_check.elapsed() >= interval {
-                self.shard.disk().release_wal_space().await;
+                self.release_wal_space().await;
                 self.advance_log_starts().await;
                 self.trim_logs(self.shard.owned()).await;
                 last_check = Instant::now();
@@ -89,6 +89,26 @@ impl Retention<'_> {
                 let moved = moved.into_iter().filter_map(|id| self.shard.partition(id));
                 self.trim_logs(moved.collect()).await;
             }
+        }
+    }
+
+    /// On a full disk, releases the WAL files that a checkpoint makes unnecessary.
+    ///
+    /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce
+    /// would resume, the WAL would grow back, and the state would flap.
+    async fn release_wal_space(self) {
+        if !self.shard.disk.is_full() || !self.shard.checkpointer().is_settled() {
+            return;
+        }
+        if self.shard.checkpointer().wal_exceeds_limit()
+            && let Err(error) = self.shard.checkpointer().checkpoint_now().await
+        {
+            tracing::debug!(%error, "failed to release WAL files on a full disk");
+        }
+        let segment_bytes: u64 =
+            self.shard.owned().iter().map(|partition| partition.log.bytes()).sum();
+        if self.shard.wal.spare_bytes() > segment_bytes {
+            self.shard.wal.delete_spare_files();
         }
     }
 
@@ -105,8 +125,7 @@ impl Retention<'_> {
                     .for_each(|start| partition.log.retention().request_log_start(start));
             } else if partition.state.borrow().leads {
                 self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
-            } else if expired.is_some()
-                || (self.shard.disk().is_full() && partition.log.bytes() > 0)
+            } else if expired.is_some() || (self.shard.disk.is_full() && partition.log.bytes() > 0)
             {
                 followed.push(partition);
             }
@@ -140,7 +159,7 @@ impl Retention<'_> {
             return;
         }
         // Producers are waiting for the space, so a full disk does not wait for the interval.
-        let is_urgent = self.shard.disk().is_full() && self.shard.checkpointer().is_settled();
+        let is_urgent = self.shard.disk.is_full() && self.shard.checkpointer().is_settled();
         if !is_urgent || self.shard.checkpointer().checkpoint_now().await.is_err() {
             // A checkpoint that ended during the pass has cleared the request.
             self.shard.segment_flush.schedule_checkpoint();
@@ -161,24 +180,6 @@ impl Retention<'_> {
         waiting
     }
 
-    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
-    /// advanced, and drops the cached batches before it.
-    pub(crate) fn follow_log_start(self, partition: &Partition) {
-        if partition.is_offline() {
-            return;
-        }
-        let start = partition.log.log_start_offset();
-        let mut state = partition.state.borrow_mut();
-        if start > state.log_start_offset() {
-            state.advance_log_start(start);
-        }
-        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
-        let flushed = start.min(state.flushed_end());
-        let freed = state.tail.trim(flushed);
-        drop(state);
-        self.shard.tail_shrank(freed);
-    }
-
     /// Deletes the segments before a partition's log start offset and expires its producers.
     /// Returns whether more segments can be deleted after the next checkpoint.
     pub(crate) async fn retain(self, partition: &Rc<Partition>) -> bool {
@@ -193,7 +194,7 @@ impl Retention<'_> {
         match retained {
             Ok(retained) => {
                 self.shard.metrics.segments_deleted.add(retained.deleted_segments as u64);
-                self.follow_log_start(partition);
+                partition.follow_log_start(&self.shard.tail);
                 waits = retained.waits_for_checkpoint;
             }
             Err(error) => {

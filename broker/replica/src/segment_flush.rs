@@ -96,7 +96,7 @@ impl Flusher<'_> {
             }
             Err(error) => {
                 if error.is_disk_full() && !isolates_full_drive(self.shard, partition) {
-                    self.shard.disk().found_disk_full();
+                    self.shard.disk.found_disk_full();
                 } else if error.is_file_failure() || error.is_disk_full() {
                     self.shard.offline().take_offline(partition, &error);
                 }
@@ -180,7 +180,7 @@ impl Flusher<'_> {
     /// Handles a write that found no space. If retention is waiting for a checkpoint, amends the
     /// last one: the segments deleted as a result may be the only space that can be freed.
     async fn make_room(self) {
-        self.shard.disk().found_disk_full();
+        self.shard.disk.found_disk_full();
         self.shard.wal.delete_spare_files();
         if self.shard.checkpointer().is_settled() && self.shard.backlog.is_checkpoint_needed() {
             if let Err(error) = self.shard.checkpointer().amend_checkpoint().await {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, DiskSpace, Flusher, GroupHost,
+    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, Flusher, GroupHost,
     ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup,
     PartitionReader, ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker,
     StrayDirs, TransactionWriter, Watcher,
@@ -38,11 +38,6 @@ impl ReplicaShard {
     /// Appends batches of another cluster at their original offsets.
     pub fn copy_appender(self: &Rc<Self>) -> crate::CopyAppender<'_> {
         crate::CopyAppender { shard: self }
-    }
-
-    /// Tracks the free space of the data volume.
-    pub fn disk(self: &Rc<Self>) -> DiskSpace<'_> {
-        DiskSpace { shard: self }
     }
 
     /// Queues large batches that are written only to their segments.

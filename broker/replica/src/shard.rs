@@ -26,6 +26,7 @@ use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
 use crate::disk_monitor::DiskMonitor;
+use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
 use crate::extents::{PartitionExtents, ShardExtents};
 use crate::hook::Hook;
@@ -90,6 +91,26 @@ pub struct Partition {
     pub(crate) traffic: Rc<TopicTraffic>,
 }
 
+impl Partition {
+    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
+    /// advanced, and drops the cached batches before it.
+    pub fn follow_log_start(&self, tail: &TailBytes) {
+        if self.is_offline() {
+            return;
+        }
+        let start = self.log.log_start_offset();
+        let mut state = self.state.borrow_mut();
+        if start > state.log_start_offset() {
+            state.advance_log_start(start);
+        }
+        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+        let flushed = start.min(state.flushed_end());
+        let freed = state.tail.trim(flushed);
+        drop(state);
+        tail.shrank(freed);
+    }
+}
+
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
 pub struct ReplicaShard {
     /// The shard's identity, metrics and mailbox.
@@ -116,6 +137,8 @@ pub struct ReplicaShard {
     pub backlog: Rc<Backlog>,
     /// The features that follow the replicas.
     pub observers: Observers,
+    /// Whether the disks of this node and of others have space.
+    pub disk: Rc<DiskState>,
     /// The cluster layer; wired before the commit loop starts.
     pub events: Hook<dyn ClusterEvents>,
 
@@ -177,6 +200,7 @@ impl ReplicaShard {
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
         let events = Hook::default();
+        let disk = DiskState::new(&shard, &images, &wal, &observers);
         router.register(ReplicaShard {
             cached: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
@@ -216,6 +240,7 @@ impl ReplicaShard {
             traffic,
             backlog,
             observers,
+            disk,
             events,
         })
     }

@@ -31,20 +31,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use context::Sharded;
 use local_store::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
 use metadata::{Image, PartitionId, Topic, TopicId};
+use runtime::fs;
 use runtime::task::Class;
-use runtime::time::sleep;
-use runtime::{Mutant, fs};
 
-use crate::extents::STARTING_BATCH_DIVISOR;
-use crate::shard::{Partition, ReplicaShard};
-
-/// The delay between attempts at checkpoints that omit the reassigned partitions.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+use crate::is_deleted;
+use crate::shard::ReplicaShard;
 
 /// Directories of partitions that were reassigned to other nodes.
 #[derive(Default)]
@@ -186,14 +181,6 @@ impl StrayDirs<'_> {
             })
     }
 
-    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
-    pub(crate) async fn keep_logs(self, left: &[Rc<Partition>]) {
-        let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.shard.log_store.keep_as_strays(&logs).await {
-            tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
-        }
-    }
-
     /// Removes the directories of reassigned partitions in the background, after startup.
     pub fn delete_reassigned_dirs(self, moved: ReassignedDirs) {
         if !moved.dirs.is_empty() {
@@ -203,21 +190,11 @@ impl StrayDirs<'_> {
         }
     }
 
-    /// Waits until every shard's checkpoint lists only partitions that the shard owns.
-    pub(crate) async fn wait_checkpoints_pruned(self) {
-        let forgotten = |there: Rc<ReplicaShard>| async move {
-            there.checkpointer().ensure_checkpoint_pruned().await
-        };
-        while !self.shard.all_shards(forgotten).await {
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
     async fn remove_reassigned_dirs(self, moved: ReassignedDirs) {
         if !self.shard.membership.is_member() {
             return;
         }
-        self.wait_checkpoints_pruned().await;
+        self.shard.checkpointer().wait_checkpoints_pruned().await;
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
         let aside = if moved.doomed { RenameReason::UnconfirmedStray } else { RenameReason::Stray };
         match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
@@ -236,23 +213,6 @@ impl StrayDirs<'_> {
             self.shard.partitions.end_removal(*id);
         }
     }
-}
-
-/// Tells the shard's logs which of the files that they find are obsolete.
-pub(crate) fn supply_proofs(shard: &Rc<ReplicaShard>) {
-    let weak = Rc::downgrade(shard);
-    shard.log_store.know_deleted_topics(move |topic| {
-        weak.upgrade().is_some_and(|shard| is_deleted(&shard.image(), TopicId(topic)))
-    });
-    if let Some(bytes_min) = shard.node.config.extent_bytes_min {
-        shard.log_store.expect_extents(bytes_min / STARTING_BATCH_DIVISOR);
-    }
-}
-
-/// Whether the deletion of a topic is known to be committed.
-pub(crate) fn is_deleted(image: &Image, topic: TopicId) -> bool {
-    let is_unknown = Mutant::UnknownTopicDeleted.is_on() && image.topic_by_id(topic).is_none();
-    is_unknown || image.deleted_topics.contains(topic)
 }
 
 /// Whether this node has a replica of the partition or is adding one.

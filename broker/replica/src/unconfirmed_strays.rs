@@ -32,9 +32,10 @@ use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
+use crate::is_deleted;
 use crate::read::ReadError;
 use crate::shard::ReplicaShard;
-use crate::stray_dirs::{is_deleted, partition_of};
+use crate::stray_dirs::partition_of;
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);

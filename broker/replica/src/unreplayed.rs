@@ -18,8 +18,8 @@ use metadata::{FormatVersion, Image, METADATA_GROUP, PartitionId, RaftGroupId};
 use record::BatchHeader;
 
 use crate::checkpointing::{CheckpointFailure, log_name};
+use crate::is_deleted;
 use crate::shard::ReplicaShard;
-use crate::stray_dirs::is_deleted;
 
 /// Runs on the metadata shard, once `image` contains everything that is committed.
 ///

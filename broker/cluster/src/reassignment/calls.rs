@@ -187,7 +187,7 @@ impl ReassignmentCalls<'_> {
         let Some(partition) = replicas.partition(id) else { return false };
         let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
-        let is_busy = partition.log.is_under_maintenance() || replicas.disk().is_full();
+        let is_busy = partition.log.is_under_maintenance() || replicas.disk.is_full();
         replicas.checkpointer().is_settled()
             && !replicas.moves().is_moving(id)
             && (stays || !is_busy)

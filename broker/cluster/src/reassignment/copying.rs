@@ -131,7 +131,7 @@ impl ReassignmentCopier<'_> {
         let mut new: Vec<_> =
             lagging.filter_map(|it| self.shard.replicas.partition(it.id)).collect();
         new.retain(|partition| partition.state.borrow().is_untouched());
-        if new.len() > 1 && !self.shard.replicas.disk().is_scarce() {
+        if new.len() > 1 && !self.shard.replicas.disk.is_scarce() {
             self.shard.replicas.reassigned().make_dirs(&new).await;
         }
         // Concurrent copies would all pass a throttle before the first is charged to it.

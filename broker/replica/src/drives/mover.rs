@@ -22,7 +22,7 @@ const BATCH_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn run_move_loop(shard: Rc<ReplicaShard>) {
     // After a change of the shard count, an old checkpoint may still name a replica's drive.
-    shard.strays().wait_checkpoints_pruned().await;
+    shard.checkpointer().wait_checkpoints_pruned().await;
     let (drives, mut searched) = (&shard.node.drives, None);
     loop {
         let version = drives.version();

@@ -64,7 +64,7 @@ impl FullDrives {
     pub fn follow(&mut self, shard: &Rc<ReplicaShard>) {
         let is_any_full = shard.node.drives.online().iter().any(|drive| drive.is_full());
         if is_any_full || self.was_any_full {
-            shard.log_store.remove_files_at_once(is_any_full || shard.disk().is_full());
+            shard.log_store.remove_files_at_once(is_any_full || shard.disk.is_full());
         }
         if is_any_full && self.retention.is_due(RETENTION_INTERVAL) {
             shard.retention.check_now();

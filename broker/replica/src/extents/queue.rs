@@ -73,7 +73,7 @@ impl ExtentQueues<'_> {
             && image.format_version() >= FormatVersion::V6
             && state.config.durability == Durability::Disk
             && !self.shard.node.drives.is_several()
-            && !self.shard.disk().is_full()
+            && !self.shard.disk.is_full()
             && !partition.is_offline()
             && !partition.resetting.get();
         if !is_eligible {

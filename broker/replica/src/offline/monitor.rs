@@ -78,7 +78,7 @@ fn transfer_leadership(shard: &Rc<ReplicaShard>, offline: &OfflineSet) -> bool {
     for group in offline.values().copied().collect::<BTreeSet<_>>() {
         if shard.leadership().leads_in_image(&image, group)
             && let Some(to) =
-                image.better_leader_among(group, |node| shard.events().has_space_to_lead(node))
+                image.better_leader_among(group, |node| shard.disk.has_space_to_lead(node))
         {
             any = true;
             match shard.raft.transfer_leadership(group, replica_of(to)) {
@@ -95,7 +95,7 @@ fn transfer_leadership(shard: &Rc<ReplicaShard>, offline: &OfflineSet) -> bool {
 /// Drops spilled batches that other replicas have in checkpointed segments. A spill log of one
 /// segment is kept whole, so that a short outage is repaired without the network.
 async fn run_trim_loop(shard: Rc<ReplicaShard>) {
-    shard.strays().wait_checkpoints_pruned().await;
+    shard.checkpointer().wait_checkpoints_pruned().await;
     loop {
         sleep(INTERVAL).await;
         let is_large = |partition: &Rc<Partition>| {

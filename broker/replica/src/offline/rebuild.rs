@@ -80,7 +80,7 @@ pub(super) async fn run_rebuild_loop(shard: Rc<ReplicaShard>) {
             shard.offline.added.notified().await;
         }
         // After a change of the shard count, an old checkpoint may still refer to a spill log.
-        shard.strays().wait_checkpoints_pruned().await;
+        shard.checkpointer().wait_checkpoints_pruned().await;
         sleep(ROUND_INTERVAL).await;
         let partitions = shard.offline().offline_partitions();
         attempts.retain(|id, _| shard.partition(*id).is_some_and(|it| it.is_offline()));

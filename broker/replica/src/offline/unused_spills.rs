@@ -17,8 +17,8 @@ use runtime::fs;
 use runtime::task::Class;
 
 use super::spill::partition_of_spill;
+use crate::is_deleted;
 use crate::shard::ReplicaShard;
-use crate::stray_dirs::is_deleted;
 
 /// Cleans up one drive in the background.
 pub(crate) fn clean_up_spills(shard: &Rc<ReplicaShard>, drive: &Path) {
@@ -38,7 +38,7 @@ async fn dispose_of_unused(shard: &Rc<ReplicaShard>, dir: &Path) -> Result<(), L
     if spills.is_empty() {
         return Ok(());
     }
-    shard.strays().wait_checkpoints_pruned().await;
+    shard.checkpointer().wait_checkpoints_pruned().await;
     let used = shard.shards().map(|to| shard.on(to, |there| async move { used_spills(&there) }));
     let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
     for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {

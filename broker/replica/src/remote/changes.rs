@@ -32,7 +32,8 @@ impl Tiering<'_> {
         let mut state = partition.state.borrow_mut();
         if state.advance_log_start(offset) {
             partition.log.delete_before(state.log_start_offset());
-            self.shard.retention.log_start_moved(partition.id);
+            drop(state);
+            self.shard.observers.notify(|it| it.log_start_moved(partition.id));
         }
     }
 

@@ -186,8 +186,8 @@ impl CopyAppender<'_> {
         // the last entry counts only within one leadership.
         let mut leadership = None;
         loop {
-            self.shard.disk().report_if_wal_is_full();
-            while self.shard.flusher().is_backlogged() && !self.shard.disk().is_full() {
+            self.shard.disk.report_if_wal_is_full();
+            while self.shard.flusher().is_backlogged() && !self.shard.disk.is_full() {
                 self.shard.flusher().room().await;
             }
             let partition = self.ending_at(append.partition, end)?;
@@ -229,7 +229,7 @@ impl CopyAppender<'_> {
     /// Applies the checks of a produce, and returns the acknowledgements needed besides the commit.
     fn admit(self, partition: &Rc<Partition>) -> Result<Option<ReplicaAcks>, AppendError> {
         check_online_replicas(self.shard, partition, ORIGIN)?;
-        if self.shard.disk().lacks_space_for_produce(partition) {
+        if self.shard.disk.lacks_space_for_produce(partition) {
             return Err(AppendError::DiskFull);
         }
         let state = partition.state.borrow();
