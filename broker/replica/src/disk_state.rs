@@ -105,7 +105,7 @@ impl DiskState {
             || (partition.drive.borrow().is_full() && !partition.is_offline())
             || self.wal.lacks_space()
             || (!self.peers.borrow().reports.is_empty()
-                && self.majority_lacks_space(partition.state.borrow().group))
+                && self.majority_lacks_space(partition.state.borrow().group()))
     }
 
     /// Bytes that can be written without the risk of stalling the WAL, and every group on it.

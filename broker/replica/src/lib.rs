@@ -33,6 +33,7 @@ mod drives;
 pub mod entry;
 mod events;
 mod extents;
+mod files;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 #[cfg(test)]
@@ -49,14 +50,12 @@ mod observers;
 mod obsolete_files;
 mod offline;
 mod pace;
-mod partition;
 mod partition_extra;
 mod partition_load;
 mod partition_table;
 mod partitions;
 mod produce_timeouts;
 mod producer_bound;
-mod purge;
 mod read;
 mod read_budget;
 mod reassigned_replicas;
@@ -83,6 +82,7 @@ mod traffic;
 mod transaction_writer;
 mod unconfirmed_strays;
 mod unreplayed;
+mod waiters;
 mod wal_ends;
 mod watch;
 
@@ -104,6 +104,7 @@ pub use drives::{Need, clean_returned_drive, needed_files};
 pub use entry::{Item, ItemKind};
 pub use events::{ClusterEvents, OtherReplicas};
 pub use extents::{ExtentReplay, UnreadableExtent};
+pub use files::compacted_offset;
 pub use hook::Hook;
 pub use hosting::{GroupHost, replica_of};
 pub use leadership::{LeaderTracker, node_of};
@@ -114,12 +115,14 @@ pub use missing_range::store_missing;
 pub use observers::{Observers, ReplicaObserver};
 pub use obsolete_files::is_deleted;
 pub use offline::OfflineTransitions;
-pub use partition::{ActiveProducer, ProducerStates, SequenceError, TxnGuard};
+pub use partition::{
+    ActiveProducer, PeerCompaction, Preceding, ProducerStates, Purge, SequenceError, SourceOffsets,
+    TxnGuard,
+};
 pub use partition_load::PartitionLoad;
 pub use partition_table::Partitions;
 pub use partitions::ImageInstaller;
 pub use producer_bound::ProducerLimiter;
-pub use purge::{PeerCompaction, Preceding, Purge, SourceOffsets, compacted_offset};
 pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult};
 pub use read_budget::ReadBudget;
 pub use reassigned_replicas::ReassignedReplicas;

@@ -66,7 +66,7 @@ impl Partitions {
     pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
         let image = self.0.images.current();
         let owned = image.partitions().of(group).filter_map(|id| self.get(id));
-        owned.filter(|partition| partition.state.borrow().group == group).collect()
+        owned.filter(|partition| partition.state.borrow().group() == group).collect()
     }
 
     /// Keeps the partition from being opened on this node until [`Partitions::end_removal`].

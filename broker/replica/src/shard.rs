@@ -18,6 +18,7 @@ use local_store::checkpoint::{ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
 use metadata::{Image, PartitionId, RaftGroupId, TopicId};
+use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
@@ -29,14 +30,14 @@ use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
 use crate::extents::{PartitionExtents, ShardExtents};
+use crate::files::Files;
 use crate::hook::Hook;
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
 use crate::membership::Membership;
 use crate::observers::Observers;
-use crate::offline::{self, OfflineState};
-use crate::partition::PartitionState;
+use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
 use crate::produce_timeouts::ProduceTimeouts;
 use crate::producer_bound::ProducerBound;
@@ -50,6 +51,7 @@ use crate::segments::{self, OpenerState};
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
+use crate::waiters::Waiters;
 use crate::watch::Watches;
 
 /// The most bytes that one batch may decompress to during validation.
@@ -74,13 +76,12 @@ pub struct Partition {
     pub(crate) drive: RefCell<DriveLease>,
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     pub(crate) incarnation: u64,
-    /// Takes the place of `log` for new batches while the replica is offline.
-    pub(crate) spill: RefCell<Option<offline::Spill>>,
+    /// Whether `log` may be used.
+    pub files: Files,
+    /// Produce and fetch requests that wait on this partition.
+    pub waiters: RefCell<Waiters>,
     /// Set while the partition is queued for a flush to segments.
     pub(crate) queued: Cell<bool>,
-    /// Set while the directory still has the files of the partition that this one replaces; they
-    /// must not be accessed (`ReassignedReplicas::reset_partition`).
-    pub resetting: Cell<bool>,
     /// The metadata index that replicas need to apply this partition's entries.
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
@@ -105,7 +106,7 @@ impl Partition {
         }
         // Segments have no gaps: deleted batches that are not flushed yet must still be written.
         let flushed = start.min(state.flushed_end());
-        let freed = state.tail.trim(flushed);
+        let freed = state.trim_cache(flushed);
         drop(state);
         tail.shrank(freed);
     }
