@@ -31,6 +31,15 @@ pub trait ReplicaObserver {
 
     /// A partition has begun or ended spilling.
     fn spill_changed(self: Rc<Self>, partition: &Partition) {}
+
+    /// A partition's log start offset has moved; the segments before it are still there.
+    fn log_start_moved(self: Rc<Self>, id: metadata::PartitionId) {}
+
+    /// The shard has written its share of the disk reserve since the last such event.
+    fn space_consumed(self: Rc<Self>) {}
+
+    /// A write has failed with ENOSPC, or the WAL has no next file.
+    fn write_found_no_space(self: Rc<Self>) {}
 }
 
 /// The observers of a shard. Cheap to clone.
