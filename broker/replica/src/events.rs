@@ -17,7 +17,6 @@ use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
-use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.
@@ -42,11 +41,6 @@ pub trait ClusterEvents: OtherReplicas {
     fn offline_replicas_changed(self: Rc<Self>, offline: OfflineSet);
     /// The disk is full, or was at the last check; on the metadata shard.
     fn disk_state_changed(self: Rc<Self>);
-    /// Whether each schema id is registered; `None` if `_schemas` is unavailable.
-    fn find_schema_ids(
-        self: Rc<Self>,
-        queries: Vec<SchemaQuery>,
-    ) -> LocalBoxFuture<'static, Option<Vec<bool>>>;
 }
 
 /// Requests to the replicas of a partition on other nodes.

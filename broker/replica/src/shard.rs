@@ -24,6 +24,7 @@ use record::Scratch;
 use runtime::sync::Semaphore;
 
 use crate::acknowledgement::Acknowledger;
+use crate::append_check::AppendCheck;
 use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
@@ -45,7 +46,6 @@ use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
-use crate::schema_ids::SchemaIdCache;
 use crate::segments::{self, OpenerState};
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
@@ -173,7 +173,8 @@ pub struct ReplicaShard {
     pub(crate) offline: OfflineState,
     pub(crate) opener: OpenerState,
     pub(crate) retention: RetentionQueue,
-    pub(crate) schema_ids: SchemaIdCache,
+    /// The check before an append, for topics that ask for one.
+    pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
@@ -236,7 +237,7 @@ impl ReplicaShard {
             offline: OfflineState::default(),
             opener: OpenerState::default(),
             retention: RetentionQueue::default(),
-            schema_ids: SchemaIdCache::default(),
+            append_check: Hook::default(),
             segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),

@@ -16,9 +16,9 @@ use record::BatchHeader;
 use runtime::fs;
 use runtime::task::Class;
 
+use crate::is_deleted;
 use crate::shard::ReplicaShard;
 use crate::spill::partition_of_spill;
-use crate::is_deleted;
 
 /// Cleans up one drive in the background.
 pub(crate) fn clean_up_spills(shard: &Rc<ReplicaShard>, drive: &Path) {
