@@ -16,8 +16,13 @@ use record::BatchHeader;
 use runtime::Mutant;
 
 use crate::copy_buffer::CopyBuffer;
+use crate::events::ClusterEvents;
+use crate::hook::Hook;
+use crate::partition_table::Partitions;
 use crate::read::{Read, ReadError};
-use crate::shard::{Partition, ReplicaShard};
+use crate::segment_errors::SegmentErrors;
+use crate::shard::Partition;
+use crate::tail_bytes::TailBytes;
 
 /// A request for the aborted transactions that overlap some offsets.
 #[derive(Clone, Debug)]
@@ -37,19 +42,21 @@ impl AbortQuery {
 }
 
 /// Looks up aborted transactions.
-#[derive(Clone, Copy)]
-pub struct AbortLookup<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct AbortLookup {
+    pub(crate) partitions: Partitions,
+    pub(crate) tail: TailBytes,
+    pub(crate) segment_errors: Rc<SegmentErrors>,
+    pub(crate) events: Hook<dyn ClusterEvents>,
 }
 
-impl AbortLookup<'_> {
+impl AbortLookup {
     /// Sets the aborted transactions that have a batch in `read`, which was read from `offset` on.
     /// Shortens the read if only its first batches have known outcomes.
     ///
     /// Others are left out: a consumer skips a producer's batches until it sees the abort marker,
     /// which may be missing from records that another replica has supplied and compacted.
     pub(crate) async fn for_fetch(
-        self,
+        &self,
         partition: &Partition,
         offset: i64,
         read: &mut Read,
@@ -59,7 +66,7 @@ impl AbortLookup<'_> {
         let Some(query) = AbortQuery::for_batches(offset, &batches) else { return Ok(()) };
         let mut found = match self.in_replica(partition, &query).await {
             Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                self.shard.events().aborted_elsewhere(partition.id, query, failed).await
+                self.events.wired().aborted_elsewhere(partition.id, query, failed).await
             }
             found => found,
         };
@@ -91,7 +98,7 @@ impl AbortLookup<'_> {
     /// The index entries for the abort markers that `copied` holds. They may lack a transaction
     /// that began before the copy, which the log makes up for (`local_store::log::append_copied`).
     pub async fn for_copy(
-        self,
+        &self,
         partition: &Partition,
         copied: &CopyBuffer,
     ) -> Vec<AbortedTransaction> {
@@ -106,7 +113,7 @@ impl AbortLookup<'_> {
             false => Err(ReadError::Storage),
         };
         let listed = match spilled {
-            Err(failed) => self.shard.events().aborted_elsewhere(partition.id, query, failed).await,
+            Err(failed) => self.events.wired().aborted_elsewhere(partition.id, query, failed).await,
             listed => listed,
         };
         copied.index_entries(&listed.unwrap_or_default())
@@ -117,17 +124,17 @@ impl AbortLookup<'_> {
     /// # Errors
     /// [`ReadError`].
     pub async fn for_peer(
-        self,
+        &self,
         id: PartitionId,
         query: &AbortQuery,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
         let partition =
-            self.shard.partition(id).filter(|partition| !partition.files.are_resetting());
+            self.partitions.get(id).filter(|partition| !partition.files.are_resetting());
         self.in_replica(&*partition.ok_or(ReadError::UnknownPartition)?, query).await
     }
 
     async fn in_replica(
-        self,
+        &self,
         partition: &Partition,
         query: &AbortQuery,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
@@ -157,14 +164,10 @@ impl AbortLookup<'_> {
             Ok(found) if offsets.start >= log.log_start_offset() => found,
             _ if was_offline => return Err(ReadError::Storage),
             Ok(_) => {
-                partition.follow_log_start(&self.shard.tail);
+                partition.follow_log_start(&self.tail);
                 return Err(ReadError::OutOfRange);
             }
-            Err(error) => {
-                self.shard.reader().handle_read_error(partition, &error);
-                let is_corrupt = error.corrupt_segment().is_some();
-                return Err(if is_corrupt { ReadError::Corrupt } else { ReadError::Storage });
-            }
+            Err(error) => return Err(self.segment_errors.report(partition, &error)),
         };
         found.retain(|aborted| aborted.last_offset < listed_from);
         found.extend(listed);

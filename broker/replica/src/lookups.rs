@@ -5,11 +5,17 @@
 
 use std::rc::Rc;
 
+use context::Images;
 use futures_util::future::LocalBoxFuture;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{ActiveProducer, PartitionState};
 
-use crate::shard::{Partition, ReplicaShard};
+use crate::cold_reader::ColdReader;
+use crate::hook::Hook;
+use crate::membership::Membership;
+use crate::partition_table::Partitions;
+use crate::segment_errors::SegmentErrors;
+use crate::shard::{Partition, Raft};
 use crate::spill::access::rejects_as_offline;
 
 /// Special timestamps of ListOffsets.
@@ -79,23 +85,27 @@ pub enum LookupError {
 }
 
 /// Looks up offsets, leader epochs and producers.
-#[derive(Clone, Copy)]
-pub struct OffsetLookup<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct OffsetLookup {
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) segment_errors: Rc<SegmentErrors>,
+    pub(crate) cold_reader: Hook<dyn ColdReader>,
 }
 
-impl<'a> OffsetLookup<'a> {
+impl OffsetLookup {
     /// Looks up one partition for ListOffsets. `timestamp` is valid for the request's version.
     ///
     /// # Errors
     /// [`LookupError`].
     pub fn list_offset(
-        self,
+        &self,
         id: PartitionId,
         timestamp: i64,
         current_leader_epoch: LeaderEpoch,
         read_committed: bool,
-    ) -> LocalBoxFuture<'a, Result<FoundOffset, LookupError>> {
+    ) -> LocalBoxFuture<'_, Result<FoundOffset, LookupError>> {
         Box::pin(async move {
             let partition = self.known(id)?;
             let limit = |state: &PartitionState| match read_committed {
@@ -117,11 +127,13 @@ impl<'a> OffsetLookup<'a> {
                 return Err(LookupError::Storage);
             }
             let mut found = found.map_err(|error| {
-                self.shard.reader().handle_read_error(&partition, &error);
+                self.segment_errors.report(&partition, &error);
                 LookupError::Storage
             })?;
-            if partition.state.borrow().remote_end().is_some() {
-                found = self.shard.tiering().find_timestamp(&partition, timestamp, found).await?;
+            if partition.state.borrow().remote_end().is_some()
+                && let Some(cold) = self.cold_reader.get()
+            {
+                found = cold.find_timestamp(&partition, timestamp, found).await?;
             }
             // The search may have found batches that were committed while it ran.
             let limit = limit(&partition.state.borrow());
@@ -134,7 +146,7 @@ impl<'a> OffsetLookup<'a> {
     /// # Errors
     /// [`LookupError`].
     pub fn epoch_end(
-        self,
+        &self,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         current_leader_epoch: LeaderEpoch,
@@ -150,7 +162,7 @@ impl<'a> OffsetLookup<'a> {
     ///
     /// # Errors
     /// [`LookupError`].
-    pub fn active_producers(self, id: PartitionId) -> Result<Vec<ActiveProducer>, LookupError> {
+    pub fn active_producers(&self, id: PartitionId) -> Result<Vec<ActiveProducer>, LookupError> {
         let partition = self.known(id)?;
         let state = partition.state.borrow();
         Ok(state.producers().active())
@@ -158,24 +170,24 @@ impl<'a> OffsetLookup<'a> {
 
     /// Whether a majority confirms that this node leads the partition's group; costs a heartbeat
     /// round.
-    pub async fn still_leads(self, id: PartitionId) -> bool {
-        if !self.shard.membership.is_member() {
+    pub async fn still_leads(&self, id: PartitionId) -> bool {
+        if !self.membership.is_member() {
             return true;
         }
-        let group = self.shard.partition(id).map(|partition| partition.state.borrow().group());
+        let group = self.partitions.get(id).map(|partition| partition.state.borrow().group());
         match group {
-            Some(group) => self.shard.raft.confirm_leadership(group).await,
+            Some(group) => self.raft.confirm_leadership(group).await,
             None => false,
         }
     }
 
-    pub(crate) fn known(self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
-        match self.shard.partition(id) {
-            Some(partition) if rejects_as_offline(&self.shard.images, &partition) => {
+    pub(crate) fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
+        match self.partitions.get(id) {
+            Some(partition) if rejects_as_offline(&self.images, &partition) => {
                 Err(LookupError::Storage)
             }
             Some(partition) => Ok(partition),
-            None if self.shard.is_elsewhere(id) => Err(LookupError::NotLeader),
+            None if self.partitions.is_elsewhere(id) => Err(LookupError::NotLeader),
             None => Err(LookupError::UnknownPartition),
         }
     }

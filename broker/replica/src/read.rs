@@ -14,9 +14,9 @@
 //! Once the response is full (`read_budget.rs`), no more files are read.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use context::{Images, ShardContext};
 use local_store::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId, RaftGroupId};
 use partition::{PartitionState, ReadStart};
@@ -25,13 +25,17 @@ use runtime::Mutant;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 
+use crate::aborted::AbortLookup;
+use crate::cold_reader::ColdReader;
+use crate::events::ClusterEvents;
+use crate::hook::Hook;
+use crate::partition_table::Partitions;
 use crate::read_budget::ReadBudget;
-use crate::shard::{Partition, Raft, ReplicaShard};
+use crate::segment_errors::SegmentErrors;
+use crate::shard::{Partition, Raft};
 use crate::spill::access::rejects_as_offline;
 use crate::stored_read::StoredRead;
-
-/// Minimum interval between log messages about unreadable segments.
-const UNREADABLE_LOG_INTERVAL: Duration = Duration::from_secs(1);
+use crate::tail_bytes::TailBytes;
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug)]
@@ -134,27 +138,32 @@ pub enum ReadError {
 pub type ReadResult = (u32, Result<Read, ReadError>);
 
 /// Reads committed batches.
-#[derive(Clone, Copy)]
-pub struct PartitionReader<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct PartitionReader {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) tail: TailBytes,
+    pub(crate) aborts: Rc<AbortLookup>,
+    pub(crate) segment_errors: Rc<SegmentErrors>,
+    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) cold_reader: Hook<dyn ColdReader>,
 }
 
-impl PartitionReader<'_> {
+impl PartitionReader {
     /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
-    pub fn repair_if_corrupt(self, partition: &Partition) {
-        if let Some(base_offset) = partition.log.corrupt_segment() {
-            self.shard.events().corruption_found(partition.id, base_offset);
-        }
+    pub fn repair_if_corrupt(&self, partition: &Partition) {
+        self.segment_errors.repair_if_corrupt(partition);
     }
 
     /// Reads `parts` in order within the limits.
-    pub async fn read_parts(self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
+    pub async fn read_parts(&self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
         self.read_within(parts, limits, ReadBudget::new(limits.bytes_max)).await
     }
 
     /// Like [`PartitionReader::read_parts`], with `budget` in place of the limit on bytes.
     pub async fn read_within(
-        self,
+        &self,
         parts: &[ReadPart],
         limits: &ReadLimits,
         mut budget: ReadBudget,
@@ -164,10 +173,15 @@ impl PartitionReader<'_> {
             if !results.is_empty() {
                 yield_if_slice_used().await;
             }
-            let part = &self.shard.tiering().skip_hole(part).unwrap_or(*part);
-            let result = match self.read_part(part, budget, limits).await {
+            let partition = self.partitions.get(part.partition);
+            let cold =
+                partition.as_ref().filter(|it| it.state.borrow().remote_segments().is_some());
+            let cold = cold.and_then(|_| self.cold_reader.get());
+            let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
+            let result = match self.read_part(partition, part, budget, limits).await {
                 Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
-                    self.shard.tiering().read(part, budget, limits, failed)
+                    let cold = self.cold_reader.get();
+                    cold.map_or(Err(failed), |cold| cold.read(part, budget, limits, failed))
                 }
                 result => result,
             };
@@ -180,18 +194,18 @@ impl PartitionReader<'_> {
     }
 
     async fn read_part(
-        self,
+        &self,
+        partition: Option<Rc<Partition>>,
         part: &ReadPart,
         budget: ReadBudget,
         limits: &ReadLimits,
     ) -> Result<Read, ReadError> {
-        let partition = self.shard.partition(part.partition).ok_or_else(|| {
-            match self.shard.is_elsewhere(part.partition) {
+        let partition =
+            partition.ok_or_else(|| match self.partitions.is_elsewhere(part.partition) {
                 true => ReadError::NotLeader,
                 false => ReadError::UnknownPartition,
-            }
-        })?;
-        if rejects_as_offline(&self.shard.images, &partition) {
+            })?;
+        if rejects_as_offline(&self.images, &partition) {
             return Err(ReadError::Storage);
         }
         let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
@@ -266,7 +280,7 @@ impl PartitionReader<'_> {
             && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
         {
             // Boxed to keep the future of every fetch small.
-            Box::pin(self.shard.aborts().for_fetch(&partition, part.offset.0, &mut read)).await?;
+            Box::pin(self.aborts.for_fetch(&partition, part.offset.0, &mut read)).await?;
         }
         partition.load.count_out(read.bytes);
         Ok(read)
@@ -274,20 +288,20 @@ impl PartitionReader<'_> {
 
     /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
     /// nothing more for the consumer and its leader does not count it as in sync.
-    fn would_hold_consumer(self, state: &PartitionState, offset: Offset) -> bool {
+    fn would_hold_consumer(&self, state: &PartitionState, offset: Offset) -> bool {
         let is_out_of_sync = || {
-            let image = self.shard.images.borrow();
+            let image = self.images.borrow();
             image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
         };
         // Beyond the high watermark, the fetch ends with an error of its own.
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
-        is_leaderless(&self.shard.raft, state.group())
+        is_leaderless(&self.raft, state.group())
             || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
     /// Reads for a consumer, starting in the segments and continuing until it finds records.
     async fn read_stored(
-        self,
+        &self,
         partition: &Rc<Partition>,
         request: ReadRequest,
     ) -> Result<StoredRead, ReadError> {
@@ -301,7 +315,7 @@ impl PartitionReader<'_> {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !Mutant::OtherReplicasNotRead.is_on() =>
                 {
-                    self.shard.events().read_elsewhere(partition.id, next, failed).await?
+                    self.events.wired().read_elsewhere(partition.id, next, failed).await?
                 }
                 read => read?,
             });
@@ -311,12 +325,12 @@ impl PartitionReader<'_> {
 
     /// Reads this replica's committed batches from `offset` on, whether or not this node leads.
     pub async fn read_committed_batches(
-        self,
+        &self,
         id: PartitionId,
         offset: i64,
         bytes_max: usize,
     ) -> Result<Vec<Bytes>, ReadError> {
-        let partition = self.shard.partition(id).ok_or(ReadError::UnknownPartition)?;
+        let partition = self.partitions.get(id).ok_or(ReadError::UnknownPartition)?;
         let mut records = Vec::new();
         let (start, limit) = {
             let state = partition.state.borrow();
@@ -335,8 +349,9 @@ impl PartitionReader<'_> {
         Ok(records)
     }
 
-    pub(crate) async fn read_segments(
-        self,
+    /// Reads from this replica's segments, or from its spill log while it is offline.
+    pub async fn read_segments(
+        &self,
         partition: &Rc<Partition>,
         request: ReadRequest,
     ) -> Result<ReadBatches, ReadError> {
@@ -347,32 +362,15 @@ impl PartitionReader<'_> {
         }
         match partition.log.read(request).await {
             // Another shard may have changed the files since.
-            _ if !self.shard.still_has(partition) => Err(ReadError::NotLeader),
+            _ if !self.partitions.still_has(partition) => Err(ReadError::NotLeader),
             // It went offline during the read, and may have been truncated.
             _ if partition.is_offline() => Err(ReadError::Storage),
             Ok(read) => Ok(read),
             Err(LogError::OutOfRange { .. }) => {
-                partition.follow_log_start(&self.shard.tail);
+                partition.follow_log_start(&self.tail);
                 Err(ReadError::OutOfRange)
             }
-            Err(error) => {
-                self.handle_read_error(partition, &error);
-                let corrupt = error.corrupt_segment().is_some();
-                Err(if corrupt { ReadError::Corrupt } else { ReadError::Storage })
-            }
-        }
-    }
-
-    /// Handles a failed segment read and schedules the repair of any corruption. Logs at most once
-    /// per second and shard, because a consumer may retry the same offset indefinitely.
-    pub(crate) fn handle_read_error(self, partition: &Partition, error: &LogError) {
-        self.shard.metrics.segment_read_errors.add(1);
-        self.shard.observers.notify(|it| it.file_error(partition, error));
-        if let Some(base_offset) = error.corrupt_segment() {
-            self.shard.events().corruption_found(partition.id, base_offset);
-        }
-        if self.shard.unreadable_segment_log.is_due(UNREADABLE_LOG_INTERVAL) {
-            tracing::error!(partition = partition.name(), %error, "failed to read segment");
+            Err(error) => Err(self.segment_errors.report(partition, &error)),
         }
     }
 }

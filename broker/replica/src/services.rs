@@ -11,8 +11,8 @@ use crate::{
 
 impl ReplicaShard {
     /// Looks up aborted transactions.
-    pub fn aborts(self: &Rc<Self>) -> AbortLookup<'_> {
-        AbortLookup { shard: self }
+    pub fn aborts(&self) -> &Rc<AbortLookup> {
+        &self.aborts
     }
 
     /// Decides when a batch may be acknowledged.
@@ -81,8 +81,8 @@ impl ReplicaShard {
     }
 
     /// Looks up offsets, leader epochs and producers.
-    pub fn lookups(self: &Rc<Self>) -> OffsetLookup<'_> {
-        OffsetLookup { shard: self }
+    pub fn lookups(&self) -> &Rc<OffsetLookup> {
+        &self.lookups
     }
 
     /// Moves partitions between the shards of this node.
@@ -101,8 +101,8 @@ impl ReplicaShard {
     }
 
     /// Reads committed batches.
-    pub fn reader(self: &Rc<Self>) -> PartitionReader<'_> {
-        PartitionReader { shard: self }
+    pub fn reader(&self) -> &Rc<PartitionReader> {
+        &self.reader
     }
 
     /// Opens and removes the replicas that reassignments move.

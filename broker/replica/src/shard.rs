@@ -23,11 +23,13 @@ use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
 
+use crate::aborted::AbortLookup;
 use crate::acknowledgement::Acknowledger;
 use crate::append_check::AppendCheck;
 use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
+use crate::cold_reader::ColdReader;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
@@ -37,15 +39,18 @@ use crate::hook::Hook;
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
+use crate::lookups::OffsetLookup;
 use crate::membership::Membership;
 use crate::observers::Observers;
 use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
 use crate::producer_bound::ProducerLimiter;
+use crate::read::PartitionReader;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
+use crate::segment_errors::SegmentErrors;
 use crate::segments::{self, OpenerState};
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
@@ -146,6 +151,16 @@ pub struct ReplicaShard {
     pub watcher: Rc<Watcher>,
     /// The substitute logs of partitions whose segments cannot be written.
     pub spills: Rc<Spills>,
+    /// Handles failed reads of segments.
+    pub segment_errors: Rc<SegmentErrors>,
+    /// Looks up aborted transactions.
+    pub aborts: Rc<AbortLookup>,
+    /// Reads committed batches.
+    pub reader: Rc<PartitionReader>,
+    /// Looks up offsets, leader epochs and producers.
+    pub lookups: Rc<OffsetLookup>,
+    /// Serves the offsets below the local logs.
+    pub cold_reader: Hook<dyn ColdReader>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// Whether the disks of this node and of others have space.
@@ -219,6 +234,33 @@ impl ReplicaShard {
             &observers,
         );
         let events = Hook::default();
+        let cold_reader = Hook::default();
+        let segment_errors = SegmentErrors::new(&shard, &observers, &events);
+        let aborts = Rc::new(AbortLookup {
+            partitions: partitions.clone(),
+            tail: tail.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+        });
+        let reader = Rc::new(PartitionReader {
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
+            raft: raft.clone(),
+            tail: tail.clone(),
+            aborts: aborts.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+            cold_reader: cold_reader.clone(),
+        });
+        let lookups = Rc::new(OffsetLookup {
+            images: images.clone(),
+            partitions: partitions.clone(),
+            membership: membership.clone(),
+            raft: raft.clone(),
+            segment_errors: segment_errors.clone(),
+            cold_reader: cold_reader.clone(),
+        });
         let disk = DiskState::new(&shard, &images, &wal, &observers);
         let replicas = router.register(ReplicaShard {
             cached: Default::default(),
@@ -249,6 +291,11 @@ impl ReplicaShard {
             retries,
             producers,
             watcher,
+            segment_errors,
+            aborts,
+            reader,
+            lookups,
+            cold_reader,
             tail,
             raft,
             wal,
@@ -263,6 +310,7 @@ impl ReplicaShard {
         });
         let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
         replicas.observers.add(replicas.offline.policy.get_or_init(policy));
+        replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
         replicas
     }
 

@@ -35,6 +35,7 @@
 mod bucket;
 mod cache;
 mod changes;
+mod cold_reader;
 mod collect;
 mod duplicate;
 mod findings;

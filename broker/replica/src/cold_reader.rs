@@ -1,0 +1,37 @@
+//! The hook by which a feature serves the offsets below the start of the local log.
+//!
+//! Lives on: the shard that owns the partition. It is called only for a partition with remote
+//! segments, or after a local read has failed.
+
+use std::rc::Rc;
+
+use futures_util::future::LocalBoxFuture;
+
+use crate::lookups::{FoundOffset, LookupError};
+use crate::read::{Read, ReadError, ReadLimits, ReadPart};
+use crate::read_budget::ReadBudget;
+use crate::shard::Partition;
+
+/// Reads remote segments.
+pub trait ColdReader {
+    /// The part with the offset of the next record, if its own lies in a hole between segments.
+    fn skip_hole(self: Rc<Self>, part: &ReadPart) -> Option<ReadPart>;
+
+    /// Reads a partition whose local read `failed` because its records are deleted or corrupt.
+    /// Returns that error unless the offset is in a remote segment.
+    fn read(
+        self: Rc<Self>,
+        part: &ReadPart,
+        budget: ReadBudget,
+        limits: &ReadLimits,
+        failed: ReadError,
+    ) -> Result<Read, ReadError>;
+
+    /// Completes the lookup of a timestamp that found `local` in the local log.
+    fn find_timestamp(
+        self: Rc<Self>,
+        partition: &Partition,
+        wanted: i64,
+        local: Option<FoundOffset>,
+    ) -> LocalBoxFuture<'_, Result<Option<FoundOffset>, LookupError>>;
+}
