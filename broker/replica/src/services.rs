@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, DiskSpace, Flusher, GroupHost,
+    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, Flusher, GroupHost,
     ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup,
     PartitionReader, ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker,
     StrayDirs, TransactionWriter, Watcher,
@@ -11,8 +11,8 @@ use crate::{
 
 impl ReplicaShard {
     /// Looks up aborted transactions.
-    pub fn aborts(self: &Rc<Self>) -> AbortLookup<'_> {
-        AbortLookup { shard: self }
+    pub fn aborts(&self) -> &Rc<AbortLookup> {
+        &self.aborts
     }
 
     /// Decides when a batch may be acknowledged.
@@ -38,11 +38,6 @@ impl ReplicaShard {
     /// Appends batches of another cluster at their original offsets.
     pub fn mirrored(self: &Rc<Self>) -> crate::MirroredAppender<'_> {
         crate::MirroredAppender { shard: self }
-    }
-
-    /// Tracks the free space of the data volume.
-    pub fn disk(self: &Rc<Self>) -> DiskSpace<'_> {
-        DiskSpace { shard: self }
     }
 
     /// Queues large batches that are written only to their segments.
@@ -86,8 +81,8 @@ impl ReplicaShard {
     }
 
     /// Looks up offsets, leader epochs and producers.
-    pub fn lookups(self: &Rc<Self>) -> OffsetLookup<'_> {
-        OffsetLookup { shard: self }
+    pub fn lookups(&self) -> &Rc<OffsetLookup> {
+        &self.lookups
     }
 
     /// Moves partitions between the shards of this node.
@@ -106,8 +101,8 @@ impl ReplicaShard {
     }
 
     /// Reads committed batches.
-    pub fn reader(self: &Rc<Self>) -> PartitionReader<'_> {
-        PartitionReader { shard: self }
+    pub fn reader(&self) -> &Rc<PartitionReader> {
+        &self.reader
     }
 
     /// Opens and removes the replicas that reassignments move.

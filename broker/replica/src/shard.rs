@@ -23,12 +23,15 @@ use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
 
+use crate::aborted::AbortLookup;
 use crate::acknowledgement::Acknowledger;
 use crate::append_check::AppendCheck;
 use crate::backlog::Backlog;
 use crate::checkpointing::CheckpointState;
 use crate::cleaner_buffer::CleanerBuffer;
+use crate::cold_reader::ColdReader;
 use crate::disk_monitor::DiskMonitor;
+use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
 use crate::extents::{PartitionExtents, ShardExtents};
 use crate::files::Files;
@@ -36,15 +39,18 @@ use crate::hook::Hook;
 use crate::hosting::{HostingState, replica_of};
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
+use crate::lookups::OffsetLookup;
 use crate::membership::Membership;
 use crate::observers::Observers;
 use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
 use crate::producer_bound::ProducerLimiter;
+use crate::read::PartitionReader;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
+use crate::segment_errors::SegmentErrors;
 use crate::segments::{self, OpenerState};
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
@@ -91,6 +97,26 @@ pub struct Partition {
     pub(crate) traffic: Rc<TopicTraffic>,
 }
 
+impl Partition {
+    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
+    /// advanced, and drops the cached batches before it.
+    pub fn follow_log_start(&self, tail: &TailBytes) {
+        if self.is_offline() {
+            return;
+        }
+        let start = self.log.log_start_offset();
+        let mut state = self.state.borrow_mut();
+        if start > state.log_start_offset() {
+            state.advance_log_start(start);
+        }
+        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+        let flushed = start.min(state.flushed_end());
+        let freed = state.trim_cache(flushed);
+        drop(state);
+        tail.shrank(freed);
+    }
+}
+
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
 pub struct ReplicaShard {
     /// The shard's identity, metrics and mailbox.
@@ -125,8 +151,20 @@ pub struct ReplicaShard {
     pub watcher: Rc<Watcher>,
     /// The substitute logs of partitions whose segments cannot be written.
     pub spills: Rc<Spills>,
+    /// Handles failed reads of segments.
+    pub segment_errors: Rc<SegmentErrors>,
+    /// Looks up aborted transactions.
+    pub aborts: Rc<AbortLookup>,
+    /// Reads committed batches.
+    pub reader: Rc<PartitionReader>,
+    /// Looks up offsets, leader epochs and producers.
+    pub lookups: Rc<OffsetLookup>,
+    /// Serves the offsets below the local logs.
+    pub cold_reader: Hook<dyn ColdReader>,
     /// The features that follow the replicas.
     pub observers: Observers,
+    /// Whether the disks of this node and of others have space.
+    pub disk: Rc<DiskState>,
     /// The cluster layer; wired before the commit loop starts.
     pub events: Hook<dyn ClusterEvents>,
 
@@ -196,6 +234,34 @@ impl ReplicaShard {
             &observers,
         );
         let events = Hook::default();
+        let cold_reader = Hook::default();
+        let segment_errors = SegmentErrors::new(&shard, &observers, &events);
+        let aborts = Rc::new(AbortLookup {
+            partitions: partitions.clone(),
+            tail: tail.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+        });
+        let reader = Rc::new(PartitionReader {
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
+            raft: raft.clone(),
+            tail: tail.clone(),
+            aborts: aborts.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+            cold_reader: cold_reader.clone(),
+        });
+        let lookups = Rc::new(OffsetLookup {
+            images: images.clone(),
+            partitions: partitions.clone(),
+            membership: membership.clone(),
+            raft: raft.clone(),
+            segment_errors: segment_errors.clone(),
+            cold_reader: cold_reader.clone(),
+        });
+        let disk = DiskState::new(&shard, &images, &wal, &observers);
         let replicas = router.register(ReplicaShard {
             cached: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
@@ -225,6 +291,11 @@ impl ReplicaShard {
             retries,
             producers,
             watcher,
+            segment_errors,
+            aborts,
+            reader,
+            lookups,
+            cold_reader,
             tail,
             raft,
             wal,
@@ -234,10 +305,12 @@ impl ReplicaShard {
             backlog,
             spills,
             observers,
+            disk,
             events,
         });
         let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
         replicas.observers.add(replicas.offline.policy.get_or_init(policy));
+        replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
         replicas
     }
 
