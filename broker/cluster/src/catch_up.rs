@@ -336,7 +336,7 @@ impl ReplicaCopier<'_> {
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
-        self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
+        self.shard.replicas.store_copied(&partition, &mut copied).await?;
         match fetched {
             // The rebuild of an offline replica discards the stale segments.
             Err(stale @ CopyError::Stale { .. }) => {
@@ -403,7 +403,7 @@ impl ReplicaCopier<'_> {
             };
             charge_throttle(self.shard, id, Side::Follower, bytes);
             if copied.is_enough() {
-                self.shard.replicas.flusher().store_copied(partition, copied).await?;
+                self.shard.replicas.store_copied(partition, copied).await?;
             }
             while self.shard.replicas.flusher().is_backlogged() {
                 self.shard.replicas.flusher().room().await;

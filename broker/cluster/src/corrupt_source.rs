@@ -100,7 +100,7 @@ pub(crate) async fn skip_corruption(
             .fetch_chunk(peer, &ReadBatches { offset: read_offset, ..ask }, copied)
             .await;
     }
-    shard.replicas.flusher().store_copied(partition, copied).await?;
+    shard.replicas.store_copied(partition, copied).await?;
     let (start, count) = (copied.end, (resume.min(ask.end) - copied.end).min(GAP_MAX));
     let gap = without_records(start, count, copied.epoch());
     let gap = BatchHeader::parse(&gap).expect("a batch that was just built");

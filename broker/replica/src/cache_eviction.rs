@@ -31,25 +31,25 @@ impl CachedWrites {
     }
 }
 
-impl Flusher<'_> {
+impl Flusher {
     /// Evicts the oldest flushed batches until the tail caches fit `bytes_max` and the list of
     /// cached writes is within its limit.
-    pub(crate) fn evict_to(self, bytes_max: usize) {
-        let cached = &self.shard.cached;
-        while self.shard.tail.get().max(cached.bytes.get()) > bytes_max
+    pub(crate) fn evict_to(&self, bytes_max: usize) {
+        let cached = &self.state;
+        while self.tail.get().max(cached.bytes.get()) > bytes_max
             || cached.writes.borrow().len() > CACHED_WRITES_MAX
         {
             let Some((partition, bytes)) = cached.writes.borrow_mut().pop_front() else { return };
             cached.bytes.set(cached.bytes.get() - bytes);
             let Some(partition) = partition.upgrade() else { continue };
             let freed = partition.state.borrow_mut().evict_cache(bytes);
-            self.shard.tail_shrank(freed);
+            self.tail.shrank(freed);
         }
     }
 
     /// Flushes what a burst has left, so that [`Flusher::release_caches`] can evict it.
-    pub async fn flush_after_burst(self) {
-        if self.shard.segment_flush.pinned.get() >= RELEASED_BYTES_MIN
+    pub async fn flush_after_burst(&self) {
+        if self.backlog.pinned.get() >= RELEASED_BYTES_MIN
             && let Err(error) = self.flush_throttled().await
         {
             tracing::debug!(%error, "failed to flush after a burst; the flush task will retry");
@@ -58,14 +58,14 @@ impl Flusher<'_> {
 
     /// Evicts all flushed batches, so that their slabs become free, and frees the unused read
     /// buffers. Keeping some of the batches would keep whole slabs.
-    pub fn release_caches(self) {
-        if self.shard.cached.bytes.get() >= RELEASED_BYTES_MIN {
+    pub fn release_caches(&self) {
+        if self.state.bytes.get() >= RELEASED_BYTES_MIN {
             self.evict_to(0);
-            self.shard.cached.writes.borrow_mut().shrink_to_fit();
+            self.state.writes.borrow_mut().shrink_to_fit();
         }
         local_store::wal::release_slab_remainders();
         runtime::buffer_pool::release();
-        self.shard.extents.release_slab_remainder();
+        self.extent_queues.state.release_slab_remainder();
     }
 }
 

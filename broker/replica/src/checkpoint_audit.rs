@@ -2,14 +2,13 @@
 //! this after every checkpoint, so a change that sets no mark fails the run at once.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use context::checkpoint_path;
 use local_store::checkpoint::Checkpoint;
 use metadata::{Image, PartitionId, TopicId, encode_records};
 
-use crate::checkpointing::{log_checkpoint, log_name};
-use crate::shard::ReplicaShard;
+use crate::checkpoint_format::{log_checkpoint, log_name};
+use crate::checkpointing::Checkpointer;
 use crate::stored_metadata::StoredMetadata;
 
 /// Larger shards are not audited, so that runs at scale keep their cost.
@@ -17,15 +16,15 @@ const PARTITIONS_MAX: usize = 2_000;
 
 /// Panics if the checkpoint differs from `image`, or from a partition whose mark is clear. The
 /// caller holds the maintenance lock.
-pub(crate) async fn audit_checkpoint(shard: &Rc<ReplicaShard>, image: Option<&Image>) {
-    if shard.partitions.count() > PARTITIONS_MAX {
+pub(crate) async fn audit_checkpoint(checkpointer: &Checkpointer, image: Option<&Image>) {
+    if checkpointer.partitions.count() > PARTITIONS_MAX {
         return;
     }
-    let path = checkpoint_path(&shard.node.config.data_dir, shard.id.0);
+    let path = checkpoint_path(&checkpointer.shard.node.config.data_dir, checkpointer.shard.id.0);
     // Simulated disks fail and flip bits.
     let Ok(Some(mut stored)) = Checkpoint::load(&path).await else { return };
-    let is_kept = |name: &String| shard.checkpoints.carried_logs.borrow().contains_key(name);
-    for partition in shard.partitions.table().values() {
+    let is_kept = |name: &String| checkpointer.state.carried_logs.borrow().contains_key(name);
+    for partition in checkpointer.partitions.table().values() {
         let found = stored.logs.remove(&log_name(partition.id));
         if partition.mark.is_set() || is_kept(&log_name(partition.id)) {
             continue;
@@ -37,12 +36,12 @@ pub(crate) async fn audit_checkpoint(shard: &Rc<ReplicaShard>, image: Option<&Im
         });
         assert_eq!(found, expected, "the checkpoint missed a change of {name}");
     }
-    let listed = shard.checkpoints.changes.listed().into_iter();
+    let listed = checkpointer.changes.listed().into_iter();
     let listed: BTreeSet<_> = listed
         .map(|(topic, index)| log_name(PartitionId { topic: TopicId(topic), index }))
         .collect();
     if let Some(name) = stored.logs.keys().find(|name| !listed.contains(*name) && !is_kept(name)) {
-        panic!("the checkpoint keeps {name}, which shard {} does not own", shard.id);
+        panic!("the checkpoint keeps {name}, which shard {} does not own", checkpointer.shard.id);
     }
     if let Some(image) = image.filter(|_| !stored.history.is_empty()) {
         let restored = |parts| {

@@ -11,24 +11,23 @@ use local_store::log::{Leave, Log, LogError, LogState};
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 
+use crate::checkpoint_format::{log_checkpoint, log_name, within_segments};
 use crate::checkpoint_update::CheckpointUpdate;
-use crate::checkpointing::{CheckpointFailure, log_checkpoint, log_name, within_segments};
-use crate::pace::{Pace, has_spare_time, pause_after_write};
-use crate::shard::{Partition, ReplicaShard};
+use crate::checkpointing::{CheckpointFailure, Checkpointer};
+use crate::pace::Pace;
+use crate::shard::Partition;
 
 /// Logs are synced one by one for at most this fraction of the checkpoint interval.
 const ONE_BY_ONE_SHARE: u32 = 10;
 
-/// The logs of a shard, as a checkpoint sees them.
-#[derive(Clone, Copy)]
-pub(crate) struct CheckpointedLogs<'a> {
-    pub shard: &'a Rc<ReplicaShard>,
-}
-
-impl CheckpointedLogs<'_> {
+impl Checkpointer {
     /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
     /// concurrently would delay requests.
-    pub async fn sync_one_by_one(self, all: &[Rc<Partition>], pace: Pace) -> Result<(), LogError> {
+    pub(crate) async fn sync_one_by_one(
+        &self,
+        all: &[Rc<Partition>],
+        pace: Pace,
+    ) -> Result<(), LogError> {
         let syncfs_min = self.shard.node.config.checkpoint_syncfs_partitions_min;
         let mut dirty = Vec::new();
         for partition in all {
@@ -43,22 +42,22 @@ impl CheckpointedLogs<'_> {
         let until = Instant::now() + self.shard.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
         for partition in dirty {
             let began = Instant::now();
-            if began >= until || !has_spare_time(self.shard, pace) {
+            if began >= until || !self.flusher.has_spare_time(pace) {
                 break;
             }
             let synced =
-                self.shard.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
+                self.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
             if let Some(Err(error)) = synced.await?.pop() {
-                self.shard.spills.contain_failure(partition, error)?;
+                self.spills.contain_failure(partition, error)?;
             }
-            pause_after_write(self.shard, began.elapsed(), pace).await;
+            self.flusher.pause_after_write(began.elapsed(), pace).await;
         }
         Ok(())
     }
 
     /// Returns the durable state of each partition's log, except for those that fail.
-    pub async fn sync_logs(
-        self,
+    pub(crate) async fn sync_logs(
+        &self,
         partitions: Vec<Rc<Partition>>,
         leave: Leave,
     ) -> Result<Vec<(Rc<Partition>, Rc<Log>, LogState)>, CheckpointFailure> {
@@ -75,19 +74,19 @@ impl CheckpointedLogs<'_> {
             }
             yield_if_slice_used().await;
         }
-        let states = self.shard.log_store.sync_each(&logs, leave).await?;
+        let states = self.log_store.sync_each(&logs, leave).await?;
         for ((partition, log), state) in unsynced.into_iter().zip(logs).zip(states) {
             match state {
                 Ok(state) => synced.push((partition, log, state)),
-                Err(error) => self.shard.spills.contain_failure(&partition, error)?,
+                Err(error) => self.spills.contain_failure(&partition, error)?,
             }
         }
         Ok(synced)
     }
 
     /// Passes the synced logs and the carried ones to `update`. Returns the former.
-    pub async fn record_logs(
-        self,
+    pub(crate) async fn record_logs(
+        &self,
         update: &mut CheckpointUpdate<'_>,
         synced: Vec<(Rc<Partition>, Rc<Log>, LogState)>,
     ) -> Result<Vec<(Rc<Partition>, LogState)>, CheckpointError> {
@@ -95,7 +94,7 @@ impl CheckpointedLogs<'_> {
         for (partition, log, state) in synced {
             // The state of a spill log is meaningless without the spill log.
             if Rc::ptr_eq(&log, &partition.flush_log()) {
-                if self.shard.still_has(&partition) {
+                if self.partitions.still_has(&partition) {
                     partition.mark.take();
                 }
                 update.put(log_name(partition.id), log_checkpoint(&partition, state)).await?;
@@ -103,7 +102,7 @@ impl CheckpointedLogs<'_> {
             }
             yield_if_slice_used().await;
         }
-        let carried = self.shard.checkpoints.carried_logs.borrow().clone();
+        let carried = self.state.carried_logs.borrow().clone();
         for (name, log) in carried {
             if !update.has(&name) {
                 update.put(name, log).await?;
@@ -115,15 +114,15 @@ impl CheckpointedLogs<'_> {
 
     /// Follows a durable checkpoint that holds `state`. The partition's mark stays set only if the
     /// partition differs from that checkpoint.
-    pub fn log_checkpointed(self, partition: &Rc<Partition>, state: LogState) {
-        if !self.shard.still_has(partition) {
+    pub(crate) fn log_checkpointed(&self, partition: &Rc<Partition>, state: LogState) {
+        if !self.partitions.still_has(partition) {
             return partition.mark.set();
         }
         let (has_changed, start) =
             (partition.mark.take(), partition.state.borrow().log_start_offset());
         partition.flush_log().mark_checkpointed(&within_segments(state));
         partition.state.borrow_mut().release_aborted(state.end_offset);
-        partition.follow_log_start(&self.shard.tail);
+        partition.follow_log_start(&self.tail);
         // An offline replica keeps its mark, because its spill log sets none.
         if !has_changed
             && partition.state.borrow().log_start_offset() == start

@@ -7,7 +7,7 @@ use local_store::log::{ActiveState, LogState};
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
 use runtime::fs;
 
-use crate::checkpointing::{log_name, newest_logs, parse_log_name, within_segments};
+use crate::checkpoint_format::{log_name, newest_logs, parse_log_name, within_segments};
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 
 async fn checkpoint(bench: &Bench) -> Checkpoint {

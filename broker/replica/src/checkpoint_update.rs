@@ -22,8 +22,9 @@ use metadata::{FormatVersion, Image, METADATA_SHARD, PartitionId, TopicId, encod
 use runtime::Mutant;
 use runtime::task::{self, yield_if_slice_used};
 
-use crate::checkpointing::log_name;
-use crate::shard::{Partition, ReplicaShard};
+use crate::checkpoint_format::log_name;
+use crate::checkpointing::Checkpointer;
+use crate::shard::Partition;
 
 /// The metadata of a node, relative to an earlier index.
 pub struct MetadataChanges {
@@ -42,7 +43,7 @@ enum Destination {
 
 /// One checkpoint in progress. If it is dropped before its end, the next one is a sweep.
 pub(crate) struct CheckpointUpdate<'a> {
-    shard: &'a Rc<ReplicaShard>,
+    checkpointer: &'a Checkpointer,
     destination: Destination,
     is_sweep: bool,
     /// The partitions to visit, including those that this shard no longer owns.
@@ -56,24 +57,24 @@ pub(crate) struct CheckpointUpdate<'a> {
 impl<'a> CheckpointUpdate<'a> {
     /// Begins a checkpoint of the current metadata.
     pub async fn begin(
-        shard: &'a Rc<ReplicaShard>,
+        checkpointer: &'a Checkpointer,
         is_sweep: bool,
     ) -> Result<CheckpointUpdate<'a>, CheckpointError> {
         let mut update = CheckpointUpdate {
-            shard,
+            checkpointer,
             destination: Destination::Whole(BTreeMap::new()),
             is_sweep: true,
             ids: BTreeSet::new(),
             snapshot: None,
             metadata: None,
         };
-        let has_metadata = shard.id == METADATA_SHARD;
-        if shard.image().format_version() < FormatVersion::V5 {
-            let snapshot = has_metadata.then(|| shard.events().metadata_snapshot());
+        let has_metadata = checkpointer.shard.id == METADATA_SHARD;
+        if checkpointer.images.current().format_version() < FormatVersion::V5 {
+            let snapshot = has_metadata.then(|| checkpointer.events.wired().metadata_snapshot());
             update.snapshot = snapshot.map(|(index, records)| (index, Some(records)));
             return Ok(update);
         }
-        let kept = shard.checkpoints.writer.take();
+        let kept = checkpointer.state.writer.take();
         let is_reopened = kept.is_none();
         let mut writer = match kept {
             Some(writer) => writer,
@@ -82,8 +83,8 @@ impl<'a> CheckpointUpdate<'a> {
         if writer.is_rewrite_due() {
             writer.begin_rewrite();
         }
-        update.metadata =
-            has_metadata.then(|| shard.events().metadata_changes(writer.history_index()));
+        update.metadata = has_metadata
+            .then(|| checkpointer.events.wired().metadata_changes(writer.history_index()));
         if update.metadata.as_ref().is_some_and(|changes| changes.entries.is_none()) {
             writer.begin_rewrite();
         }
@@ -94,7 +95,7 @@ impl<'a> CheckpointUpdate<'a> {
     }
 
     fn path(&self) -> PathBuf {
-        checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0)
+        checkpoint_path(&self.checkpointer.shard.node.config.data_dir, self.checkpointer.shard.id.0)
     }
 
     /// Makes the checkpoint visit a partition even if it has not changed.
@@ -104,15 +105,16 @@ impl<'a> CheckpointUpdate<'a> {
 
     /// Takes the change marks, and returns the partitions to visit that have a log to record.
     pub async fn partitions(&mut self) -> Vec<Rc<Partition>> {
-        let changes = &self.shard.checkpoints.changes;
+        let changes = &self.checkpointer.changes;
         self.is_sweep |= changes.take_incomplete();
         // No await in this loop: a mark that is dropped from the list would never return to it.
         let marked: Vec<_> = changes.take().collect();
         for ((topic, index), mark) in marked {
             let id = PartitionId { topic: TopicId(topic), index };
             self.ids.insert(id);
-            let is_owned =
-                |mark| self.shard.partition(id).is_some_and(|it| Rc::ptr_eq(&it.mark, mark));
+            let is_owned = |mark| {
+                self.checkpointer.partitions.get(id).is_some_and(|it| Rc::ptr_eq(&it.mark, mark))
+            };
             // A partition that exists outside the shard's table may yet be added to it.
             if let Some(mark) = mark.as_ref().filter(|mark| !is_owned(mark)) {
                 mark.set();
@@ -120,7 +122,7 @@ impl<'a> CheckpointUpdate<'a> {
             yield_if_slice_used().await;
         }
         if self.is_sweep {
-            for id in self.shard.partitions.ids() {
+            for id in self.checkpointer.partitions.ids() {
                 self.ids.insert(id);
                 yield_if_slice_used().await;
             }
@@ -128,7 +130,7 @@ impl<'a> CheckpointUpdate<'a> {
         metadata::visits::record(self.ids.len());
         let mut partitions = Vec::new();
         for id in &self.ids {
-            let partition = self.shard.partition(*id);
+            let partition = self.checkpointer.partitions.get(*id);
             partitions.extend(partition.filter(|it| it.is_checkpointed()));
             yield_if_slice_used().await;
         }
@@ -191,7 +193,7 @@ impl<'a> CheckpointUpdate<'a> {
     /// Ends a checkpoint whose partitions all have correct marks again.
     pub fn finish(self) {
         if let Destination::Journal(writer) = self.destination {
-            self.shard.checkpoints.writer.set(Some(writer));
+            self.checkpointer.state.writer.set(Some(writer));
         }
     }
 }

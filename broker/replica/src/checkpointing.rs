@@ -16,28 +16,34 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use context::{Sharded, checkpoint_path};
+use context::{Images, Router, ShardContext, Sharded, checkpoint_path};
 use futures_util::future::LocalBoxFuture;
 use local_store::checkpoint::{
-    ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint, OwnerCheckpoint,
+    ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint,
 };
-use local_store::log::{Leave, LogError, LogState, topic_id_from_text};
-use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, PartitionId, TopicId};
-use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
+use local_store::log::{Leave, LogError, LogStore};
+use local_store::wal::Wal;
+use metadata::{METADATA_GROUP, METADATA_SHARD, PartitionId};
+use raft_group::{GroupError, RaftIndex};
 use runtime::Mutant;
+use runtime::sync::Semaphore;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
-use serde::{Deserialize, Serialize};
 
+use crate::backlog::Backlog;
 use crate::checkpoint_audit::audit_checkpoint;
-use crate::checkpoint_logs::CheckpointedLogs;
+use crate::checkpoint_format::{log_name, owner, parse_log_name};
 use crate::checkpoint_update::CheckpointUpdate;
+use crate::events::ClusterEvents;
+use crate::extents::ExtentQueues;
+use crate::hook::Hook;
 use crate::pace::Pace;
-use crate::partition_extra::PartitionExtra;
-use crate::segments::RecoveredLog;
-use crate::shard::{Partition, ReplicaShard};
-use crate::spill::OfflineCheckpoint;
+use crate::partition_table::Partitions;
+use crate::recovered_logs::RecoveredLogs;
+use crate::segment_flush::Flusher;
+use crate::shard::Raft;
+use crate::spill::{OfflineCheckpoint, Spills};
+use crate::tail_bytes::TailBytes;
 
 /// The delay between attempts at checkpoints that omit the reassigned partitions.
 const PRUNE_RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -84,39 +90,6 @@ impl CheckpointFailure {
     }
 }
 
-/// The broker's state of a Raft group in a checkpoint.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct OwnerState {
-    /// [`GroupCheckpoint`].
-    pub raft: Vec<u8>,
-    /// The metadata image as records, for raft group 0, unless the checkpoint's journal has it.
-    pub snapshot: Option<Vec<u8>>,
-    /// Last entry in the snapshot.
-    pub snapshot_index: u64,
-}
-
-impl OwnerState {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        Extensions::default().encode_after(self)
-    }
-
-    pub(crate) fn decode(blob: &[u8]) -> Result<OwnerState, FormatError> {
-        let (state, extensions) = Extensions::decode_after(blob)?;
-        extensions.finish().map(|()| state)
-    }
-}
-
-/// A partition's name in a checkpoint. It uses the topic id, so a recreated topic is another log.
-pub fn log_name(id: PartitionId) -> String {
-    format!("{}-{}", id.topic, id.index)
-}
-
-/// Inverse of [`log_name`].
-pub fn parse_log_name(name: &str) -> Option<PartitionId> {
-    let (topic, index) = name.rsplit_once('-')?;
-    Some(PartitionId { topic: TopicId(topic_id_from_text(topic)?), index: index.parse().ok()? })
-}
-
 /// The checkpoint state of a shard.
 pub(crate) struct CheckpointState {
     pub carried_logs: RefCell<BTreeMap<String, LogCheckpoint>>,
@@ -125,7 +98,6 @@ pub(crate) struct CheckpointState {
     settled: Cell<bool>,
     /// A checkpoint was written after settling, so it lists no recovered log that was not opened.
     checkpoint_pruned: Cell<bool>,
-    pub changes: Rc<ChangeList>,
     /// Absent while a checkpoint is written, and after one that did not complete.
     pub writer: Cell<Option<Box<CheckpointWriter>>>,
     /// The last checkpoint of a shutdown has closed every log as Kafka does.
@@ -139,7 +111,6 @@ impl Default for CheckpointState {
             last_checkpoint: Cell::new(Instant::now()),
             settled: Cell::new(false),
             checkpoint_pruned: Cell::new(false),
-            changes: Rc::default(),
             writer: Cell::new(None),
             logs_closed: Cell::new(false),
         }
@@ -147,15 +118,29 @@ impl Default for CheckpointState {
 }
 
 /// Writes checkpoints.
-#[derive(Clone, Copy)]
-pub struct Checkpointer<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct Checkpointer {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) tail: TailBytes,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) wal: Rc<Wal>,
+    pub(crate) log_store: Rc<LogStore>,
+    pub(crate) maintenance: Semaphore,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) spills: Rc<Spills>,
+    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) flusher: Rc<Flusher>,
+    pub(crate) recovered: Rc<RecoveredLogs>,
+    pub(crate) changes: Rc<ChangeList>,
+    pub(crate) state: CheckpointState,
 }
 
-impl<'a> Checkpointer<'a> {
+impl Checkpointer {
     /// Never due before startup has settled, because a checkpoint omits logs hosted elsewhere.
-    pub(crate) fn checkpoint_is_due(self) -> bool {
-        if !self.shard.checkpoints.settled.get() {
+    pub(crate) fn checkpoint_is_due(&self) -> bool {
+        if !self.state.settled.get() {
             return false;
         }
         let interval = self.shard.node.config.checkpoint_interval;
@@ -163,63 +148,63 @@ impl<'a> Checkpointer<'a> {
         let replayed_bytes_max = self.shard.node.memory.per_shard_bytes() / 4;
         self.wal_exceeds_limit()
             || self
-                .shard
-                .extents
+                .extent_queues
+                .state
                 .is_checkpoint_due(WAL_FILES_MAX * self.shard.node.space().wal_file_bytes)
-            || self.shard.segment_flush.since_checkpoint() > replayed_bytes_max
-            || self.shard.checkpoints.last_checkpoint.get().elapsed() >= interval
+            || self.backlog.since_checkpoint() > replayed_bytes_max
+            || self.state.last_checkpoint.get().elapsed() >= interval
     }
 
     /// Whether the WAL holds enough files to call for a checkpoint.
-    pub(crate) fn wal_exceeds_limit(self) -> bool {
-        self.shard.wal.live_bytes() > WAL_FILES_MAX * self.shard.node.space().wal_file_bytes
+    pub fn wal_exceeds_limit(&self) -> bool {
+        self.wal.live_bytes() > WAL_FILES_MAX * self.shard.node.space().wal_file_bytes
     }
 
     /// Writes a checkpoint of everything applied so far. The caller holds the maintenance lock.
-    pub(crate) async fn checkpoint(self, pace: Pace) -> Result<(), CheckpointFailure> {
+    pub async fn checkpoint(&self, pace: Pace) -> Result<(), CheckpointFailure> {
         self.checkpoint_and(None, pace).await
     }
 
     /// Takes the maintenance lock and writes a checkpoint.
-    pub async fn checkpoint_now(self) -> Result<(), CheckpointFailure> {
-        let _lock = self.shard.maintenance.acquire(1).await;
+    pub async fn checkpoint_now(&self) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.acquire(1).await;
         self.checkpoint(Pace::Urgent).await
     }
 
     /// The last checkpoint, at a clean shutdown. Segments are closed as Kafka closes them, unless
     /// too many logs need it: each costs several file operations, even if it has long been idle.
-    pub(crate) async fn final_checkpoint(self) -> Result<(), CheckpointFailure> {
-        let _lock = self.shard.maintenance.acquire(1).await;
+    pub(crate) async fn final_checkpoint(&self) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.acquire(1).await;
         let closed_max = self.shard.node.config.stop_close_partitions_max;
         let open: Vec<_> = {
-            let partitions = self.shard.partitions.table();
+            let partitions = self.partitions.table();
             let open = partitions.values().filter(|it| it.queued.get() || it.log.needs_closing());
             open.map(|partition| partition.id).take(closed_max.saturating_add(1)).collect()
         };
         let closes = open.len() <= closed_max;
         self.checkpoint_and(closes.then_some(open), Pace::Urgent).await?;
-        self.shard.checkpoints.logs_closed.set(closes);
+        self.state.logs_closed.set(closes);
         Ok(())
     }
 
     /// Whether the shutdown has left all logs so that Kafka need not recover them.
-    pub fn has_closed_logs(self) -> bool {
-        self.shard.checkpoints.logs_closed.get()
+    pub fn has_closed_logs(&self) -> bool {
+        self.state.logs_closed.get()
     }
 
     /// Makes a metadata image durable that was installed from a snapshot. During startup, groups in
     /// the WAL may not be hosted yet, and a regular checkpoint would release them. In that case
     /// only the metadata group is updated in the last checkpoint, and the WAL is kept.
-    pub async fn checkpoint_metadata(self) -> Result<(), CheckpointFailure> {
-        if self.shard.checkpoints.settled.get() {
+    pub async fn checkpoint_metadata(&self) -> Result<(), CheckpointFailure> {
+        if self.state.settled.get() {
             return self.checkpoint_now().await;
         }
-        let _lock = self.shard.maintenance.acquire(1).await;
+        let _lock = self.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
         let mut checkpoint = Checkpoint::load(&path).await?.unwrap_or_default();
-        self.shard.checkpoints.writer.take();
+        self.state.writer.take();
         let snapshot = self.metadata_snapshot().map(|(index, records)| (index, Some(records)));
-        let applied = self.shard.raft.checkpoint(&BTreeMap::new())?;
+        let applied = self.raft.checkpoint(&BTreeMap::new())?;
         let metadata = applied.groups.iter().filter(|group| group.raft_group == METADATA_GROUP);
         checkpoint.owners.extend(metadata.map(|group| owner(group, &snapshot)));
         checkpoint.store(&path).await?;
@@ -227,68 +212,67 @@ impl<'a> Checkpointer<'a> {
     }
 
     /// The applied index of the metadata log, and the image encoded as records.
-    fn metadata_snapshot(self) -> Option<(u64, Vec<u8>)> {
-        (self.shard.id == METADATA_SHARD).then(|| self.shard.events().metadata_snapshot())
+    fn metadata_snapshot(&self) -> Option<(u64, Vec<u8>)> {
+        (self.shard.id == METADATA_SHARD).then(|| self.events.wired().metadata_snapshot())
     }
 
     /// `to_close` lists the logs to close, if this is the last checkpoint and it closes any.
     fn checkpoint_and(
-        self,
+        &self,
         to_close: Option<Vec<PartitionId>>,
         pace: Pace,
-    ) -> LocalBoxFuture<'a, Result<(), CheckpointFailure>> {
+    ) -> LocalBoxFuture<'_, Result<(), CheckpointFailure>> {
         Box::pin(async move {
-            self.shard.checkpoints.last_checkpoint.set(Instant::now());
-            let settled = self.shard.checkpoints.settled.get();
-            let is_sweep = !self.shard.checkpoints.checkpoint_pruned.get();
-            let mut update = CheckpointUpdate::begin(self.shard, is_sweep).await?;
-            let (snapshot, retired) = (update.snapshot.take(), self.shard.spills.retired_count());
-            let logs = CheckpointedLogs { shard: self.shard };
+            self.state.last_checkpoint.set(Instant::now());
+            let settled = self.state.settled.get();
+            let is_sweep = !self.state.checkpoint_pruned.get();
+            let mut update = CheckpointUpdate::begin(self, is_sweep).await?;
+            let (snapshot, retired) = (update.snapshot.take(), self.spills.retired_count());
             let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
             to_close.into_iter().flatten().for_each(|id| update.include(id));
             // The unsynced batches of a replica that goes offline here must reach its spill log first.
             let (mut applied, synced) = loop {
-                let applied = self.shard.flusher().flush_to_segments(pace).await?;
-                let failures = self.shard.spills.failures();
+                let applied = self.flusher.flush_to_segments(pace).await?;
+                let failures = self.spills.failures();
                 let partitions = update.partitions().await;
-                logs.sync_one_by_one(&partitions, pace).await?;
-                let synced = logs.sync_logs(partitions, leave).await?;
-                if failures == self.shard.spills.failures() {
+                self.sync_one_by_one(&partitions, pace).await?;
+                let synced = self.sync_logs(partitions, leave).await?;
+                if failures == self.spills.failures() {
                     break (applied, synced);
                 }
             };
-            let recorded = logs.record_logs(&mut update, synced).await?;
+            let recorded = self.record_logs(&mut update, synced).await?;
             if let Some((index, _)) = &snapshot {
                 // After a snapshot, the image may be ahead of the entries that Raft has delivered.
-                let delivered = self.shard.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
+                let delivered = self.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
                 applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
             }
             if Mutant::CheckpointClaimsTooMuch.is_on() {
-                applied.extend(self.shard.backlog.all_applied());
+                applied.extend(self.backlog.all_applied());
             }
             applied.retain(|group, index| {
-                self.shard.raft.status(*group).is_some_and(|status| status.log_start < *index)
+                self.raft.status(*group).is_some_and(|status| status.log_start < *index)
             });
-            let raft = self.shard.raft.checkpoint(&applied)?;
+            let raft = self.raft.checkpoint(&applied)?;
             let owners = raft.groups.iter().map(|group| owner(group, &snapshot)).collect();
-            let replay_from = self.shard.wal.replay_point(raft.release_before);
+            let replay_from = self.wal.replay_point(raft.release_before);
             update.store(Checkpoint { replay_from, owners, ..Checkpoint::default() }).await?;
             for (partition, state) in recorded {
-                logs.log_checkpointed(&partition, state);
+                self.log_checkpointed(&partition, state);
                 yield_if_slice_used().await;
             }
-            self.shard.raft.checkpointed(&raft);
-            self.shard.wal.release_before(raft.release_before);
-            self.shard.segment_flush.checkpointed();
-            self.shard.extents.checkpointed();
-            self.shard.checkpoints.checkpoint_pruned.set(settled);
+            self.raft.checkpointed(&raft);
+            self.wal.release_before(raft.release_before);
+            self.backlog.checkpointed();
+            self.extent_queues.state.checkpointed();
+            self.state.checkpoint_pruned.set(settled);
             self.shard.metrics.checkpoints.add(1);
             let image = update.metadata.take().map(|metadata| metadata.image);
             update.finish();
             if cfg!(any(simulation, test)) && settled {
-                audit_checkpoint(self.shard, image.as_deref()).await;
+                audit_checkpoint(self, image.as_deref()).await;
             }
-            self.shard.spills.delete_retired(retired).await;
+            self.spills.delete_retired(retired).await;
             Ok(())
         })
     }
@@ -296,13 +280,13 @@ impl<'a> Checkpointer<'a> {
     /// Writes the current log start offsets into the last checkpoint, so that older segments can be
     /// deleted. Needs no free space: on a full disk nothing can be flushed to segments, which a new
     /// checkpoint would require.
-    pub(crate) async fn amend_checkpoint(self) -> Result<(), CheckpointFailure> {
-        let _lock = self.shard.maintenance.acquire(1).await;
+    pub(crate) async fn amend_checkpoint(&self) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
         let Some(checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
         let (mut amended, mut log_starts) = (Vec::new(), BTreeMap::new());
         for partition in
-            self.shard.owned().into_iter().filter(|partition| !partition.files.are_resetting())
+            self.partitions.owned().into_iter().filter(|partition| !partition.files.are_resetting())
         {
             if let Some(log) = checkpoint.logs.get(&log_name(partition.id))
                 && !OfflineCheckpoint::matches(&log.blob)
@@ -318,63 +302,61 @@ impl<'a> Checkpointer<'a> {
         if amended.is_empty() {
             return Ok(());
         }
-        self.shard.checkpoints.writer.take();
+        self.state.writer.take();
         Checkpoint::amend_log_starts(&path, log_starts).await?;
         for (partition, state) in amended {
             partition.log.mark_checkpointed(&state);
-            partition.follow_log_start(&self.shard.tail);
+            partition.follow_log_start(&self.tail);
         }
         Ok(())
     }
 
     /// Keeps the logs from the checkpoints of this shard's streams until `Checkpointer::drop_carried`.
-    pub fn carry(self, logs: BTreeMap<String, LogCheckpoint>) {
-        self.shard.checkpoints.carried_logs.replace(logs);
+    pub fn carry(&self, logs: BTreeMap<String, LogCheckpoint>) {
+        self.state.carried_logs.replace(logs);
     }
 
     /// Keeps `log` in this shard's checkpoints while it does not own the partition, until
     /// [`Checkpointer::drop_log`]. Startup must be complete.
-    pub fn keep_log(self, id: PartitionId, log: LogCheckpoint) {
-        self.shard.checkpoints.carried_logs.borrow_mut().insert(log_name(id), log);
+    pub fn keep_log(&self, id: PartitionId, log: LogCheckpoint) {
+        self.state.carried_logs.borrow_mut().insert(log_name(id), log);
     }
 
     /// Ends [`Checkpointer::keep_log`], with the next checkpoint that begins.
-    pub fn drop_log(self, id: PartitionId) {
-        self.shard.checkpoints.carried_logs.borrow_mut().remove(&log_name(id));
-        self.shard.checkpoints.changes.new_mark((id.topic.0, id.index));
+    pub fn drop_log(&self, id: PartitionId) {
+        self.state.carried_logs.borrow_mut().remove(&log_name(id));
+        self.changes.new_mark((id.topic.0, id.index));
     }
 
     /// Whether this shard carries logs that it does not host; they may be in no other checkpoint
     /// yet.
-    pub fn carries_for_others(self) -> bool {
-        let carried = self.shard.checkpoints.carried_logs.borrow();
+    pub fn carries_for_others(&self) -> bool {
+        let carried = self.state.carried_logs.borrow();
         carried
             .keys()
             .filter_map(|name| parse_log_name(name))
-            .any(|id| self.shard.partition(id).is_none())
+            .any(|id| self.partitions.get(id).is_none())
     }
 
     /// Whether node startup is complete, so that no logs are carried any more (`Checkpointer::carry`).
-    pub fn is_settled(self) -> bool {
-        self.shard.checkpoints.settled.get()
+    pub fn is_settled(&self) -> bool {
+        self.state.settled.get()
     }
 
     /// Waits until every shard's checkpoint lists only partitions that the shard owns.
-    pub async fn wait_checkpoints_pruned(self) {
-        let forgotten = |there: Rc<ReplicaShard>| async move {
-            there.checkpointer().ensure_checkpoint_pruned().await
-        };
-        while !self.shard.all_shards(forgotten).await {
+    pub async fn wait_checkpoints_pruned(self: &Rc<Self>) {
+        let forgotten = |there: Rc<Self>| async move { there.ensure_checkpoint_pruned().await };
+        while !self.all_shards(forgotten).await {
             sleep(PRUNE_RETRY_AFTER).await;
         }
     }
 
     /// Whether this shard's checkpoint lists only partitions that it owns; writes one if necessary.
-    pub(crate) async fn ensure_checkpoint_pruned(self) -> bool {
-        if !self.shard.checkpoints.settled.get() {
+    pub(crate) async fn ensure_checkpoint_pruned(&self) -> bool {
+        if !self.state.settled.get() {
             return false;
         }
-        if !self.shard.checkpoints.checkpoint_pruned.get()
+        if !self.state.checkpoint_pruned.get()
             && let Err(error) = self.checkpoint_now().await
         {
             tracing::warn!(%error, "checkpoint failed; reassignments to this node wait for one");
@@ -384,85 +366,15 @@ impl<'a> Checkpointer<'a> {
     }
 
     /// Called once every shard has written a checkpoint, so each log's state is with its host.
-    pub fn drop_carried(self) {
-        self.shard.checkpoints.settled.set(true);
-        self.shard.checkpoints.carried_logs.take();
-        self.shard.logs().forget_recovered_logs();
+    pub fn drop_carried(&self) {
+        self.state.settled.set(true);
+        self.state.carried_logs.take();
+        self.recovered.clear();
     }
 }
 
-fn owner(
-    group: &GroupCheckpoint,
-    snapshot: &Option<(u64, Option<Vec<u8>>)>,
-) -> (u64, OwnerCheckpoint) {
-    let mut state = OwnerState { raft: group.encode(), ..OwnerState::default() };
-    if group.raft_group == METADATA_GROUP
-        && let Some((index, records)) = snapshot
-    {
-        state.snapshot = records.clone();
-        state.snapshot_index = *index + u64::from(Mutant::SnapshotClaimsTooMuch.is_on());
+impl Sharded for Checkpointer {
+    fn router(&self) -> &Router {
+        &self.shard.router
     }
-    let blob = state.encode();
-    let owner = OwnerCheckpoint {
-        truncated_major: group.start.term.0,
-        truncated_minor: group.start.index.0,
-        blob: blob.into(),
-    };
-    (group.raft_group.0, owner)
-}
-
-/// Records appended since the flush may already be deleted, which puts the log start offset past
-/// the end of the segments. Replay restores both the records and the offset.
-pub(crate) fn within_segments(state: LogState) -> LogState {
-    LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
-}
-
-pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
-    let state = within_segments(state);
-    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
-    extra.drives = crate::replica_drives::ReplicaDrives::of(partition);
-    let mut extra = extra.encode();
-    if let Some(spill) = partition.files.spill() {
-        let segments = within_segments(partition.log.synced_state());
-        let start = partition.state.borrow().log_start_offset().min(state.end_offset);
-        extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();
-    }
-    LogCheckpoint { state, blob: Bytes::from(extra) }
-}
-
-/// Whether `one` is a later state of the log than `other`. None of these fields ever decreases. The
-/// active segment counts because a time-based roll changes neither end nor start, and the old
-/// segment may be deleted as soon as the roll is checkpointed.
-fn is_newer(one: &LogCheckpoint, other: &LogCheckpoint) -> bool {
-    let age = |LogCheckpoint { state: log, blob }: &LogCheckpoint| {
-        let moves = PartitionExtra::shard_moves_of(blob);
-        (moves, log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
-    };
-    age(one) > age(other)
-}
-
-/// Puts a log into `logs` unless a newer state of it is there.
-pub fn keep_newer(logs: &mut BTreeMap<String, LogCheckpoint>, name: String, log: LogCheckpoint) {
-    let wrong = Mutant::OlderLogWins.is_on();
-    if logs.get(&name).is_none_or(|known| is_newer(&log, known) != wrong) {
-        logs.insert(name, log);
-    }
-}
-
-/// The newest state of each log in several checkpoints.
-pub fn newest_logs(
-    all: impl IntoIterator<Item = (String, LogCheckpoint)>,
-) -> BTreeMap<PartitionId, RecoveredLog> {
-    let mut newest = BTreeMap::new();
-    for (name, log) in all {
-        keep_newer(&mut newest, name, log);
-    }
-    let parse = |(name, log): (String, LogCheckpoint)| {
-        let id = parse_log_name(&name);
-        if id.is_none() {
-            tracing::warn!("ignoring checkpointed log `{name}`: not a partition name");
-        }
-        Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec() }))
-    };
-    newest.into_iter().filter_map(parse).collect()
 }

@@ -27,7 +27,7 @@ use runtime::task::Class;
 
 use self::lone_node::LoneNode;
 use crate::recovery::{read_stream, wal_options};
-use crate::{AppendError, AppendPart, Applier, Origin, ReplicaShard};
+use crate::{AppendError, AppendPart, Origin, ReplicaShard};
 
 pub const TOPIC: TopicId = TopicId([7; 16]);
 pub const MIB: usize = 1 << 20;
@@ -44,7 +44,7 @@ impl Bench {
         let (shard, node) = empty_shard(context, dir).await;
         let of_loop = shard.clone();
         let commit = async move {
-            of_loop.raft.run(Applier::new(&of_loop), NoPeers).await.unwrap();
+            of_loop.raft.run(&*of_loop.applier, NoPeers).await.unwrap();
         };
         create_topic(&node, shard.count).await;
         let bench = Bench { shard, node, commit: RefCell::new(Box::pin(commit)) };

@@ -3,7 +3,7 @@
 use local_store::log::LogState;
 use metadata::{FormatError, PartitionId, TopicId};
 
-use crate::checkpointing::OwnerState;
+use crate::checkpoint_format::OwnerState;
 use crate::entry::{ItemKind, item_header};
 use crate::partition_extra::PartitionExtra;
 use crate::spill::OfflineCheckpoint;

@@ -24,19 +24,25 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use context::{Images, ShardContext};
 use local_store::wal::FRAME_ALIGNMENT;
 use metadata::{Image, METADATA_GROUP, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex};
-use runtime::Mutant;
 use runtime::collections::HashMap;
 use runtime::time::{sleep, timeout};
 
+use crate::acknowledgement::Acknowledger;
 use crate::append_error::AppendError;
-use crate::apply::apply_entry;
-use crate::shard::{Partition, ReplicaShard};
+use crate::backlog::Backlog;
+use crate::events::ClusterEvents;
+use crate::extents::ExtentQueues;
+use crate::hook::Hook;
+use crate::membership::Membership;
+use crate::partition_table::Partitions;
+use crate::rejected::RetryTracker;
+use crate::shard::{Partition, Raft};
 
 /// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,7 +59,7 @@ pub(crate) enum Held {
 }
 
 /// A group that waits for metadata.
-pub(crate) struct HeldGroup {
+struct HeldGroup {
     until: u64,
     waiting: VecDeque<Held>,
     /// The total size of the deferred events.
@@ -72,14 +78,6 @@ impl Held {
 
 pub use metadata::node_of;
 
-/// The metadata index that a `Control` entry of a data group requires.
-fn required_metadata(committed: &Committed) -> Option<u64> {
-    if committed.raft_group == METADATA_GROUP || committed.kind != EntryKind::Control {
-        return None;
-    }
-    committed.payload.as_ref().try_into().ok().map(u64::from_le_bytes)
-}
-
 /// The groups that a shard leads, and those that wait for metadata.
 #[derive(Default)]
 pub(crate) struct LeadershipState {
@@ -92,19 +90,28 @@ pub(crate) struct LeadershipState {
 }
 
 /// Applies leadership changes, and defers entries that need newer metadata.
-#[derive(Clone, Copy)]
-pub struct LeaderTracker<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct LeaderTracker {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) acknowledger: Rc<Acknowledger>,
+    pub(crate) retries: Rc<RetryTracker>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) state: LeadershipState,
 }
 
-impl LeaderTracker<'_> {
+impl LeaderTracker {
     /// Forgets the leadership of a group that is no longer hosted here.
-    pub(crate) fn forget_leadership(self, group: RaftGroupId) {
-        self.shard.leadership.led.borrow_mut().remove(&group);
+    pub(crate) fn forget_leadership(&self, group: RaftGroupId) {
+        self.state.led.borrow_mut().remove(&group);
     }
 
     /// Whether `image` names this node as the leader of `group`, in the term that it leads in.
-    pub fn leads_in_image(self, image: &Image, group: RaftGroupId) -> bool {
+    pub fn leads_in_image(&self, image: &Image, group: RaftGroupId) -> bool {
         let announced = image.groups.get(&group);
         announced.is_some_and(|announced| {
             announced.leader == Some(image.node) && self.leads_in(group, announced.term)
@@ -114,44 +121,27 @@ impl LeaderTracker<'_> {
     /// Whether the last leadership change that this shard applied made it leader of `group` in
     /// `term`. Changes are applied in order with the entries, so the group itself may already be in
     /// a later term, especially after this node was starved of CPU.
-    pub fn leads_in(self, group: RaftGroupId, term: u64) -> bool {
-        self.shard.leadership.led.borrow().get(&group) == Some(&term)
+    pub fn leads_in(&self, group: RaftGroupId, term: u64) -> bool {
+        self.state.led.borrow().get(&group) == Some(&term)
     }
 
     /// Wakes the fetches that wait on a group which has become leaderless, so that they fail.
-    pub fn wake_fetches(self, group: RaftGroupId) {
-        for partition in self.shard.owned_in(group) {
+    pub fn wake_fetches(&self, group: RaftGroupId) {
+        for partition in self.partitions.owned_in(group) {
             partition.waiters.borrow_mut().wake_fetches();
         }
     }
 
-    pub(crate) fn must_hold(self, committed: &Committed) -> bool {
-        self.is_held(committed.raft_group) || self.lacks(committed).is_some()
+    /// Whether the events of a group are being deferred.
+    pub fn is_held(&self, group: RaftGroupId) -> bool {
+        self.state.held.borrow().contains_key(&group)
     }
 
-    pub fn is_held(self, group: RaftGroupId) -> bool {
-        self.shard.leadership.held.borrow().contains_key(&group)
-    }
-
-    fn lacks(self, committed: &Committed) -> Option<u64> {
-        if self.shard.moves().blocks(committed) || self.shard.extent_replay().blocks(committed) {
-            // No later image is needed: the arrival or the replay applies the deferred events.
-            return Some(0);
-        }
-        let required =
-            required_metadata(committed).filter(|index| *index > self.shard.image().index);
-        let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
-        required.filter(|_| !never_comes && !Mutant::MetadataNotWaitedFor.is_on())
-    }
-
-    pub(crate) fn hold(self, group: RaftGroupId, held: Held) {
-        let until = match &held {
-            Held::Entry(committed) => self.lacks(committed).unwrap_or_default(),
-            Held::Leadership(_) => 0,
-        };
-        let mut groups = self.shard.leadership.held.borrow_mut();
+    /// Defers an event. If it is the first of its group, the group waits for metadata index `until`.
+    pub(crate) fn hold(&self, group: RaftGroupId, held: Held, until: u64) {
+        let mut groups = self.state.held.borrow_mut();
         if !groups.contains_key(&group) {
-            let has = self.shard.image().index;
+            let has = self.images.current().index;
             tracing::debug!(%group, until, has, shard = %self.shard.id, "entries wait for metadata");
         }
         let new = || HeldGroup { until, waiting: VecDeque::new(), bytes: 0 };
@@ -161,70 +151,33 @@ impl LeaderTracker<'_> {
     }
 
     /// Whether a group waits for metadata and so much is deferred that it accepts no more entries.
-    pub fn is_hold_limit_reached(self, group: RaftGroupId) -> bool {
-        let held = self.shard.leadership.held.borrow();
+    pub fn is_hold_limit_reached(&self, group: RaftGroupId) -> bool {
+        let held = self.state.held.borrow();
         let bytes = || held.values().map(|of_group| of_group.bytes).sum::<usize>();
         let bytes_max = HELD_BYTES_MAX.min(self.shard.node.memory.retained_log_bytes_max());
         held.contains_key(&group) && bytes() >= bytes_max
     }
 
-    /// Applies the deferred events that were waiting for the current image.
-    pub(crate) fn apply_held(self) {
-        let index = self.shard.image().index;
-        let due = |group: &HeldGroup| group.until <= index;
-        let groups: Vec<RaftGroupId> = self
-            .shard
-            .leadership
-            .held
-            .borrow()
-            .iter()
-            .filter(|(_, held)| due(held))
-            .map(|(id, _)| *id)
-            .collect();
-        for group in groups {
-            let Some(held) = self.shard.leadership.held.borrow_mut().remove(&group) else {
-                continue;
-            };
-            let mut waiting = held.waiting;
-            while let Some(next) = waiting.pop_front() {
-                match next {
-                    Held::Entry(committed) => match self.lacks(&committed) {
-                        Some(until) => {
-                            waiting.push_front(Held::Entry(committed));
-                            let bytes = waiting.iter().map(Held::bytes).sum();
-                            let held = HeldGroup { until, waiting, bytes };
-                            self.shard.leadership.held.borrow_mut().insert(group, held);
-                            break;
-                        }
-                        None => apply_entry(self.shard, &committed),
-                    },
-                    Held::Leadership(change) => self.leadership_changed(change),
-                }
-            }
-        }
-    }
-
     /// The metadata index that the group's later log entries require.
-    pub(crate) fn bound_metadata(self, group: RaftGroupId) -> u64 {
-        self.shard.leadership.bound.borrow().get(&group).copied().unwrap_or(0)
+    pub(crate) fn bound_metadata(&self, group: RaftGroupId) -> u64 {
+        self.state.bound.borrow().get(&group).copied().unwrap_or(0)
     }
 
     /// Ensures that replicas know the partition before they apply its first batch. Returns false if
     /// the Raft log has no room for the entry now.
     pub(crate) fn bind_metadata(
-        self,
+        &self,
         partition: &Partition,
         group: RaftGroupId,
     ) -> Result<bool, AppendError> {
-        if !self.shard.membership.is_member()
-            || partition.created_at.get() <= self.bound_metadata(group)
+        if !self.membership.is_member() || partition.created_at.get() <= self.bound_metadata(group)
         {
             return Ok(true);
         }
-        let index = self.shard.image().index;
-        match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
+        let index = self.images.current().index;
+        match self.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
             Ok(_) => {
-                self.shard.leadership.bound.borrow_mut().insert(group, index);
+                self.state.bound.borrow_mut().insert(group, index);
                 Ok(true)
             }
             Err(ProposeError::Backlog { .. }) => Ok(false),
@@ -236,22 +189,21 @@ impl LeaderTracker<'_> {
     /// Writes a barrier entry that blocks every later leader of the group until it has this shard's
     /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
     /// is not the leader, loses leadership or times out.
-    pub async fn write_metadata_barrier(self, group: RaftGroupId) -> Option<RaftIndex> {
-        let queues = self.shard.extent_queues();
+    pub async fn write_metadata_barrier(&self, group: RaftGroupId) -> Option<RaftIndex> {
+        let queues = &self.extent_queues;
         let drained = queues.wait_drained(|state| state.is_sealed() && state.group() == group);
         timeout(BARRIER_TIMEOUT, drained).await.ok()?;
-        let index = self.shard.image().index;
-        let ticket = match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes())
-        {
+        let index = self.images.current().index;
+        let ticket = match self.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
             Ok(ticket) => ticket,
             Err(error) => {
                 tracing::debug!(%group, %error, "failed to propose a metadata barrier");
                 return None;
             }
         };
-        self.shard.leadership.bound.borrow_mut().insert(group, index);
+        self.state.bound.borrow_mut().insert(group, index);
         let applied = async {
-            while self.shard.flusher().applied(group).is_none_or(|applied| applied < ticket.index) {
+            while self.backlog.applied(group).is_none_or(|applied| applied < ticket.index) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -260,9 +212,9 @@ impl LeaderTracker<'_> {
     }
 
     /// Applies a leadership change of a group, in order with its entries.
-    pub(crate) fn leadership_changed(self, change: LeadershipChange) {
+    pub(crate) fn leadership_changed(&self, change: LeadershipChange) {
         match change.raft_group {
-            METADATA_GROUP => self.shard.events().metadata_leadership_changed(change),
+            METADATA_GROUP => self.events.wired().metadata_leadership_changed(change),
             group => match change.leadership {
                 Leadership::Ready => self.lead_group(group, change.term.0),
                 Leadership::Elected => {}
@@ -271,28 +223,45 @@ impl LeaderTracker<'_> {
         }
     }
 
-    fn lead_group(self, group: RaftGroupId, term: u64) {
+    fn lead_group(&self, group: RaftGroupId, term: u64) {
         tracing::debug!(%group, term, shard = %self.shard.id, "became group leader");
-        let earlier = self.shard.leadership.led.borrow_mut().insert(group, term).unwrap_or(0);
+        let earlier = self.state.led.borrow_mut().insert(group, term).unwrap_or(0);
         assert!(earlier <= term, "raft group {group} went back from term {earlier} to {term}");
-        self.shard.leadership.bound.borrow_mut().remove(&group);
-        self.shard.events().became_leader(group, term);
+        self.state.bound.borrow_mut().remove(&group);
+        self.events.wired().became_leader(group, term);
     }
 
-    fn follow_group(self, group: RaftGroupId, term: u64) {
-        if self.shard.leadership.led.borrow_mut().remove(&group).is_none() {
+    fn follow_group(&self, group: RaftGroupId, term: u64) {
+        if self.state.led.borrow_mut().remove(&group).is_none() {
             return;
         }
         tracing::debug!(%group, term, shard = %self.shard.id, "lost group leadership");
-        for partition in self.shard.owned_in(group) {
+        for partition in self.partitions.owned_in(group) {
             let (wake, uncommitted) = partition.state.borrow_mut().become_follower();
             partition.wake(wake);
             for missing in uncommitted {
-                self.shard.retries.note(partition.id, missing);
+                self.retries.note(partition.id, missing);
             }
         }
-        self.shard.acknowledger.forget(group);
-        self.shard.events().became_follower(group, term);
+        self.acknowledger.forget(group);
+        self.events.wired().became_follower(group, term);
+    }
+
+    /// The groups that were waiting for the metadata up to `index`.
+    pub(crate) fn due_groups(&self, index: u64) -> Vec<RaftGroupId> {
+        let held = self.state.held.borrow();
+        held.iter().filter(|(_, held)| held.until <= index).map(|(id, _)| *id).collect()
+    }
+
+    /// Ends the deferral of a group, and returns its events.
+    pub(crate) fn take_held(&self, group: RaftGroupId) -> VecDeque<Held> {
+        self.state.held.borrow_mut().remove(&group).map(|held| held.waiting).unwrap_or_default()
+    }
+
+    /// Defers the rest of those events again.
+    pub(crate) fn hold_again(&self, group: RaftGroupId, waiting: VecDeque<Held>, until: u64) {
+        let bytes = waiting.iter().map(Held::bytes).sum();
+        self.state.held.borrow_mut().insert(group, HeldGroup { until, waiting, bytes });
     }
 }
 
@@ -305,7 +274,6 @@ mod tests {
     use raft_group::{Apply, Committed, EntryKind, RaftIndex, Term};
 
     use super::HELD_BYTES_MAX;
-    use crate::apply::Applier;
     use crate::fixture::on_a_shard;
     use metadata::RaftGroupId;
 
@@ -328,7 +296,7 @@ mod tests {
     #[test]
     fn a_group_that_waits_for_metadata_defers_a_bounded_number_of_bytes() {
         on_a_shard(|bench| async move {
-            let (shard, mut applier) = (&bench.shard, Applier::new(&bench.shard));
+            let (shard, mut applier) = (&bench.shard, &*bench.shard.applier);
             applier.apply(entry(GROUP, 2, &NEWER.to_le_bytes()));
             assert!(
                 shard.leadership().is_held(GROUP)
@@ -354,9 +322,9 @@ mod tests {
     fn a_node_recovering_from_a_lost_majority_does_not_wait_for_lost_metadata() {
         on_a_shard(|bench| async move {
             let needs = entry(GROUP, 2, &NEWER.to_le_bytes());
-            assert!(bench.shard.leadership().must_hold(&needs));
+            assert!(bench.shard.applier.must_hold(&needs));
             bench.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
-            assert!(!bench.shard.leadership().must_hold(&needs));
+            assert!(!bench.shard.applier.must_hold(&needs));
         });
     }
 }

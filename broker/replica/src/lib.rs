@@ -7,6 +7,7 @@
 
 mod aborted;
 mod acknowledgement;
+mod adopter;
 mod append;
 mod append_check;
 mod append_error;
@@ -18,6 +19,7 @@ mod apply;
 mod backlog;
 mod cache_eviction;
 mod checkpoint_audit;
+mod checkpoint_format;
 mod checkpoint_logs;
 #[cfg(test)]
 mod checkpoint_tests;
@@ -33,12 +35,16 @@ mod disk_state;
 mod drives;
 pub mod entry;
 mod events;
+mod extent_flush;
+mod extent_replay;
 mod extents;
 mod files;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
+mod flush_task;
 #[cfg(test)]
 mod golden_tests;
+mod handover;
 mod hook;
 mod hosting;
 mod large_batch;
@@ -56,11 +62,13 @@ mod partition_extra;
 mod partition_load;
 mod partition_table;
 mod partitions;
+mod pending_features;
 mod produce_timeouts;
 mod producer_bound;
 mod read;
 mod read_budget;
 mod reassigned_replicas;
+mod recovered_logs;
 pub mod recovery;
 mod rejected;
 mod remote;
@@ -96,8 +104,9 @@ pub use append_check::{AppendCheck, BatchScan, BatchScanner, PendingCheck, Valid
 pub use append_error::{AppendError, Rejected, VerifyError};
 pub use apply::Applier;
 pub use backlog::Backlog;
+pub use checkpoint_format::{keep_newer, newest_logs};
 pub use checkpoint_update::MetadataChanges;
-pub use checkpointing::{CheckpointFailure, Checkpointer, keep_newer, newest_logs};
+pub use checkpointing::{CheckpointFailure, Checkpointer};
 pub use cold_reader::ColdReader;
 pub use compaction::Compactor;
 pub use context::ImageSubscriber;
@@ -108,7 +117,7 @@ pub use disk_state::{DiskReport, DiskState};
 pub use drives::{Need, clean_returned_drive, needed_files};
 pub use entry::{Item, ItemKind};
 pub use events::{ClusterEvents, OtherReplicas};
-pub use extents::{ExtentReplay, UnreadableExtent};
+pub use extent_replay::{ExtentReplay, UnreadableExtent};
 pub use files::compacted_offset;
 pub use hook::Hook;
 pub use hosting::{GroupHost, replica_of};
@@ -123,6 +132,7 @@ pub use missing_range::store_missing;
 pub use observers::{Observers, ReplicaObserver};
 pub use obsolete_files::is_deleted;
 pub use offline::OfflineTransitions;
+pub use pace::Pace;
 pub use partition::{
     ActiveProducer, PeerCompaction, Preceding, ProducerStates, Purge, SequenceError, SourceOffsets,
     TxnGuard,
@@ -134,13 +144,14 @@ pub use producer_bound::ProducerLimiter;
 pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult};
 pub use read_budget::ReadBudget;
 pub use reassigned_replicas::ReassignedReplicas;
+pub use recovered_logs::RecoveredLog;
 pub use recovery::{RecoveredStream, StreamError};
 pub use rejected::{RetryTracker, Unplaced};
 pub use remote::{Bucket, Tiering, UNKNOWN_OBJECTS};
 pub use retention::Retention;
 pub use segment_errors::SegmentErrors;
 pub use segment_flush::Flusher;
-pub use segments::{LogOpener, RecoveredLog};
+pub use segments::LogOpener;
 pub use shard::{Partition, Raft, ReplicaShard};
 pub use shard_moves::ShardMoves;
 pub use spill::{OfflineCheckpoint, Spill, Spills, partition_of_spill};

@@ -13,8 +13,11 @@ use raft_group::{Durability, ProposeError};
 use runtime::time::{self, Instant};
 
 use crate::entry::{self, ItemKind};
-use crate::lookups::LookupError;
-use crate::shard::{Partition, ReplicaShard};
+use crate::leadership::LeaderTracker;
+use crate::lookups::{LookupError, OffsetLookup};
+use crate::membership::Membership;
+use crate::partition_table::Partitions;
+use crate::shard::{Partition, Raft};
 use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// Least time allowed for the steps that Kafka performs before it consults the request's timeout.
@@ -40,12 +43,15 @@ impl From<LookupError> for DeleteRecordsError {
 }
 
 /// Moves log start offsets through the Raft log.
-#[derive(Clone, Copy)]
-pub struct LogStartProposer<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct LogStartProposer {
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) lookups: Rc<OffsetLookup>,
+    pub(crate) leadership: Rc<LeaderTracker>,
 }
 
-impl LogStartProposer<'_> {
+impl LogStartProposer {
     /// Moves the log start offset to `before` (-1: the high watermark) and returns it once durable.
     ///
     /// As in Kafka, `timeout` only limits the wait for other replicas; the deletion still proceeds.
@@ -53,7 +59,7 @@ impl LogStartProposer<'_> {
     /// # Errors
     /// [`DeleteRecordsError`].
     pub async fn delete_records(
-        self,
+        &self,
         id: PartitionId,
         before: Offset,
         timeout: Duration,
@@ -64,10 +70,10 @@ impl LogStartProposer<'_> {
             time::timeout(local_timeout, self.propose_deletion(id, before.0, &join)).await;
         let (partition, to) = proposed.unwrap_or(Err(LookupError::TimedOut))?;
         let leadership_generation = partition.state.borrow().leadership_generation();
-        let timeout = if self.shard.has_other_replicas(id) { timeout } else { local_timeout };
+        let timeout = if self.membership.has_other_replicas(id) { timeout } else { local_timeout };
         // The join also completes when leadership is lost or the partition is deleted.
         let _ = time::timeout(timeout.saturating_sub(began.elapsed()), join.done()).await;
-        let is_the_same = Rc::ptr_eq(&self.shard.lookups().known(id)?, &partition);
+        let is_the_same = Rc::ptr_eq(&self.lookups.known(id)?, &partition);
         let state = partition.state.borrow();
         if !is_the_same || state.leadership_generation() != leadership_generation {
             return Err(LookupError::NotLeader.into());
@@ -83,16 +89,16 @@ impl LogStartProposer<'_> {
 
     /// Validates a deletion and proposes it; `join` completes when it is applied.
     async fn propose_deletion(
-        self,
+        &self,
         id: PartitionId,
         before: i64,
         join: &Rc<ProduceJoin>,
     ) -> Result<(Rc<Partition>, i64), LookupError> {
         loop {
-            let partition = self.shard.lookups().known(id)?;
+            let partition = self.lookups.known(id)?;
             let to = match deletion_target(&partition, before) {
                 // Clients do not retry this error, and an unknown successor may have a longer log.
-                Err(LookupError::OutOfRange) if !self.shard.lookups().still_leads(id).await => {
+                Err(LookupError::OutOfRange) if !self.lookups.still_leads(id).await => {
                     return Err(LookupError::NotLeader);
                 }
                 to => to?,
@@ -104,7 +110,7 @@ impl LogStartProposer<'_> {
                 partition.waiters.borrow_mut().wait_log_start(to, ProduceTicket::take(join));
                 return Ok((partition, to));
             }
-            self.shard.raft.window_closed().await;
+            self.raft.window_closed().await;
         }
     }
 
@@ -112,9 +118,9 @@ impl LogStartProposer<'_> {
     ///
     /// A start offset that did not come from the Raft log is proposed too: earlier releases
     /// advanced it on each replica separately.
-    pub(crate) async fn replicate_log_start(self, partition: &Rc<Partition>, expired: i64) {
+    pub async fn replicate_log_start(&self, partition: &Rc<Partition>, expired: i64) {
         let propose = async {
-            while self.shard.still_has(partition) {
+            while self.partitions.still_has(partition) {
                 let (to, replicated) = {
                     let state = partition.state.borrow();
                     let to = expired.min(state.high_watermark()).max(state.earliest_offset());
@@ -123,18 +129,14 @@ impl LogStartProposer<'_> {
                 if to <= replicated || self.propose_log_start(partition, to) != Ok(false) {
                     return;
                 }
-                self.shard.raft.window_closed().await;
+                self.raft.window_closed().await;
             }
         };
         let _ = time::timeout(RETENTION_WAIT_MAX, propose).await;
     }
 
     /// Appends the new log start offset to the open window. Returns false if there is no room now.
-    pub(crate) fn propose_log_start(
-        self,
-        partition: &Partition,
-        to: i64,
-    ) -> Result<bool, LookupError> {
+    pub fn propose_log_start(&self, partition: &Partition, to: i64) -> Result<bool, LookupError> {
         let is_proposed = self.propose_item(partition, ItemKind::LogStart, &to.to_le_bytes())?;
         if is_proposed {
             partition.state.borrow_mut().log_start_proposed(to);
@@ -143,8 +145,8 @@ impl LogStartProposer<'_> {
     }
 
     /// Appends an item other than a batch to the open window. Returns false if there is no room now.
-    pub(crate) fn propose_item(
-        self,
+    pub fn propose_item(
+        &self,
         partition: &Partition,
         kind: ItemKind,
         body: &[u8],
@@ -154,15 +156,14 @@ impl LogStartProposer<'_> {
             return Err(LookupError::NotLeader);
         }
         if !self
-            .shard
-            .leadership()
+            .leadership
             .bind_metadata(partition, state.group())
             .map_err(|_| LookupError::NotLeader)?
         {
             return Ok(false);
         }
         let header = entry::item_header(kind, false, partition.id, body.len());
-        match self.shard.raft.open_window(state.group(), Durability::Disk) {
+        match self.raft.open_window(state.group(), Durability::Disk) {
             Ok(mut window) => Ok(window.append_all(&[&header, body]).is_ok()),
             Err(ProposeError::Backlog { .. }) => Ok(false),
             Err(_) => Err(LookupError::NotLeader),

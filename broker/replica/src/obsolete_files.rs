@@ -1,21 +1,18 @@
 //! What proves that the files of a partition are obsolete.
 
-use std::rc::Rc;
-
+use context::{Images, ShardContext};
+use local_store::log::LogStore;
 use metadata::{Image, TopicId};
 use runtime::Mutant;
 
 use crate::extents::STARTING_BATCH_DIVISOR;
-use crate::shard::ReplicaShard;
 
 /// Tells the shard's logs which of the files that they find are obsolete.
-pub(crate) fn supply_proofs(shard: &Rc<ReplicaShard>) {
-    let weak = Rc::downgrade(shard);
-    shard.log_store.know_deleted_topics(move |topic| {
-        weak.upgrade().is_some_and(|shard| is_deleted(&shard.image(), TopicId(topic)))
-    });
+pub(crate) fn supply_proofs(log_store: &LogStore, shard: &ShardContext, images: &Images) {
+    let images = images.clone();
+    log_store.know_deleted_topics(move |topic| is_deleted(&images.current(), TopicId(topic)));
     if let Some(bytes_min) = shard.node.config.extent_bytes_min {
-        shard.log_store.expect_extents(bytes_min / STARTING_BATCH_DIVISOR);
+        log_store.expect_extents(bytes_min / STARTING_BATCH_DIVISOR);
     }
 }
 

@@ -4,12 +4,11 @@
 //! are small and each is followed by a pause. When ingest exceeds that rate, they are large and run
 //! back to back.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use runtime::time::{self, Instant};
 
-use crate::shard::ReplicaShard;
+use crate::segment_flush::Flusher;
 
 /// With time to spare, a pause is this many times as long as the preceding write, up to the limit.
 const PAUSE_FACTOR: u32 = 5;
@@ -17,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(12);
 
 /// How fast batches are flushed to segments.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub enum Pace {
     /// Like [`Pace::Throttled`], but slower while ingest is low and no task awaits the maintenance lock.
     Background,
     /// With pauses as long as the writes, unless more than half of the budget is pinned.
@@ -26,32 +25,33 @@ pub(crate) enum Pace {
     Urgent,
 }
 
-/// Whether the backlog is small enough to throttle the flush.
-pub(crate) fn is_throttled(shard: &Rc<ReplicaShard>, pace: Pace) -> bool {
-    pace != Pace::Urgent
-        && shard.segment_flush.pinned.get() <= shard.node.space().backlog_bytes_max / 2
-}
+impl Flusher {
+    /// Whether the backlog is small enough to throttle the flush.
+    pub(crate) fn is_throttled(&self, pace: Pace) -> bool {
+        pace != Pace::Urgent && self.backlog.pinned.get() <= self.backlog.bytes_max() / 2
+    }
 
-/// Whether there is time for longer pauses.
-pub(crate) fn has_spare_time(shard: &Rc<ReplicaShard>, pace: Pace) -> bool {
-    pace == Pace::Background
-        && shard.segment_flush.pinned.get() <= shard.backlog.flush_threshold() / 4 * 5
-        && !shard.maintenance.is_awaited()
-}
+    /// Whether there is time for longer pauses.
+    pub(crate) fn has_spare_time(&self, pace: Pace) -> bool {
+        pace == Pace::Background
+            && self.backlog.pinned.get() <= self.backlog.flush_threshold() / 4 * 5
+            && !self.maintenance.is_awaited()
+    }
 
-/// Leaves the disk and the CPU to requests after throttled work that lasted `took`.
-///
-/// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the pause
-/// ends early for a task that awaits the lock, such as the checkpoint of a sealed partition.
-pub(crate) async fn pause_after_write(shard: &Rc<ReplicaShard>, took: Duration, pace: Pace) {
-    let longer = PAUSE_MAX.min(took * PAUSE_FACTOR).max(took);
-    let mut left = if has_spare_time(shard, pace) { longer } else { took };
-    let until = Instant::now() + left;
-    loop {
-        time::sleep(left.min(PAUSE_MAX)).await;
-        left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() || shard.maintenance.is_awaited() {
-            return;
+    /// Leaves the disk and the CPU to requests after throttled work that lasted `took`.
+    ///
+    /// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the pause
+    /// ends early for a task that awaits the lock, such as the checkpoint of a sealed partition.
+    pub(crate) async fn pause_after_write(&self, took: Duration, pace: Pace) {
+        let longer = PAUSE_MAX.min(took * PAUSE_FACTOR).max(took);
+        let mut left = if self.has_spare_time(pace) { longer } else { took };
+        let until = Instant::now() + left;
+        loop {
+            time::sleep(left.min(PAUSE_MAX)).await;
+            left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() || self.maintenance.is_awaited() {
+                return;
+            }
         }
     }
 }
@@ -69,7 +69,7 @@ mod tests {
             let (shard, slow) = (&bench.shard, Duration::from_secs(3_600));
             let lock = shard.maintenance.acquire(1).await;
             let pause = async {
-                pause_after_write(shard, slow, Pace::Background).await;
+                shard.flusher.pause_after_write(slow, Pace::Background).await;
                 drop(lock);
             };
             let both = join(pause, shard.maintenance.acquire(1));

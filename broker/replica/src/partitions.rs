@@ -10,54 +10,78 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use config::{Durability, TopicConfig};
+use config::{Durability, NodeConfig, TopicConfig};
+use context::{Images, ShardContext};
 use metadata::{Image, ImageDelta, METADATA_SHARD, PartitionId, RaftGroupId, Topic};
 use runtime::Mutant;
 
-use crate::settings::follow_settings;
-use crate::shard::{Partition, ReplicaShard};
+use crate::adopter::Adopter;
+use crate::apply::Applier;
+use crate::flush_task::FlushTask;
+use crate::handover::Handover;
+use crate::hosting::GroupHost;
+use crate::membership::Membership;
+use crate::observers::Observers;
+use crate::partition_table::Partitions;
+use crate::reassigned_replicas::ReassignedReplicas;
+use crate::rejected::RetryTracker;
+use crate::segments::LogOpener;
+use crate::shard::Partition;
+use crate::traffic::TrafficCounters;
 
 /// Creates, updates and drops partitions as the metadata changes.
-#[derive(Clone, Copy)]
-pub struct ImageInstaller<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct ImageInstaller {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) traffic: Rc<TrafficCounters>,
+    pub(crate) observers: Observers,
+    pub(crate) retries: Rc<RetryTracker>,
+    pub(crate) flush_task: Rc<FlushTask>,
+    pub(crate) applier: Rc<Applier>,
+    pub(crate) logs: Rc<LogOpener>,
+    pub(crate) reassigned: Rc<ReassignedReplicas>,
+    pub(crate) adopter: Rc<Adopter>,
+    pub(crate) handover: Rc<Handover>,
+    pub(crate) group_host: Rc<GroupHost>,
 }
 
-impl ImageInstaller<'_> {
+impl ImageInstaller {
     /// Installs `image` if it is newer: creates, reconfigures and drops partitions.
     ///
     /// On return, the directories of deleted partitions no longer block new topics of the same
     /// name.
-    pub async fn install(self, image: Arc<Image>) {
-        if image.version <= self.shard.image().version {
+    pub async fn install(&self, image: Arc<Image>) {
+        if image.version <= self.images.current().version {
             return;
         }
-        let before = self.shard.images.replace(image.clone());
+        let before = self.images.replace(image.clone());
         if self.shard.id == METADATA_SHARD {
             self.shard.node.metrics.installed(image.clone());
         }
         let delta = ImageDelta::between(&before, &image);
-        follow_settings(self.shard, &delta);
-        let (left, gone) = match self.shard.membership.owns_nothing_yet() {
+        self.follow_settings(&delta);
+        let (left, gone) = match self.membership.owns_nothing_yet() {
             true => Default::default(),
             false => self.follow_topics(&delta),
         };
-        self.shard.retries().forward_rejected(&delta);
-        self.shard.group_host().host_groups(&image, delta.groups.iter().copied());
-        self.shard.images.notify_subscribers(&delta);
-        self.shard.leadership().apply_held();
-        self.shard.images.wake_waiters();
-        self.shard.reassigned().delete_removed_replicas(left);
+        self.retries.forward_rejected(&delta);
+        self.group_host.host_groups(&image, delta.groups.iter().copied());
+        self.images.notify_subscribers(&delta);
+        self.applier.apply_held();
+        self.images.wake_waiters();
+        self.reassigned.delete_removed_replicas(left);
         if !Mutant::DeletedTopicKeepsFiles.is_on() {
-            self.delete_logs(&gone).await;
+            self.logs.delete_logs(&gone).await;
         }
     }
 
     /// Opens every partition that `image` assigns to this shard.
-    pub(crate) fn open_owned_partitions(self, image: &Image) {
+    fn open_owned_partitions(&self, image: &Image) {
         for topic in image.topics() {
             for index in 0..topic.partitions.len() as i32 {
-                let left = self.adopt_partition(image, topic, index);
+                let left = self.adopter.adopt(image, topic, index);
                 debug_assert!(left.is_none(), "nothing was owned");
             }
         }
@@ -65,22 +89,19 @@ impl ImageInstaller<'_> {
 
     /// Creates, reconfigures and drops partitions from one image to the next. Returns those that
     /// were reassigned away from this shard, and those that were deleted.
-    pub(crate) fn follow_topics(
-        self,
-        delta: &ImageDelta<'_>,
-    ) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
+    fn follow_topics(&self, delta: &ImageDelta<'_>) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
         let image = delta.image;
-        self.shard.moves().expect_arrivals(delta);
+        self.handover.expect_arrivals(delta);
         let adopt =
-            |id: PartitionId| self.adopt_partition(image, image.topic_by_id(id.topic)?, id.index);
+            |id: PartitionId| self.adopter.adopt(image, image.topic_by_id(id.topic)?, id.index);
         let left = self.affected_partitions(delta).into_iter().filter_map(adopt).collect();
         let deleted = delta.deleted_topics().flat_map(|topic| self.drop_topic(topic)).collect();
-        self.shard.metrics.partitions.set(self.shard.partitions.count() as u64);
+        self.shard.metrics.partitions.set(self.partitions.count() as u64);
         (left, deleted)
     }
 
     /// The partitions whose state on this shard may have to change.
-    fn affected_partitions(self, delta: &ImageDelta<'_>) -> Vec<PartitionId> {
+    fn affected_partitions(&self, delta: &ImageDelta<'_>) -> Vec<PartitionId> {
         let image = delta.image;
         let mut ids = delta.reassignments.clone();
         ids.extend(delta.topics.iter().flat_map(|topic| topic.changed_partitions()));
@@ -88,7 +109,7 @@ impl ImageInstaller<'_> {
             ids.extend(image.partitions().of(*group));
             ids.extend(image.reassignments.targets().of(*group));
         }
-        let is_hosted = |group: &&RaftGroupId| self.shard.group_host().hosts(image, **group);
+        let is_hosted = |group: &&RaftGroupId| self.group_host.hosts(image, **group);
         let hosted = delta.leaders.iter().filter(is_hosted);
         ids.extend(hosted.flat_map(|group| image.partitions().of(*group)));
         ids.sort_unstable();
@@ -96,107 +117,65 @@ impl ImageInstaller<'_> {
         ids
     }
 
-    /// Opens or updates a partition. Returns it if this shard no longer owns it.
-    pub(crate) fn adopt_partition(
-        self,
-        image: &Image,
-        topic: &Topic,
-        index: i32,
-    ) -> Option<Rc<Partition>> {
-        let placement = image.placement(topic, index)?;
-        if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
-            let stays = self.stays_as_adding_replica(image, placement.id);
-            return match stays || self.shard.moves().awaits_departure(image, &placement) {
-                true => None,
-                false => self.shard.reassigned().leave(placement.id),
-            };
-        }
-        if self.shard.moves().is_arriving(placement.id) {
-            return None;
-        }
-        let leads = self.shard.leadership().leads_in_image(image, placement.group);
-        let Some(partition) = self.shard.partition(placement.id) else {
-            let partition = self.shard.logs().open_partition(topic, &placement, leads);
-            partition.state.borrow_mut().set_sealed(image.is_sealed(placement.id));
-            self.shard.partitions.insert(partition);
-            return None;
-        };
-        let mut state = partition.state.borrow_mut();
-        if state.group() != placement.group {
-            partition.wake(state.change_group(placement.group));
-            partition.created_at.set(image.index);
-        }
-        state.set_sealed(image.is_sealed(placement.id));
-        if state.config().read_only && !topic.config.read_only {
-            // No later leader may accept copied batches after a producer's.
-            partition.created_at.set(image.index);
-        }
-        let has_replicas = placement.replicas.len() > 1;
-        let is_reconfigured = !Arc::ptr_eq(state.config(), &topic.config)
-            || has_replicas != partition.log.config().has_replicas;
-        if is_reconfigured {
-            partition.log.set_config(self.shard.logs().log_config(&topic.config, has_replicas));
-            if topic.config.tiering.is_enabled && !state.config().tiering.is_enabled {
-                // A later leader with older metadata would take the uploads for leftovers.
-                partition.created_at.set(image.index);
-            }
-            state.reconfigure(topic.config.clone());
-            self.shard.tiering().track(&state);
-        }
-        partition.wake(state.observe_epoch(placement.leader_epoch));
-        if leads {
-            state.lead(placement.leader_epoch);
-        }
-        drop(state);
-        if is_reconfigured {
-            self.shard.observers.notify(|it| it.config_changed(&partition));
-        }
-        None
-    }
-
-    /// Whether a partition that is placed elsewhere stays because it is being reassigned to this
-    /// shard. A replica that was reassigned away and back is removed in between, even if one image
-    /// covers both reassignments. It then behaves as on a node that saw each of them, and the copy
-    /// starts empty. So does a copy that an earlier, cancelled reassignment began.
-    fn stays_as_adding_replica(self, image: &Image, id: PartitionId) -> bool {
-        let began_at = image.reassignment_of(id).map_or(u64::MAX, |reassignment| reassignment.id);
-        let is_adding = |partition: Rc<Partition>| {
-            partition.state.borrow().is_adding() && began_at <= partition.created_at.get()
-        };
-        self.shard.reassigned().is_adding_here(image, id)
-            && self.shard.partition(id).is_none_or(is_adding)
-    }
-
-    fn drop_topic(self, topic: &Topic) -> Vec<Rc<Partition>> {
+    fn drop_topic(&self, topic: &Topic) -> Vec<Rc<Partition>> {
         let ids =
             (0..topic.partitions.len() as i32).map(|index| PartitionId { topic: topic.id, index });
-        let removed: Vec<_> = ids.filter_map(|id| self.shard.partitions.remove(id)).collect();
-        self.forget(&removed);
-        self.shard.traffic.forget(topic.id);
+        let removed: Vec<_> = ids.filter_map(|id| self.partitions.remove(id)).collect();
+        self.logs.close(&removed);
+        self.traffic.forget(topic.id);
         removed
     }
 
-    /// Deletes the files of partitions that this shard no longer owns.
-    pub(crate) async fn delete_logs(self, gone: &[Rc<Partition>]) {
-        let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.shard.log_store.delete_all(&logs).await {
-            tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
+    /// Starts hosting once the node is registered and `image` contains all earlier metadata. A
+    /// standalone node hosts from its first image.
+    ///
+    /// Every shard starts from the same image and then advances to the newest as usual, so no shard
+    /// opens a partition that another has yet to release. Nothing is flushed to segments earlier:
+    /// the scan for stray directories (`StrayDirs::rename_strays`) runs until then, and would mistake
+    /// a directory that is being created for a stray one.
+    pub async fn start_hosting(&self, image: Arc<Image>) {
+        if self.membership.is_member() {
+            self.membership.set_registered();
+            self.open_owned_partitions(&image);
+            let newest = self.images.current();
+            let delta = ImageDelta::between(&image, &newest);
+            let (left, gone) = self.follow_topics(&delta);
+            self.group_host.host_groups(&newest, newest.groups.keys().copied());
+            self.images.notify_subscribers(&delta);
+            self.reassigned.delete_removed_replicas(left);
+            self.logs.delete_logs(&gone).await;
         }
+        self.group_host.remove_deleted_groups().await;
+        self.flush_task.clone().spawn();
+        self.observers.notify(|it| it.hosting_started());
     }
 
-    pub(crate) fn forget(self, partitions: &[Rc<Partition>]) {
-        self.shard.segment_flush.forget(partitions);
-        for partition in partitions {
-            self.shard.spills.detach(partition);
-            self.shard.extent_queues().forget(partition);
-            let held = {
-                let mut state = partition.state.borrow_mut();
-                partition.waiters.borrow_mut().close();
-                // A flush in progress may list the partition as cached again; it must find nothing
-                // to evict.
-                state.clear_cache()
-            };
-            self.shard.tail_shrank(held);
+    /// Applies the broker configs that changed.
+    fn follow_settings(&self, delta: &ImageDelta<'_>) {
+        if !delta.defaults_changed() {
+            return;
+        }
+        let (before, image) = (delta.before, delta.image);
+        let settings = match NodeConfig::with_values((**image.defaults()).clone()) {
+            Ok(settings) => settings,
+            Err(error) => {
+                return tracing::warn!(%error, "dynamic broker configs are inconsistent; not applying them");
+            }
+        };
+        if self.shard.id == METADATA_SHARD {
+            self.shard.node.drives.set_cordoned(settings.drives.cordoned.clone());
+            for warning in image.defaults().dynamic_warnings(before.defaults()) {
+                tracing::warn!("dynamic broker config {warning}");
+            }
+        }
+        let previous = self.images.replace_settings(settings);
+        // The only node-level value in the config of a log.
+        if previous.producer_id_expiration != self.images.settings().producer_id_expiration {
+            for partition in self.partitions.owned() {
+                let has_replicas = partition.log.config().has_replicas;
+                let config = self.logs.log_config(partition.state.borrow().config(), has_replicas);
+                partition.log.set_config(config);
+            }
         }
     }
 }

@@ -18,17 +18,23 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use context::Sharded;
+use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogState, Surplus};
+use local_store::log::{Log, LogState, LogStore, Surplus};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
+use runtime::sync::Semaphore;
 use runtime::task::Class;
 use runtime::time::sleep;
 
-use crate::checkpointing::CheckpointFailure;
+use crate::checkpointing::{CheckpointFailure, Checkpointer};
+use crate::membership::Membership;
 use crate::pace::Pace;
-use crate::shard::{Partition, ReplicaShard};
+use crate::partition_table::Partitions;
+use crate::segments::LogOpener;
+use crate::shard::Partition;
+use crate::shard_moves::ShardMoves;
+use crate::spill::Spills;
 
 /// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -37,14 +43,22 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const DIRS_AT_ONCE: usize = 64;
 
 /// Opens and removes the replicas that reassignments move.
-#[derive(Clone, Copy)]
-pub struct ReassignedReplicas<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct ReassignedReplicas {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) log_store: Rc<LogStore>,
+    pub(crate) maintenance: Semaphore,
+    pub(crate) spills: Rc<Spills>,
+    pub(crate) checkpointer: Rc<Checkpointer>,
+    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) logs: Rc<LogOpener>,
 }
 
-impl ReassignedReplicas<'_> {
+impl ReassignedReplicas {
     /// Whether a partition that this node does not have yet is being reassigned to this shard.
-    pub fn is_adding_here(self, image: &Image, id: PartitionId) -> bool {
+    pub fn is_adding_here(&self, image: &Image, id: PartitionId) -> bool {
         let moving = image.reassignment_of(id).filter(|_| image.is_adding_replica(id, image.node));
         let to = moving.and_then(|moving| image.groups.get(&moving.to));
         to.is_some_and(|to| to.shard == self.shard.id)
@@ -56,38 +70,38 @@ impl ReassignedReplicas<'_> {
     /// A sealed copy must stay: it may have been confirmed as complete. It is also current, since
     /// a seal waits for this node's progress in that same reassignment. A recovery from a lost
     /// majority has no other replica to continue the files from, and may need them.
-    pub(crate) fn has_earlier_files(self, image: &Image, id: PartitionId) -> bool {
+    pub fn has_earlier_files(&self, image: &Image, id: PartitionId) -> bool {
         let unsealed = image.reassignment_of(id).filter(|it| it.sealed.is_none());
         image.is_adding_replica(id, image.node)
-            && unsealed.is_some_and(|it| self.shard.logs().was_checkpointed_before(id, it.id))
+            && unsealed.is_some_and(|it| self.logs.was_checkpointed_before(id, it.id))
             && !self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
             && !Mutant::EarlierAssignmentContinued.is_on()
     }
 
     /// Opens an adding replica, from the last checkpoint or empty. The caller ensures that no shard
     /// of this node has files of that name.
-    pub fn open_adding_replica(self, image: &Image, id: PartitionId) {
-        if self.shard.partition(id).is_some() {
+    pub fn open_adding_replica(&self, image: &Image, id: PartitionId) {
+        if self.partitions.get(id).is_some() {
             return;
         }
         if let Some(topic) = image.topic_by_id(id.topic)
             && let Some(placement) = image.placement(topic, id.index)
         {
-            let partition = self.shard.logs().open_partition(topic, &placement, false);
+            let partition = self.logs.open_partition(topic, &placement, false);
             let recorded =
                 image.reassignment_of(id).filter(|_| image.format_version() >= FormatVersion::V7);
             partition.state.borrow_mut().begin_adding(recorded.map(|it| it.id));
-            self.shard.partitions.insert(partition);
+            self.partitions.insert(partition);
         }
     }
 
     /// Creates the directories of adding replicas together. Their first appends would each wait for
     /// several syncs, one after the other. Those appends also report any error.
-    pub async fn make_dirs(self, partitions: &[Rc<Partition>]) {
-        let _lock = self.shard.maintenance.acquire(1).await;
+    pub async fn make_dirs(&self, partitions: &[Rc<Partition>]) {
+        let _lock = self.maintenance.acquire(1).await;
         let is_usable = |it: &&Rc<Partition>| it.files.are_usable();
         let logs: Vec<_> = partitions.iter().filter(is_usable).map(|it| it.log.clone()).collect();
-        if self.shard.log_store.make_dirs(&logs).await.is_ok() {
+        if self.log_store.make_dirs(&logs).await.is_ok() {
             for together in logs.chunks(DIRS_AT_ONCE) {
                 join_all(together.iter().map(|log| log.append(&[], &[]))).await;
             }
@@ -99,15 +113,14 @@ impl ReassignedReplicas<'_> {
     ///
     /// A replica that was removed before or during this startup and is being added again does not
     /// match the checkpoint. Its files are deleted, and it is opened empty afterwards.
-    pub async fn open_recovered_adding_replicas(self) {
-        let image = self.shard.image();
+    pub async fn open_recovered_adding_replicas(self: &Rc<Self>) {
+        let image = self.images.current();
         let index = image.index;
         for id in image.reassignments.keys().copied().filter(|id| self.is_adding_here(&image, *id))
         {
-            let is_gone =
-                move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
-            let gone = self.shard.all_shards(is_gone).await;
-            let image = self.shard.image();
+            let is_gone = move |there: Rc<Self>| async move { there.is_gone(id, index) };
+            let gone = self.all_shards(is_gone).await;
+            let image = self.images.current();
             if gone && self.is_adding_here(&image, id) && !self.has_earlier_files(&image, id) {
                 self.open_adding_replica(&image, id);
             }
@@ -116,21 +129,21 @@ impl ReassignedReplicas<'_> {
 
     /// The adding replicas of this shard that have received data, each with its latest known leader
     /// epoch.
-    pub async fn started_adding_replicas(self) -> Vec<(PartitionId, i32)> {
+    pub async fn started_adding_replicas(&self) -> Vec<(PartitionId, i32)> {
         let came = |partition: Rc<Partition>| {
             let state = partition.state.borrow();
             (state.is_adding() && !state.is_untouched())
                 .then(|| (partition.id, state.known_epoch()))
         };
-        self.shard.owned().into_iter().filter_map(came).collect()
+        self.partitions.owned().into_iter().filter_map(came).collect()
     }
 
     /// Drops a partition that is placed elsewhere now.
-    pub(crate) fn leave(self, id: PartitionId) -> Option<Rc<Partition>> {
-        let partition = self.shard.partitions.remove(id)?;
-        self.shard.installer().forget(std::slice::from_ref(&partition));
-        if self.shard.membership.is_member() {
-            self.shard.partitions.begin_removal(id);
+    pub(crate) fn leave(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        let partition = self.partitions.remove(id)?;
+        self.logs.close(std::slice::from_ref(&partition));
+        if self.membership.is_member() {
+            self.partitions.begin_removal(id);
         }
         Some(partition)
     }
@@ -143,64 +156,64 @@ impl ReassignedReplicas<'_> {
     ///
     /// During a recovery from a lost majority no other node has the data, so the directories are
     /// kept under another name.
-    pub(crate) fn delete_removed_replicas(self, left: Vec<Rc<Partition>>) {
+    pub(crate) fn delete_removed_replicas(self: &Rc<Self>, left: Vec<Rc<Partition>>) {
         if !left.is_empty() {
             let is_last_copy = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
-            self.shard.spawn(Class::Background, |shard| async move {
-                shard.reassigned().forget_and_delete(left, is_last_copy).await
+            self.spawn(Class::Background, |this| async move {
+                this.forget_and_delete(left, is_last_copy).await
             });
         }
     }
 
-    async fn forget_and_delete(self, left: Vec<Rc<Partition>>, is_last_copy: bool) {
-        if !self.shard.membership.is_member() {
+    async fn forget_and_delete(&self, left: Vec<Rc<Partition>>, is_last_copy: bool) {
+        if !self.membership.is_member() {
             return;
         }
-        while !self.shard.checkpointer().is_settled() {
+        while !self.checkpointer.is_settled() {
             sleep(POLL_INTERVAL).await;
         }
-        while let Err(error) = self.shard.checkpointer().checkpoint_now().await {
+        while let Err(error) = self.checkpointer.checkpoint_now().await {
             tracing::warn!(%error, "failed to checkpoint before removing reassigned replicas; will retry");
             sleep(RETRY_AFTER).await;
         }
         for partition in &left {
-            self.shard.moves().wait_ended(partition.id).await;
+            self.moves.wait_ended(partition.id).await;
             if let Err(error) = Surplus::of(&partition.log).secure().await {
                 tracing::debug!(%error, "failed to check a removed replica for surplus records");
             }
         }
         // Another shard may have hosted some of them before the number of shards changed.
-        self.shard.checkpointer().wait_checkpoints_pruned().await;
+        self.checkpointer.wait_checkpoints_pruned().await;
         match is_last_copy {
             true => self.keep_logs(&left).await,
-            false => self.shard.installer().delete_logs(&left).await,
+            false => self.logs.delete_logs(&left).await,
         }
         for partition in left {
-            self.shard.partitions.end_removal(partition.id);
+            self.partitions.end_removal(partition.id);
         }
     }
 
     /// Sets aside the files of partitions that the recovered cluster does not place on this node.
-    async fn keep_logs(self, left: &[Rc<Partition>]) {
+    async fn keep_logs(&self, left: &[Rc<Partition>]) {
         let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.shard.log_store.keep_as_strays(&logs).await {
+        if let Err(error) = self.log_store.keep_as_strays(&logs).await {
             tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
         }
     }
 
     /// Whether this shard has the metadata up to `index`, and neither the partition nor files of it
     /// that await removal.
-    pub(crate) fn is_gone(self, id: PartitionId, index: u64) -> bool {
-        let removing = self.shard.partitions.is_removing(id);
-        let is_in_use = removing || self.shard.moves().is_moving(id);
-        self.shard.image().index >= index && self.shard.partition(id).is_none() && !is_in_use
+    pub fn is_gone(&self, id: PartitionId, index: u64) -> bool {
+        let removing = self.partitions.is_removing(id);
+        let is_in_use = removing || self.moves.is_moving(id);
+        self.images.current().index >= index && self.partitions.get(id).is_none() && !is_in_use
     }
 
     /// Like `ReassignedReplicas::is_gone`, but the shard's checkpoint must omit the partition too. Otherwise a
     /// partition that is opened empty would be restored from a stale checkpoint after a crash.
-    pub async fn is_durably_removed(self, id: PartitionId, index: u64) -> bool {
+    pub async fn is_durably_removed(&self, id: PartitionId, index: u64) -> bool {
         self.is_gone(id, index)
-            && self.shard.checkpointer().ensure_checkpoint_pruned().await
+            && self.checkpointer.ensure_checkpoint_pruned().await
             && self.is_gone(id, index)
     }
 
@@ -211,30 +224,30 @@ impl ReassignedReplicas<'_> {
     /// before it leaves the partition unchanged. A crash in between leaves files unknown to the
     /// checkpoint, which are removed when the log is next used.
     pub async fn reset_partition(
-        self,
+        &self,
         partition: &Rc<Partition>,
         start: i64,
     ) -> Result<Rc<Partition>, CheckpointFailure> {
-        let _lock = self.shard.maintenance.acquire(1).await;
+        let _lock = self.maintenance.acquire(1).await;
         if partition.state.borrow().high_watermark() >= start {
             return Ok(partition.clone());
         }
         if partition.is_offline() {
-            self.shard.spills.skip_to(partition, start);
+            self.spills.skip_to(partition, start);
             partition.state.borrow_mut().advance_log_start(start);
             partition.log.delete_before(start);
             return Ok(partition.clone());
         }
         let replacement = self.empty_from(partition, start);
-        if !self.shard.partitions.still_has(partition) {
+        if !self.partitions.still_has(partition) {
             let dir = partition.log.dir().to_path_buf();
             return Err(local_store::log::LogError::Deleted { dir }.into());
         }
-        self.shard.partitions.insert(replacement.clone());
-        self.shard.installer().forget(std::slice::from_ref(partition));
+        self.partitions.insert(replacement.clone());
+        self.logs.close(std::slice::from_ref(partition));
         let gone = async {
-            self.shard.checkpointer().checkpoint(Pace::Urgent).await?;
-            self.shard.log_store.delete_all(std::slice::from_ref(&partition.log)).await?;
+            self.checkpointer.checkpoint(Pace::Urgent).await?;
+            self.log_store.delete_all(std::slice::from_ref(&partition.log)).await?;
             Ok(())
         };
         let gone = gone.await;
@@ -243,16 +256,21 @@ impl ReassignedReplicas<'_> {
         gone.map(|()| replacement)
     }
 
-    fn empty_from(self, partition: &Rc<Partition>, start: i64) -> Rc<Partition> {
-        let log_state = LogState::new(start, self.shard.clock_ms());
+    fn empty_from(&self, partition: &Rc<Partition>, start: i64) -> Rc<Partition> {
+        let log_state = LogState::new(start, runtime::time::wall_clock_ms());
         let dir = partition.log.dir().to_path_buf();
         let log_config = partition.log.config();
-        let log =
-            Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
+        let log = Log::open(&self.log_store, dir, partition.id.topic.0, log_config, log_state);
         let state = partition.state.borrow().reset_to(start);
-        let replacement = self.shard.logs().new_partition(state, log, partition.created_at.get());
+        let replacement = self.logs.new_partition(state, log, partition.created_at.get());
         replacement.files.set_resetting(true);
         replacement
+    }
+}
+
+impl Sharded for ReassignedReplicas {
+    fn router(&self) -> &Router {
+        &self.shard.router
     }
 }
 
@@ -302,7 +320,7 @@ mod tests {
             let header = BatchHeader::parse(&batch).unwrap();
             let mut copied = crate::CopyBuffer::at(header.base_offset, 0);
             copied.take(&batch, i64::MAX).unwrap();
-            shard.flusher().store_copied(&replacement, &mut copied).await.unwrap();
+            shard.store_copied(&replacement, &mut copied).await.unwrap();
             assert_eq!(replacement.log.end_offset(), 6);
         });
     }

@@ -14,7 +14,7 @@ use metadata::METADATA_GROUP;
 use raft_group::{GroupCheckpoint, RaftOptions, RecoveredGroup, RecoveryError, StreamReplay};
 use runtime::fs::WriteBackend;
 
-use crate::checkpointing::OwnerState;
+use crate::checkpoint_format::OwnerState;
 use crate::partition_extra::PartitionExtra;
 use crate::stored_metadata::StoredMetadata;
 
@@ -22,7 +22,7 @@ use crate::stored_metadata::StoredMetadata;
 pub struct RecoveredStream {
     /// Raft groups, with the entries to replay.
     pub groups: Vec<RecoveredGroup>,
-    /// Segments, by [name](crate::checkpointing::newest_logs).
+    /// Segments, by [name](crate::checkpoint_format::newest_logs).
     pub logs: BTreeMap<String, LogCheckpoint>,
     /// The metadata image, in the stream of the metadata shard.
     pub metadata: Option<StoredMetadata>,

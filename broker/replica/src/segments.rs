@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::TopicConfig;
-use context::NodeContext;
 use context::drives::DriveLease;
-use local_store::checkpoint::Tracked;
+use context::{Images, NodeContext, ShardContext};
+use local_store::checkpoint::{ChangeList, Tracked};
 use local_store::log::{
     LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Surplus,
     TimestampHit, first_record,
@@ -24,21 +24,19 @@ use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 
+use crate::backlog::Backlog;
+use crate::extent_replay::ExtentReplay;
+use crate::extents::ExtentQueues;
 use crate::files::compacted_offset;
 use crate::lookups::FoundOffset;
+use crate::observers::Observers;
 use crate::partition_extra::PartitionExtra;
-use crate::shard::{Partition, ReplicaShard};
-use crate::spill::OfflineCheckpoint;
-use crate::wal_ends::WalEnds;
-
-/// The checkpointed state of a partition.
-#[derive(Clone, Debug)]
-pub struct RecoveredLog {
-    /// The state of its segments.
-    pub state: LogState,
-    /// The broker's part, see [`PartitionExtra`].
-    pub extra: Vec<u8>,
-}
+use crate::producer_bound::ProducerLimiter;
+use crate::recovered_logs::{RecoveredLog, RecoveredLogs};
+use crate::shard::Partition;
+use crate::spill::{OfflineCheckpoint, Spills};
+use crate::tail_bytes::TailBytes;
+use crate::traffic::TrafficCounters;
 
 /// The segment store of one shard.
 pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
@@ -54,72 +52,70 @@ pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
 /// What a shard needs to open its partitions.
 #[derive(Default)]
 pub(crate) struct OpenerState {
-    /// The checkpointed logs of all shards, until startup is complete.
-    recovered_logs: RefCell<Arc<BTreeMap<PartitionId, RecoveredLog>>>,
-    pub wal_ends: WalEnds,
     /// The number of partitions opened so far.
     incarnations: Cell<u64>,
     /// Partitions are opened topic by topic, and those with equal configs share one.
     last_log_config: RefCell<Option<Rc<LogConfig>>>,
 }
 
-/// Opens partitions and their logs.
-#[derive(Clone, Copy)]
-pub struct LogOpener<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+/// Opens and closes partitions and their logs.
+pub struct LogOpener {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) tail: TailBytes,
+    pub(crate) log_store: Rc<LogStore>,
+    pub(crate) traffic: Rc<TrafficCounters>,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) observers: Observers,
+    pub(crate) spills: Rc<Spills>,
+    pub(crate) producers: Rc<ProducerLimiter>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) extent_replay: Rc<ExtentReplay>,
+    pub(crate) recovered: Rc<RecoveredLogs>,
+    pub(crate) changes: Rc<ChangeList>,
+    pub(crate) state: OpenerState,
 }
 
-impl LogOpener<'_> {
+impl LogOpener {
     /// Whether a checkpoint listed the partition when the node started.
-    pub(crate) fn was_checkpointed(self, id: PartitionId) -> bool {
-        self.shard.opener.recovered_logs.borrow().contains_key(&id)
+    pub fn was_checkpointed(&self, id: PartitionId) -> bool {
+        self.recovered.logs.borrow().contains_key(&id)
     }
 
     /// Whether a checkpoint listed the partition when the node started, other than as the copy
     /// that the reassignment with this id was making.
-    pub(crate) fn was_checkpointed_before(self, id: PartitionId, reassignment: u64) -> bool {
-        self.shard.opener.recovered_logs.borrow().get(&id).is_some_and(|log| {
+    pub(crate) fn was_checkpointed_before(&self, id: PartitionId, reassignment: u64) -> bool {
+        self.recovered.logs.borrow().get(&id).is_some_and(|log| {
             let extra = PartitionExtra::decode_any(&log.extra);
             extra.expect("recovery has checked the checkpoint").added_by != Some(reassignment)
         })
     }
 
-    /// The partition's end offset in the checkpoints that the node started from.
-    pub(crate) fn checkpointed_end(self, id: PartitionId) -> i64 {
-        self.shard.opener.recovered_logs.borrow().get(&id).map_or(0, |log| log.state.end_offset)
-    }
-
-    /// Drops the checkpointed logs at the end of startup.
-    pub(crate) fn forget_recovered_logs(self) {
-        self.shard.opener.recovered_logs.take();
-        self.shard.opener.wal_ends.clear();
-    }
-
     /// Keeps the checkpointed logs until metadata says which partitions this shard owns.
-    pub fn keep_recovered_logs(self, logs: Arc<BTreeMap<PartitionId, RecoveredLog>>) {
-        self.shard.opener.recovered_logs.replace(logs);
+    pub fn keep_recovered_logs(&self, logs: Arc<BTreeMap<PartitionId, RecoveredLog>>) {
+        self.recovered.logs.replace(logs);
     }
 
     /// The partition as the last checkpoint left it, or a new one.
     pub(crate) fn open_partition(
-        self,
+        &self,
         topic: &Topic,
         placement: &PartitionPlacement,
         leads: bool,
     ) -> Rc<Partition> {
-        let recovered = self.shard.opener.recovered_logs.borrow().get(&placement.id).cloned();
+        let recovered = self.recovered.logs.borrow().get(&placement.id).cloned();
         self.open_from(topic, placement, leads, recovered)
     }
 
     /// The partition as an entry of any shard's checkpoint describes it, or a new one.
     pub(crate) fn open_from(
-        self,
+        &self,
         topic: &Topic,
         placement: &PartitionPlacement,
         leads: bool,
         recovered: Option<RecoveredLog>,
     ) -> Rc<Partition> {
-        let now_ms = self.shard.clock_ms();
+        let now_ms = runtime::time::wall_clock_ms();
         let offline = recovered.as_ref().and_then(|log| {
             OfflineCheckpoint::decode(&log.extra).expect("recovery has checked the checkpoint")
         });
@@ -138,7 +134,7 @@ impl LogOpener<'_> {
             epochs.assign(*epoch, *start);
         }
         let known: &[u8] = if Mutant::ProducersForgotten.is_on() { &[] } else { &extra.producers };
-        let producers = self.shard.producers().restore(known).unwrap_or_else(|error| {
+        let producers = self.producers.restore(known).unwrap_or_else(|error| {
             panic!("checkpoint of {:?}: {error}: written by another version?", placement.id)
         });
         let stored = StoredLog {
@@ -163,7 +159,7 @@ impl LogOpener<'_> {
         let drive = match &recovered {
             Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments))),
             // Extents were written while the node had only its first drive.
-            None if self.shard.extent_replay().refers_to(placement.id, placement.group) => {
+            None if self.extent_replay.refers_to(placement.id, placement.group) => {
                 DriveLease::new(drives.find(None))
             }
             None => drives.place(placement.id, None),
@@ -171,25 +167,25 @@ impl LogOpener<'_> {
         let dir = drive.path.join(format!("{}-{}", topic.name, placement.id.index));
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
-        let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
+        let log = Log::open(&self.log_store, dir, topic.id.0, config, segments);
         *state.purge_mut() = Purge::restore(extra.purge, compacted_offset(&log));
         self.protect_surplus(&log, placement, log_state.end_offset);
-        let partition = self.new_partition(state, log, self.shard.image().index);
+        let partition = self.new_partition(state, log, self.images.current().index);
         partition.drive.replace(drive);
         if let Some(offline) = &offline {
             let spill_drive = drives.find(extra.drives.and_then(|it| it.spill));
-            self.shard.spills.resume(&partition, offline, log_state, spill_drive);
+            self.spills.resume(&partition, offline, log_state, spill_drive);
         } else if !partition.drive().is_online() {
-            self.shard.spills.open_without_drive(&partition);
+            self.spills.open_without_drive(&partition);
         }
-        self.shard.extent_replay().partition_opened(&partition);
+        self.extent_replay.partition_opened(&partition);
         partition
     }
 
     /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an offline
     /// replica, `checkpointed_end` is the end of its spill log.
-    fn protect_surplus(self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
-        let (wal, surplus) = (&self.shard.opener.wal_ends, Surplus::of(log));
+    fn protect_surplus(&self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
+        let (wal, surplus) = (&self.recovered.wal_ends, Surplus::of(log));
         let end = wal.of(placement.id).max(checkpointed_end);
         let replayed = wal.batches(placement.id, placement.group);
         if *placement.replicas == [self.shard.node.node_id()] {
@@ -204,32 +200,27 @@ impl LogOpener<'_> {
 
     /// The next incarnation of a partition that is in the metadata from index `created_at` on.
     pub(crate) fn new_partition(
-        self,
+        &self,
         state: PartitionState,
         log: Rc<Log>,
         created_at: u64,
     ) -> Rc<Partition> {
         let (id, state) = (state.id(), Tracked::new(state));
-        let mark = self.shard.checkpoints.changes.new_mark((id.topic.0, id.index));
+        let mark = self.changes.new_mark((id.topic.0, id.index));
         state.track(&mark);
         if !Mutant::CheckpointMissesLogChanges.is_on() {
             log.track_changes(&mark);
         }
         let drives = &self.shard.node.drives;
         let drive = drives.holding(&log.dir()).unwrap_or_else(|| drives.find(None));
-        self.shard.tiering().track(&state.borrow());
         let partition = Rc::new(Partition {
             drive: RefCell::new(DriveLease::new(drive)),
             id,
-            traffic: self.shard.traffic.of(id.topic),
+            traffic: self.traffic.of(id.topic),
             state,
             mark,
             log,
-            incarnation: self
-                .shard
-                .opener
-                .incarnations
-                .replace(self.shard.opener.incarnations.get() + 1),
+            incarnation: self.state.incarnations.replace(self.state.incarnations.get() + 1),
             files: Default::default(),
             waiters: RefCell::default(),
             load: Default::default(),
@@ -238,32 +229,25 @@ impl LogOpener<'_> {
             append_lock: Semaphore::new(1),
             extents: Default::default(),
         });
-        self.shard.observers.notify(|it| it.partition_created(&partition));
+        self.observers.notify(|it| it.partition_created(&partition));
         partition
     }
 
     /// Enables syncing many logs together. Must be called before anything is written.
-    pub async fn open_file_system(self) {
+    pub async fn open_file_system(&self) {
         if self.shard.node.drives.is_several() {
-            self.shard.log_store.use_several_drives();
+            self.log_store.use_several_drives();
         }
         for drive in self.shard.node.drives.online() {
-            if let Err(error) = self.shard.log_store.open_file_system(&drive.path).await {
+            if let Err(error) = self.log_store.open_file_system(&drive.path).await {
                 tracing::warn!(%error, "failed to open the file system; syncing segments one by one");
             }
         }
     }
 
-    /// Finishes the deletions that a previous run began; once per node, before startup has settled.
-    pub async fn resume_deletions(self) {
-        for drive in self.shard.node.drives.online() {
-            crate::drives::remove_future_dirs(self.shard, &drive.path).await;
-        }
-    }
-
     /// The log config for a topic.
-    pub(crate) fn log_config(self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
-        let expiration = self.shard.settings().producer_id_expiration.as_millis();
+    pub(crate) fn log_config(&self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
+        let expiration = self.images.settings().producer_id_expiration.as_millis();
         let config = LogConfig {
             segment_bytes: u32::try_from(topic.segment_bytes).unwrap_or(u32::MAX),
             segment_ms: match topic.cleanup_policy.compact {
@@ -284,9 +268,34 @@ impl LogOpener<'_> {
             producer_id_expiration_ms: i64::try_from(expiration).unwrap_or(i64::MAX),
             has_replicas,
         };
-        let mut last = self.shard.opener.last_log_config.borrow_mut();
+        let mut last = self.state.last_log_config.borrow_mut();
         last.take_if(|last| **last != config);
         last.get_or_insert_with(|| Rc::new(config)).clone()
+    }
+
+    /// Deletes the files of partitions that this shard no longer owns.
+    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>]) {
+        let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
+        if let Err(error) = self.log_store.delete_all(&logs).await {
+            tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
+        }
+    }
+
+    /// Releases the memory and the waiters of partitions that have left the shard.
+    pub(crate) fn close(&self, partitions: &[Rc<Partition>]) {
+        self.backlog.forget(partitions);
+        for partition in partitions {
+            self.spills.detach(partition);
+            self.extent_queues.forget(partition);
+            let held = {
+                let mut state = partition.state.borrow_mut();
+                partition.waiters.borrow_mut().close();
+                // A flush in progress may list the partition as cached again; it must find nothing
+                // to evict.
+                state.clear_cache()
+            };
+            self.tail.shrank(held);
+        }
     }
 }
 

@@ -26,8 +26,8 @@ impl ReplicaShard {
     }
 
     /// Writes checkpoints.
-    pub fn checkpointer(self: &Rc<Self>) -> Checkpointer<'_> {
-        Checkpointer { shard: self }
+    pub fn checkpointer(&self) -> &Rc<Checkpointer> {
+        &self.checkpointer
     }
 
     /// Compacts logs.
@@ -41,43 +41,43 @@ impl ReplicaShard {
     }
 
     /// Queues large batches that are written only to their segments.
-    pub(crate) fn extent_queues(self: &Rc<Self>) -> crate::extents::ExtentQueues<'_> {
-        crate::extents::ExtentQueues { shard: self }
+    pub(crate) fn extent_queues(&self) -> &Rc<crate::extents::ExtentQueues> {
+        &self.extent_queues
     }
 
     /// Recovers the batches that the WAL refers to.
-    pub fn extent_replay(self: &Rc<Self>) -> crate::ExtentReplay<'_> {
-        crate::ExtentReplay { shard: self }
+    pub fn extent_replay(&self) -> &Rc<crate::ExtentReplay> {
+        &self.extent_replay
     }
 
     /// Flushes committed batches to segments.
-    pub fn flusher(self: &Rc<Self>) -> Flusher<'_> {
-        Flusher { shard: self }
+    pub fn flusher(&self) -> &Rc<Flusher> {
+        &self.flusher
     }
 
     /// Starts and stops Raft groups.
-    pub fn group_host(self: &Rc<Self>) -> GroupHost<'_> {
-        GroupHost { shard: self }
+    pub fn group_host(&self) -> &Rc<GroupHost> {
+        &self.group_host
     }
 
     /// Creates, updates and drops partitions as the metadata changes.
-    pub fn installer(self: &Rc<Self>) -> ImageInstaller<'_> {
-        ImageInstaller { shard: self }
+    pub fn installer(&self) -> &Rc<ImageInstaller> {
+        &self.installer
     }
 
     /// Applies leadership changes, and defers entries that need newer metadata.
-    pub fn leadership(self: &Rc<Self>) -> LeaderTracker<'_> {
-        LeaderTracker { shard: self }
+    pub fn leadership(&self) -> &Rc<LeaderTracker> {
+        &self.leadership
     }
 
     /// Moves log start offsets through the Raft log.
-    pub fn log_start(self: &Rc<Self>) -> LogStartProposer<'_> {
-        LogStartProposer { shard: self }
+    pub fn log_start(&self) -> &Rc<LogStartProposer> {
+        &self.log_start
     }
 
     /// Opens partitions and their logs.
-    pub fn logs(self: &Rc<Self>) -> LogOpener<'_> {
-        LogOpener { shard: self }
+    pub fn logs(&self) -> &Rc<LogOpener> {
+        &self.logs
     }
 
     /// Looks up offsets, leader epochs and producers.
@@ -86,8 +86,8 @@ impl ReplicaShard {
     }
 
     /// Moves partitions between the shards of this node.
-    pub fn moves(self: &Rc<Self>) -> crate::ShardMoves<'_> {
-        crate::ShardMoves { shard: self }
+    pub fn moves(&self) -> &Rc<crate::ShardMoves> {
+        &self.moves
     }
 
     /// Takes replicas offline and brings them back.
@@ -106,8 +106,8 @@ impl ReplicaShard {
     }
 
     /// Opens and removes the replicas that reassignments move.
-    pub fn reassigned(self: &Rc<Self>) -> ReassignedReplicas<'_> {
-        ReassignedReplicas { shard: self }
+    pub fn reassigned(&self) -> &Rc<ReassignedReplicas> {
+        &self.reassigned
     }
 
     /// Deletes expired segments.
@@ -138,5 +138,35 @@ impl ReplicaShard {
     /// Notifies waiting fetches of updates.
     pub fn watcher(&self) -> &Rc<Watcher> {
         &self.watcher
+    }
+}
+
+// Transitional.
+impl Flusher {
+    /// The last entry of a group that was applied on this shard.
+    pub fn applied(&self, group: raft_group::RaftGroupId) -> Option<raft_group::RaftIndex> {
+        self.backlog.applied(group)
+    }
+
+    /// Whether produce must wait for a flush.
+    pub fn is_backlogged(&self) -> bool {
+        self.backlog.is_backlogged()
+    }
+
+    /// Whether this node's replicas accept only small entries. The threshold is above the one for
+    /// producers, because a leader with a smaller backlog would keep sending entries that are
+    /// rejected here.
+    pub fn is_far_backlogged(&self) -> bool {
+        self.backlog.is_far_backlogged()
+    }
+
+    /// Waits until a flush has made room.
+    pub async fn room(&self) {
+        self.backlog.room().await;
+    }
+
+    /// Wakes the appends that wait for room, because a full disk will not make any.
+    pub fn wake_flush_waiters(&self) {
+        self.backlog.wake_flush_waiters();
     }
 }

@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::NodeConfig;
-use metadata::{ImageDelta, METADATA_SHARD};
 use runtime::time::{Instant, timeout};
 
 use crate::shard::ReplicaShard;
@@ -35,35 +34,6 @@ pub(crate) async fn sleep_for_setting(
         let remaining = pause.saturating_sub(started.elapsed());
         if timeout(remaining, shard.images.next()).await.is_err() {
             return;
-        }
-    }
-}
-
-/// Applies the broker configs that changed.
-pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, delta: &ImageDelta<'_>) {
-    if !delta.defaults_changed() {
-        return;
-    }
-    let (before, image) = (delta.before, delta.image);
-    let settings = match NodeConfig::with_values((**image.defaults()).clone()) {
-        Ok(settings) => settings,
-        Err(error) => {
-            return tracing::warn!(%error, "dynamic broker configs are inconsistent; not applying them");
-        }
-    };
-    if shard.id == METADATA_SHARD {
-        shard.node.drives.set_cordoned(settings.drives.cordoned.clone());
-        for warning in image.defaults().dynamic_warnings(before.defaults()) {
-            tracing::warn!("dynamic broker config {warning}");
-        }
-    }
-    let previous = shard.images.replace_settings(settings);
-    // The only node-level value in the config of a log.
-    if previous.producer_id_expiration != shard.settings().producer_id_expiration {
-        for partition in shard.owned() {
-            let has_replicas = partition.log.config().has_replicas;
-            let config = shard.logs().log_config(partition.state.borrow().config(), has_replicas);
-            partition.log.set_config(config);
         }
     }
 }

@@ -14,7 +14,7 @@ use context::drives::{Drive, DriveLease};
 use context::{
     ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
 };
-use local_store::checkpoint::{ChangeMark, Tracked};
+use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
 use metadata::{Image, PartitionId, RaftGroupId, TopicId};
@@ -25,33 +25,44 @@ use runtime::sync::Semaphore;
 
 use crate::aborted::AbortLookup;
 use crate::acknowledgement::Acknowledger;
+use crate::adopter::Adopter;
 use crate::append_check::AppendCheck;
+use crate::apply::Applier;
 use crate::backlog::Backlog;
-use crate::checkpointing::CheckpointState;
+use crate::checkpointing::Checkpointer;
 use crate::cleaner_buffer::CleanerBuffer;
 use crate::cold_reader::ColdReader;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
-use crate::extents::{PartitionExtents, ShardExtents};
+use crate::extent_replay::ExtentReplay;
+use crate::extents::{ExtentQueues, PartitionExtents, ShardExtents};
 use crate::files::Files;
+use crate::flush_task::FlushTask;
+use crate::handover::Handover;
 use crate::hook::Hook;
-use crate::hosting::{HostingState, replica_of};
+use crate::hosting::{GroupHost, replica_of};
 use crate::large_batch::LargeBatches;
-use crate::leadership::LeadershipState;
+use crate::leadership::LeaderTracker;
+use crate::log_start::LogStartProposer;
 use crate::lookups::OffsetLookup;
 use crate::membership::Membership;
 use crate::observers::Observers;
 use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
+use crate::partitions::ImageInstaller;
 use crate::producer_bound::ProducerLimiter;
 use crate::read::PartitionReader;
+use crate::reassigned_replicas::ReassignedReplicas;
+use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
 use crate::segment_errors::SegmentErrors;
-use crate::segments::{self, OpenerState};
+use crate::segment_flush::Flusher;
+use crate::segments::{self, LogOpener};
+use crate::shard_moves::ShardMoves;
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
@@ -117,6 +128,13 @@ impl Partition {
     }
 }
 
+/// Builds a part from clones of the variables that have the names of its fields, and its own state.
+macro_rules! part {
+    ($part:ident: $($used:ident),+ $(; $state:expr)?) => {
+        $part { $($used: $used.clone(),)+ $(state: $state)? }
+    };
+}
+
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
 pub struct ReplicaShard {
     /// The shard's identity, metrics and mailbox.
@@ -167,26 +185,42 @@ pub struct ReplicaShard {
     pub disk: Rc<DiskState>,
     /// The cluster layer; wired before the commit loop starts.
     pub events: Hook<dyn ClusterEvents>,
+    /// Flushes committed batches to segments.
+    pub flusher: Rc<Flusher>,
+    /// Writes checkpoints.
+    pub checkpointer: Rc<Checkpointer>,
+    /// Knows which groups this shard leads, and which wait for metadata.
+    pub leadership: Rc<LeaderTracker>,
+    /// Moves log start offsets through the Raft log.
+    pub log_start: Rc<LogStartProposer>,
+    /// The hand-overs of partitions between shards that are in progress.
+    pub moves: Rc<ShardMoves>,
+    /// Recovers the batches that the WAL refers to.
+    pub extent_replay: Rc<ExtentReplay>,
+    /// Opens partitions and their logs.
+    pub logs: Rc<LogOpener>,
+    /// Opens and removes the replicas that reassignments move.
+    pub reassigned: Rc<ReassignedReplicas>,
+    /// Starts and stops Raft groups.
+    pub group_host: Rc<GroupHost>,
+    /// Creates, updates and drops partitions as the metadata changes.
+    pub installer: Rc<ImageInstaller>,
+    /// Applies committed entries.
+    pub applier: Rc<Applier>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) recovered: Rc<RecoveredLogs>,
+    pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
 
-    pub(crate) cached: crate::cache_eviction::CachedWrites,
     pub(crate) scratch: RefCell<Scratch>,
     pub(crate) large_batches: LargeBatches,
-    /// Partitions changed by the entry that is being applied; empty between entries.
-    pub(crate) touched: RefCell<Vec<Rc<Partition>>>,
     /// Rate-limits the log line about unreadable segments.
     pub(crate) unreadable_segment_log: LogRateLimiter,
 
-    pub(crate) checkpoints: CheckpointState,
     pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
-    pub(crate) extents: ShardExtents,
-    pub(crate) hosting: HostingState,
-    pub(crate) leadership: LeadershipState,
-    pub(crate) moves: crate::shard_moves::ShardMoveState,
     /// Replicas that may have a directory on another drive than their own, with that drive.
     pub(crate) leftover_dirs: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
     pub(crate) offline: OfflineState,
-    pub(crate) opener: OpenerState,
     pub(crate) retention: RetentionQueue,
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
@@ -214,6 +248,7 @@ impl ReplicaShard {
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         let raft = RaftShard::new(options, wal.clone());
         let log_store = segments::log_store(&node);
+        crate::obsolete_files::supply_proofs(&log_store, &shard, &images);
         let maintenance = Semaphore::new(1);
         let traffic = Rc::new(TrafficCounters::default());
         let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
@@ -262,22 +297,65 @@ impl ReplicaShard {
             cold_reader: cold_reader.clone(),
         });
         let disk = DiskState::new(&shard, &images, &wal, &observers);
+        let extent_queues =
+            Rc::new(part!(ExtentQueues: shard, images, partitions, raft, disk; extents));
+        let flusher = Rc::new(
+            part!(Flusher: shard, tail, log_store, maintenance, backlog, spills, extent_queues; Default::default()),
+        );
+        let recovered = Rc::new(RecoveredLogs::default());
+        let changes = Rc::new(ChangeList::default());
+        let checkpointer = router.register(part!(Checkpointer: shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills, events, extent_queues, flusher, recovered, changes; Default::default()));
+        let flush_task = Rc::new(
+            part!(FlushTask: shard, wal, maintenance, backlog, disk, flusher, checkpointer),
+        );
+        let leadership = Rc::new(
+            part!(LeaderTracker: shard, images, partitions, membership, raft, backlog, events, acknowledger, retries, extent_queues; Default::default()),
+        );
+        let log_start =
+            Rc::new(part!(LogStartProposer: partitions, membership, raft, lookups, leadership));
+        let moves = Rc::new(ShardMoves::default());
+        let applier = Rc::new(
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+        );
+        let extent_replay = Rc::new(
+            part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
+        );
+        let logs = Rc::new(
+            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
+        );
+        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
+        let adopter = Rc::new(
+            part!(Adopter: shard, partitions, observers, leadership, moves, logs, reassigned),
+        );
+        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, moves, applier, logs, reassigned, adopter));
+        let group_host = Rc::new(
+            part!(GroupHost: shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier, extent_replay; Default::default()),
+        );
+        let installer = Rc::new(
+            part!(ImageInstaller: shard, images, partitions, membership, traffic, observers, retries, flush_task, applier, logs, reassigned, adopter, handover, group_host),
+        );
         let replicas = router.register(ReplicaShard {
-            cached: Default::default(),
+            flusher,
+            checkpointer,
+            leadership,
+            log_start,
+            moves,
+            extent_replay,
+            logs,
+            reassigned,
+            group_host,
+            installer,
+            applier,
+            extent_queues,
+            recovered,
+            pending: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
-            touched: RefCell::default(),
             unreadable_segment_log: LogRateLimiter::default(),
-            checkpoints: CheckpointState::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
-            extents,
-            hosting: HostingState::default(),
-            leadership: LeadershipState::default(),
-            moves: Default::default(),
             leftover_dirs: RefCell::default(),
             offline: OfflineState::default(),
-            opener: OpenerState::default(),
             retention: RetentionQueue::default(),
             append_check: Hook::default(),
             segment_flush: backlog.clone(),
@@ -311,6 +389,9 @@ impl ReplicaShard {
         let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
         replicas.observers.add(replicas.offline.policy.get_or_init(policy));
         replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
+        let pending =
+            || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
+        replicas.observers.add(replicas.pending.get_or_init(pending));
         replicas
     }
 

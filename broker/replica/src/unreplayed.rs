@@ -17,7 +17,8 @@ use local_store::log::keep_batches;
 use metadata::{FormatVersion, Image, METADATA_GROUP, PartitionId, RaftGroupId};
 use record::BatchHeader;
 
-use crate::checkpointing::{CheckpointFailure, log_name};
+use crate::checkpoint_format::log_name;
+use crate::checkpointing::CheckpointFailure;
 use crate::is_deleted;
 use crate::shard::ReplicaShard;
 
@@ -40,7 +41,7 @@ pub async fn keep_unreplayed_batches(
 }
 
 async fn keep(shard: &Rc<ReplicaShard>, image: &Image) -> Result<(), CheckpointFailure> {
-    let wal = &shard.opener.wal_ends;
+    let wal = &shard.recovered.wal_ends;
     for (id, group) in wal.partitions() {
         runtime::task::yield_if_slice_used().await;
         let Some(from) = unreplayed_from(shard, image, id, group) else { continue };
@@ -63,7 +64,7 @@ fn unreplayed_from(
         None => (!is_deleted(image, id.topic)).then_some(0),
         // A partition is checkpointed before it leaves a group.
         Some(placement) if placement.group != group && *placement.replicas == [image.node] => {
-            Some(shard.logs().checkpointed_end(id))
+            Some(shard.recovered.checkpointed_end(id))
         }
         Some(_) => None,
     }

@@ -349,10 +349,8 @@ async fn coordinate_boot(
     shard.cluster.controller().publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();
-        shard.on(
-            to,
-            move |there| async move { there.replicas.group_host().start_hosting(image).await },
-        )
+        shard
+            .on(to, move |there| async move { there.replicas.installer.start_hosting(image).await })
     });
     join_all(host).await;
     join_all(shard.shards().map(|to| {
@@ -378,7 +376,7 @@ async fn coordinate_boot(
         .map(|to| shard.on(to, |there| async move { there.cluster.leaders().leaders_in_logs() }));
     shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
-    shard.replicas.logs().resume_deletions().await;
+    shard.replicas.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
     if let Some(drives) = drives {
         drives::start_monitor(shard, drives);

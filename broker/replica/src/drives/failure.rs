@@ -107,7 +107,7 @@ fn must_move_spill(shard: &Rc<ReplicaShard>, partition: &Partition) -> bool {
 
 /// Blames an error that would stop a node with one drive on the drive of its file. Returns whether
 /// there is such a drive.
-pub(crate) fn blame_drive(shard: &Rc<ReplicaShard>, error: &CheckpointFailure) -> bool {
+pub(crate) fn blame_drive(shard: &context::ShardContext, error: &CheckpointFailure) -> bool {
     let CheckpointFailure::Log(LogError::Io { file, .. } | LogError::Failed { file, .. }) = error
     else {
         return false;

@@ -25,19 +25,17 @@
 //! | `state.rs` | the state of a partition and of a shard |
 //! | `queue.rs` | decides which batches are queued |
 //! | `writer.rs` | empties a queue into extents and inline entries |
-//! | `commit.rs` | applies references, and flushes their batches |
-//! | `replay.rs` | reads referenced batches back after a restart |
+//!
+//! `apply.rs` applies references, `extent_flush.rs` flushes their batches, and `extent_replay.rs`
+//! reads them back after a restart.
 
-mod commit;
 mod queue;
 mod reference;
-mod replay;
 mod state;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-pub(crate) use commit::{apply_reference, flush_all_extents, flush_extents};
 pub(crate) use queue::{ExtentQueues, STARTING_BATCH_DIVISOR};
-pub use replay::{ExtentReplay, UnreadableExtent};
+pub(crate) use reference::ExtentRef;
 pub(crate) use state::{PartitionExtents, ShardExtents};

@@ -8,32 +8,38 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use config::Durability;
-use context::Sharded;
+use context::{Images, ShardContext};
 use local_store::log::Extents;
 use metadata::FormatVersion;
 use partition::PartitionState;
 use raft_group::WindowFull;
-use record::Validated;
-use runtime::task::Class;
+use record::{BatchHeader, Validated};
+use runtime::task::{self, Class};
 
-use super::state::QueuedBatch;
+use super::state::{QueuedBatch, ShardExtents};
 use super::writer::run_writer;
-use crate::shard::{Partition, ReplicaShard};
+use crate::disk_state::DiskState;
+use crate::partition_table::Partitions;
+use crate::shard::{Partition, Raft};
 
 /// A batch below this fraction of the minimum extent never starts a queue.
 pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
 
 /// The queues of a shard's partitions.
-#[derive(Clone, Copy)]
-pub(crate) struct ExtentQueues<'a> {
-    pub shard: &'a Rc<ReplicaShard>,
+pub(crate) struct ExtentQueues {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub raft: Rc<Raft>,
+    pub disk: Rc<DiskState>,
+    pub(crate) state: ShardExtents,
 }
 
-impl ExtentQueues<'_> {
+impl ExtentQueues {
     /// Whether the partition's next batch is to be queued. `bytes` is its size, or `None` if it must
     /// not start a queue.
     pub fn takes(
-        self,
+        &self,
         partition: &Partition,
         state: &PartitionState,
         bytes: Option<usize>,
@@ -52,13 +58,13 @@ impl ExtentQueues<'_> {
 
     /// Whether a batch that is to be queued must wait. The Raft shard's window waiters are woken
     /// when that may have changed.
-    pub fn is_full(self) -> bool {
-        self.shard.extents.queued_bytes.get() >= self.shard.extents.queued_bytes_max
+    pub fn is_full(&self) -> bool {
+        self.state.queued_bytes.get() >= self.state.queued_bytes_max
     }
 
     /// Like `Window::check_room`. A queued batch must fit into an entry, since it may end up in one.
-    pub fn check_room(self, bytes: usize) -> Result<(), WindowFull> {
-        match self.shard.extents.entry_bytes_max {
+    pub fn check_room(&self, bytes: usize) -> Result<(), WindowFull> {
+        match self.state.entry_bytes_max {
             bytes_max if bytes > bytes_max => Err(WindowFull::Never { bytes, bytes_max }),
             _ if self.is_full() => Err(WindowFull::Later { bytes, room: 0 }),
             _ => Ok(()),
@@ -66,14 +72,14 @@ impl ExtentQueues<'_> {
     }
 
     /// Whether the partition can take an extent now.
-    pub(super) fn may_write(self, partition: &Partition, state: &PartitionState) -> bool {
-        let image = self.shard.images.borrow();
+    pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
+        let image = self.images.borrow();
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
         let is_eligible = *image.voters(state.group()) == [image.node]
             && image.format_version() >= FormatVersion::V6
             && state.config().durability == Durability::Disk
             && !self.shard.node.drives.is_several()
-            && !self.shard.disk.is_full()
+            && !self.disk.is_full()
             && !partition.is_offline()
             && !partition.files.are_resetting();
         if !is_eligible {
@@ -84,14 +90,14 @@ impl ExtentQueues<'_> {
         if extents.awaits_checkpoint()
             && state.config().segment_bytes >= self.shard.node.space().backlog_bytes_max as u64
         {
-            self.shard.extents.awaits_checkpoint.set(true);
+            self.state.awaits_checkpoint.set(true);
         }
         extents.is_open()
     }
 
     /// Queues a batch that has just been assigned `base_offset`.
     pub fn push(
-        self,
+        self: &Rc<Self>,
         partition: &Rc<Partition>,
         state: &PartitionState,
         records: &Bytes,
@@ -105,24 +111,24 @@ impl ExtentQueues<'_> {
             leader_epoch: state.leader_epoch(),
             leadership_generation: state.leadership_generation(),
         };
-        self.shard.extents.queued_bytes.update(|bytes| bytes + batch.bytes().len());
+        self.state.queued_bytes.update(|bytes| bytes + batch.bytes().len());
         let mut stages = partition.extents.stages();
         stages.queued.push_back(batch);
         if !std::mem::replace(&mut stages.has_writer, true) {
-            *self.shard.extents.writers.borrow_mut().entry(partition.id).or_default() += 1;
+            *self.state.writers.borrow_mut().entry(partition.id).or_default() += 1;
             let partition = partition.clone();
-            self.shard.spawn(Class::Latency, |shard| run_writer(shard, partition));
+            task::spawn(Class::Latency, run_writer(self.clone(), partition)).detach();
         }
     }
 
     /// Keeps a batch until the entry that refers to it is applied.
-    pub(super) fn keep_referenced(self, partition: &Partition, base_offset: i64, batch: Bytes) {
-        self.shard.extents.queued_bytes.update(|bytes| bytes + batch.len());
+    pub fn keep_referenced(&self, partition: &Partition, base_offset: i64, batch: Bytes) {
+        self.state.queued_bytes.update(|bytes| bytes + batch.len());
         partition.extents.stages().referenced.push_back((base_offset, batch));
     }
 
     /// Drops the referenced batches of a removed partition. Its writer drops the queued ones.
-    pub fn forget(self, partition: &Partition) {
+    pub fn forget(&self, partition: &Partition) {
         if partition.extents.has_unapplied_reference() {
             let referenced = std::mem::take(&mut partition.extents.stages().referenced);
             self.release(referenced.iter().map(|(_, batch)| batch.len()).sum());
@@ -130,22 +136,38 @@ impl ExtentQueues<'_> {
     }
 
     /// Records that batches of this size have left the queues.
-    pub(super) fn release(self, bytes: usize) {
+    pub(super) fn release(&self, bytes: usize) {
         if self.is_full() {
-            self.shard.raft.wake_window_waiters();
+            self.raft.wake_window_waiters();
         }
-        self.shard.extents.queued_bytes.update(|queued| queued - bytes);
+        self.state.queued_bytes.update(|queued| queued - bytes);
     }
 
     /// Waits until the Raft log has every batch of the partitions for which `is_wanted` holds.
-    pub async fn wait_drained(self, is_wanted: impl Fn(&PartitionState) -> bool) {
+    pub async fn wait_drained(&self, is_wanted: impl Fn(&PartitionState) -> bool) {
         let has_writer = || {
-            let writers = self.shard.extents.writers.borrow();
-            let mut partitions = writers.keys().filter_map(|id| self.shard.partition(*id));
+            let writers = self.state.writers.borrow();
+            let mut partitions = writers.keys().filter_map(|id| self.partitions.get(*id));
             partitions.any(|partition| is_wanted(&partition.state.borrow()))
         };
         while has_writer() {
-            self.shard.extents.progress.notified().await;
+            self.state.progress.notified().await;
         }
+    }
+
+    /// Takes the next referenced batch of a partition, if it has this header.
+    pub fn take_referenced(&self, partition: &Partition, header: &BatchHeader) -> Option<Bytes> {
+        let mut stages = partition.extents.stages();
+        if stages.referenced.front()?.0 != header.base_offset {
+            return None;
+        }
+        stages.committed_end = header.next_offset();
+        stages.referenced.pop_front().map(|(_, batch)| batch)
+    }
+
+    /// Records that referenced batches of this size were applied.
+    pub fn reference_applied(&self, bytes: usize) {
+        self.release(bytes);
+        self.state.replayed_bytes.update(|replayed| replayed + bytes as u64);
     }
 }

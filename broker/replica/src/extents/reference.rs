@@ -24,7 +24,7 @@ const PREFIX_BYTES: usize = 32;
 
 /// A decoded reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ExtentRef {
+pub(crate) struct ExtentRef {
     pub partition: PartitionId,
     pub start: SegmentPosition,
     /// Each header, parsed and as stored.

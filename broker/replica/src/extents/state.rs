@@ -10,8 +10,6 @@ use record::Validated;
 use runtime::fs::SlabRemainders;
 use runtime::sync::{Notify, Semaphore};
 
-use super::replay::ReplayState;
-
 /// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
 /// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
 const WRITES_MAX: usize = 4;
@@ -94,7 +92,6 @@ pub(crate) struct ShardExtents {
     pub(super) replayed_bytes: Cell<u64>,
     /// A large batch went into the WAL only because no checkpoint names its segment.
     pub(super) awaits_checkpoint: Cell<bool>,
-    pub(super) replay: ReplayState,
 }
 
 impl ShardExtents {
@@ -109,7 +106,6 @@ impl ShardExtents {
             progress: Notify::new(),
             replayed_bytes: Cell::new(0),
             awaits_checkpoint: Cell::new(false),
-            replay: ReplayState::default(),
         }
     }
 

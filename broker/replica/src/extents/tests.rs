@@ -109,7 +109,7 @@ fn a_roll_waits_for_the_extents_and_the_next_segment_for_a_checkpoint() {
         stored(&bench, 2).await.unwrap();
         produce(&bench, &[(3, LARGE)]).await;
         assert_eq!(extents.get(), 2);
-        assert!(bench.shard.extents.awaits_checkpoint.get());
+        assert!(bench.shard.extent_queues.state.awaits_checkpoint.get());
         bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
         assert_eq!(log.synced_state().active.base_offset, 2);
         produce(&bench, &[(4, LARGE)]).await;
@@ -155,6 +155,6 @@ fn a_batch_whose_extent_cannot_be_written_goes_into_the_wal() {
         fs::write_atomic(&*partition(&bench).log.dir(), b"not a directory").await.unwrap();
         assert_eq!(produce(&bench, &[(0, LARGE), (1, LARGE)]).await, [0, 1]);
         assert_eq!(bench.shard.metrics.produce_extents.get(), 0);
-        assert_eq!(bench.shard.extents.queued_bytes.get(), 0);
+        assert_eq!(bench.shard.extent_queues.state.queued_bytes.get(), 0);
     });
 }

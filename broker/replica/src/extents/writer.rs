@@ -12,9 +12,10 @@ use raft_group::{Durability, EntryKind, ProposeError};
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::time::timeout;
 
+use super::queue::ExtentQueues;
 use super::reference::ExtentRef;
 use crate::entry::{self, ItemKind};
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::Partition;
 
 /// An extent takes no further batch once it has this size or count. It is copied without yielding.
 const EXTENT_BYTES_MAX: usize = 4 << 20;
@@ -34,23 +35,23 @@ struct Run {
 }
 
 struct Writer<'a> {
-    shard: &'a Rc<ReplicaShard>,
+    queues: &'a ExtentQueues,
     partition: &'a Rc<Partition>,
 }
 
 /// Runs until the partition's queue is empty.
-pub(super) async fn run_writer(shard: Rc<ReplicaShard>, partition: Rc<Partition>) {
-    let writer = Writer { shard: &shard, partition: &partition };
+pub(super) async fn run_writer(queues: Rc<ExtentQueues>, partition: Rc<Partition>) {
+    let writer = Writer { queues: &queues, partition: &partition };
     while let Some(base_offset) = writer.next_offset() {
         writer.step(base_offset).await;
     }
     partition.extents.stages().has_writer = false;
-    let mut writers = shard.extents.writers.borrow_mut();
+    let mut writers = queues.state.writers.borrow_mut();
     match writers.get_mut(&partition.id) {
         Some(count @ 2..) => *count -= 1,
         _ => _ = writers.remove(&partition.id),
     }
-    shard.extents.progress.notify_waiters();
+    queues.state.progress.notify_waiters();
 }
 
 impl Writer<'_> {
@@ -70,7 +71,7 @@ impl Writer<'_> {
         let generation = self.partition.state.borrow().leadership_generation();
         let first =
             self.partition.extents.stages().queued.front().map(|it| it.leadership_generation);
-        first == Some(generation) && self.shard.still_has(self.partition)
+        first == Some(generation) && self.queues.partitions.still_has(self.partition)
     }
 
     fn pop(&self, batches: usize) {
@@ -82,7 +83,7 @@ impl Writer<'_> {
             .drain(..batches)
             .map(|it| it.bytes().len())
             .sum();
-        self.shard.extent_queues().release(bytes);
+        self.queues.release(bytes);
     }
 
     /// Markers are never part of an extent: recovery must know their outcome from the WAL alone.
@@ -99,11 +100,11 @@ impl Writer<'_> {
     }
 
     fn bytes_min(&self) -> usize {
-        self.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX)
+        self.queues.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX)
     }
 
     fn may_write(&self) -> bool {
-        self.shard.extent_queues().may_write(self.partition, &self.partition.state.borrow())
+        self.queues.may_write(self.partition, &self.partition.state.borrow())
     }
 
     /// Moves the batches from `base_offset` on into the Raft log, or waits for earlier ones.
@@ -115,11 +116,11 @@ impl Writer<'_> {
             if self.partition.state.borrow().high_watermark() < base_offset
                 && !(follows_extent && run.bytes >= min)
             {
-                let _ = timeout(RECHECK_INTERVAL, self.shard.extents.progress.notified()).await;
+                let _ = timeout(RECHECK_INTERVAL, self.queues.state.progress.notified()).await;
                 return;
             }
             if run.bytes + self.partition.extents.stages().credit >= min {
-                let _write = self.shard.extents.writes.acquire(1).await;
+                let _write = self.queues.state.writes.acquire(1).await;
                 run = self.run();
                 if self.is_current() && self.write_extent(run).await {
                     return;
@@ -154,7 +155,7 @@ impl Writer<'_> {
     fn copy(&self, run: Run, skew: usize) -> (Bytes, Vec<Bytes>) {
         let mut buffer = match skew + run.bytes {
             bytes @ SLAB_BUFFER_BYTES_MIN..=SLAB_BYTES => {
-                self.shard.extents.slabs.borrow_mut().cut(bytes)
+                self.queues.state.slabs.borrow_mut().cut(bytes)
             }
             bytes => AlignedBuf::with_capacity(bytes),
         };
@@ -176,20 +177,20 @@ impl Writer<'_> {
         let payload = ExtentRef::encode(self.partition.id, start, &batches);
         if !self.is_current()
             || self.partition.is_offline()
-            || self.shard.raft.propose(group, EntryKind::ExtentRef, &payload).is_err()
+            || self.queues.raft.propose(group, EntryKind::ExtentRef, &payload).is_err()
         {
             return false;
         }
         for (nth, batch) in batches.into_iter().enumerate() {
             let base_offset = self.partition.extents.stages().queued[nth].base_offset;
-            self.shard.extent_queues().keep_referenced(self.partition, base_offset, batch);
+            self.queues.keep_referenced(self.partition, base_offset, batch);
         }
         let (credit, min) = (self.partition.extents.stages().credit, self.bytes_min());
         self.partition.extents.stages().credit =
             (credit + run.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
         self.pop(run.batches);
-        self.shard.metrics.produce_extents.add(1);
-        self.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
+        self.queues.shard.metrics.produce_extents.add(1);
+        self.queues.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
         true
     }
 
@@ -199,7 +200,7 @@ impl Writer<'_> {
         while self.is_current() {
             match self.try_append_inline() {
                 Ok(false) | Err(ProposeError::Backlog { .. }) => {
-                    let _ = timeout(RECHECK_INTERVAL, self.shard.raft.window_closed()).await;
+                    let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
                 }
                 // The batch keeps its offsets until the partition learns of the change.
                 Err(_) => runtime::time::sleep(RECHECK_INTERVAL).await,
@@ -215,7 +216,7 @@ impl Writer<'_> {
     /// Returns false if the window has no room.
     fn try_append_inline(&self) -> Result<bool, ProposeError> {
         let group = self.partition.state.borrow().group();
-        let mut window = self.shard.raft.open_window(group, Durability::Disk)?;
+        let mut window = self.queues.raft.open_window(group, Durability::Disk)?;
         let stages = self.partition.extents.stages();
         let batch = &stages.queued[0];
         let header =

@@ -12,7 +12,7 @@ use local_store::log::{Log, LogConfig, LogState, LogStore};
 use metadata::{Extensions, FormatError, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use crate::checkpointing::parse_log_name;
+use crate::checkpoint_format::parse_log_name;
 use crate::shard::Partition;
 
 /// The prefix of every spill log's directory name.

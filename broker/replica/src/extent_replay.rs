@@ -13,17 +13,19 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use context::Sharded;
 use local_store::log::{Extents, LogError};
 use metadata::{PartitionId, RaftGroupId};
-use raft_group::{Committed, EntryKind, RecoveredGroup};
+use raft_group::{EntryKind, RecoveredGroup};
 use record::{BatchHeader, BatchView};
-use runtime::sync::Semaphore;
-use runtime::task::Class;
+use runtime::sync::{Notify, Semaphore};
+use runtime::task::{self, Class};
 
-use super::reference::ExtentRef;
+use crate::apply::Applier;
+use crate::extents::{ExtentQueues, ExtentRef};
 use crate::pace::Pace;
-use crate::shard::{Partition, ReplicaShard};
+use crate::partition_table::Partitions;
+use crate::segment_flush::Flusher;
+use crate::shard::Partition;
 
 /// The most partitions whose extents are read at a time.
 const CONCURRENT_READS_MAX: usize = 16;
@@ -37,11 +39,11 @@ const CONCURRENT_READS_MAX: usize = 16;
 pub struct UnreadableExtent(LogError);
 
 /// The progress of a shard's replay.
-pub(super) struct ReplayState {
+pub(crate) struct ReplayState {
     /// The references in the recovered Raft logs, until their partition is opened.
     references: RefCell<BTreeMap<(PartitionId, RaftGroupId), Vec<ExtentRef>>>,
-    /// The number of partitions whose extents are not read yet.
-    loading: Cell<usize>,
+    /// Notified when the reads of a partition have ended.
+    progress: Notify,
     reads: Semaphore,
     failure: Cell<Option<LogError>>,
     has_corrupt_batches: Cell<bool>,
@@ -51,7 +53,7 @@ impl Default for ReplayState {
     fn default() -> ReplayState {
         ReplayState {
             references: RefCell::default(),
-            loading: Cell::new(0),
+            progress: Notify::new(),
             reads: Semaphore::new(CONCURRENT_READS_MAX),
             failure: Cell::new(None),
             has_corrupt_batches: Cell::new(false),
@@ -60,15 +62,19 @@ impl Default for ReplayState {
 }
 
 /// Recovers the batches that the WAL refers to.
-#[derive(Clone, Copy)]
-pub struct ExtentReplay<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct ExtentReplay {
+    pub(crate) partitions: Partitions,
+    pub(crate) maintenance: Semaphore,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) flusher: Rc<Flusher>,
+    pub(crate) applier: Rc<Applier>,
+    pub(crate) state: ReplayState,
 }
 
-impl ExtentReplay<'_> {
+impl ExtentReplay {
     /// Collects the references of a recovered group.
-    pub(crate) fn collect(self, group: &RecoveredGroup) {
-        let mut references = self.shard.extents.replay.references.borrow_mut();
+    pub(crate) fn collect(&self, group: &RecoveredGroup) {
+        let mut references = self.state.references.borrow_mut();
         for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::ExtentRef) {
             let reference = ExtentRef::decode(payload)
                 .unwrap_or_else(|e| panic!("{e}: written by another version?"));
@@ -77,13 +83,13 @@ impl ExtentReplay<'_> {
     }
 
     /// Whether the recovered log of `group` refers to batches of a partition that is not open yet.
-    pub(crate) fn refers_to(self, id: PartitionId, group: RaftGroupId) -> bool {
-        self.shard.extents.replay.references.borrow().contains_key(&(id, group))
+    pub(crate) fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
+        self.state.references.borrow().contains_key(&(id, group))
     }
 
     /// Starts reading the extents of a partition that was just opened.
-    pub(crate) fn partition_opened(self, partition: &Rc<Partition>) {
-        let replay = &self.shard.extents.replay;
+    pub(crate) fn partition_opened(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let replay = &self.state;
         let (group, end) = {
             let state = partition.state.borrow();
             (state.group(), state.high_watermark())
@@ -93,27 +99,26 @@ impl ExtentReplay<'_> {
         references.retain(|reference| reference.end_offset() > end);
         let Some(last) = references.last() else { return };
         Extents::of(&partition.log).restore(last.end(), last.end_offset());
-        replay.loading.update(|count| count + 1);
-        let partition = partition.clone();
-        self.shard.spawn(Class::Latency, |shard| async move {
-            let replay = &shard.extents.replay;
-            match shard.extent_replay().load(&partition, &references).await {
-                Err(error) if shard.still_has(&partition) => replay.failure.set(Some(error)),
-                _ => replay.loading.update(|count| count - 1),
+        self.applier.begin_loading_extents();
+        let (replay, partition) = (self.clone(), partition.clone());
+        let load = async move {
+            match replay.load(&partition, &references).await {
+                Err(error) if replay.partitions.still_has(&partition) => {
+                    replay.state.failure.set(Some(error))
+                }
+                _ => replay.applier.end_loading_extents(),
             }
-            if replay.loading.get() == 0 {
-                shard.leadership().apply_held();
-            }
-            shard.extents.progress.notify_waiters();
-        });
+            replay.state.progress.notify_waiters();
+        };
+        task::spawn(Class::Latency, load).detach();
     }
 
     async fn load(
-        self,
+        &self,
         partition: &Rc<Partition>,
         references: &[ExtentRef],
     ) -> Result<(), LogError> {
-        let _read = self.shard.extents.replay.reads.acquire(1).await;
+        let _read = self.state.reads.acquire(1).await;
         if !partition.drive().is_online() {
             return Err(LogError::Offline { dir: partition.log.dir().to_path_buf() });
         }
@@ -121,7 +126,7 @@ impl ExtentReplay<'_> {
         for reference in references {
             let mut rest =
                 Extents::of(&partition.log).read(reference.start, reference.bytes()).await?;
-            if !self.shard.still_has(partition) {
+            if !self.partitions.still_has(partition) {
                 return Ok(());
             }
             for (header, header_bytes) in &reference.headers {
@@ -133,39 +138,34 @@ impl ExtentReplay<'_> {
                     corrupt.push(header);
                     batch = with_header(header_bytes, &batch, header.size);
                 }
-                self.shard.extent_queues().keep_referenced(partition, header.base_offset, batch);
+                self.extent_queues.keep_referenced(partition, header.base_offset, batch);
             }
             runtime::task::yield_if_needed().await;
         }
         if let (Some(first), Some(last)) = (corrupt.first(), corrupt.last())
-            && self.shard.still_has(partition)
+            && self.partitions.still_has(partition)
         {
             tracing::error!(
                 dir = %partition.log.dir().display(), batches = corrupt.len(),
                 offsets = ?(first.base_offset..last.next_offset()),
                 "acknowledged batches are missing or corrupt; reads of them fail with CORRUPT_MESSAGE"
             );
-            self.shard.extents.replay.has_corrupt_batches.set(true);
+            self.state.has_corrupt_batches.set(true);
         }
         Ok(())
-    }
-
-    /// Whether an entry must wait for batches that are being read.
-    pub(crate) fn blocks(self, committed: &Committed) -> bool {
-        committed.kind == EntryKind::ExtentRef && self.shard.extents.replay.loading.get() > 0
     }
 
     /// Waits until the extents of all opened partitions are read.
     ///
     /// # Errors
     /// A segment cannot be read. The node must not start.
-    pub async fn wait_loaded(self) -> Result<(), UnreadableExtent> {
-        let replay = &self.shard.extents.replay;
-        while replay.loading.get() > 0 {
+    pub async fn wait_loaded(&self) -> Result<(), UnreadableExtent> {
+        let replay = &self.state;
+        while self.applier.loading_extents() > 0 {
             if let Some(error) = replay.failure.take() {
                 return Err(UnreadableExtent(error));
             }
-            self.shard.extents.progress.notified().await;
+            replay.progress.notified().await;
         }
         Ok(())
     }
@@ -175,13 +175,13 @@ impl ExtentReplay<'_> {
     ///
     /// # Errors
     /// They cannot be flushed.
-    pub async fn finish(self) -> Result<(), UnreadableExtent> {
-        let replay = &self.shard.extents.replay;
+    pub async fn finish(&self) -> Result<(), UnreadableExtent> {
+        let replay = &self.state;
         replay.references.take();
         if replay.has_corrupt_batches.take() {
-            let _lock = self.shard.maintenance.acquire(1).await;
-            self.shard.flusher().flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;
-            self.shard.flusher().evict_to(0);
+            let _lock = self.maintenance.acquire(1).await;
+            self.flusher.flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;
+            self.flusher.evict_to(0);
         }
         Ok(())
     }
