@@ -11,12 +11,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use context::Images;
 use metadata::{METADATA_GROUP, NodeId, RaftGroupId, TopicId};
 use raft_group::Message;
-use replica::{DiskReport, Item, ItemKind, entry};
+use replica::{Backlog, DiskReport, DiskState, Item, ItemKind, entry};
 use runtime::Mutant;
-
-use crate::shard::ClusterShard;
 
 /// Entries up to this size are accepted unread. This covers all kinds that are not lists of items.
 const SMALL_BYTES_MAX: usize = 1 << 10;
@@ -56,38 +55,54 @@ impl Allowance {
     }
 }
 
-/// Truncates the entries of `message` at the first one that this follower cannot afford.
-pub(crate) fn admit_entries(shard: &Rc<ClusterShard>, group: RaftGroupId, message: &mut Message) {
-    if message.entries.is_empty() || group == METADATA_GROUP {
-        return;
-    }
-    let mut allowance = match shard.replicas.disk.lacks_space() {
-        true => allowance(shard, group, message.commit),
-        false if shard.replicas.flusher().is_far_backlogged() => Allowance::NONE,
-        false => return,
-    };
-    let image = shard.image();
-    let is_internal = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.internal);
-    let entries = message.entries.iter();
-    let admitted =
-        entries.take_while(|entry| allowance.admit(entry.index, &entry.data, is_internal));
-    message.entries.truncate(admitted.count());
+/// Decides which entries this shard accepts as a follower.
+pub(crate) struct EntryAdmission {
+    images: Images,
+    disk: Rc<DiskState>,
+    backlog: Rc<Backlog>,
 }
 
-fn allowance(shard: &Rc<ClusterShard>, group: RaftGroupId, committed: u64) -> Allowance {
-    let image = shard.image();
-    let Some(view) = image.groups.get(&group) else { return Allowance::NONE };
-    let majority = view.voters.len() / 2 + 1;
-    let is_live_peer = |node: &&NodeId| **node != image.node && image.is_live(**node);
-    let has_space =
-        |node: &&NodeId| shard.replicas.disk.report_of(**node) != Some(DiskReport::Full);
-    if view.voters.iter().filter(is_live_peer).filter(has_space).count() >= majority {
-        return Allowance::NONE;
+impl EntryAdmission {
+    pub fn new(images: &Images, disk: &Rc<DiskState>, backlog: &Rc<Backlog>) -> Rc<EntryAdmission> {
+        Rc::new(EntryAdmission {
+            images: images.clone(),
+            disk: disk.clone(),
+            backlog: backlog.clone(),
+        })
     }
-    // If a majority without this follower has the committed entries, those peers take the rest.
-    let others_are_current = view.in_sync().iter().filter(is_live_peer).count() >= majority;
-    let from_index = if others_are_current { committed + 1 } else { 0 };
-    Allowance { from_index, bytes: shard.replicas.disk.wal_bytes_to_spare() }
+
+    /// Truncates the entries of `message` at the first one that this follower cannot afford.
+    pub fn admit_entries(&self, group: RaftGroupId, message: &mut Message) {
+        if message.entries.is_empty() || group == METADATA_GROUP {
+            return;
+        }
+        let mut allowance = match self.disk.lacks_space() {
+            true => self.allowance(group, message.commit),
+            false if self.backlog.is_far_backlogged() => Allowance::NONE,
+            false => return,
+        };
+        let image = self.images.current();
+        let is_internal = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.internal);
+        let entries = message.entries.iter();
+        let admitted =
+            entries.take_while(|entry| allowance.admit(entry.index, &entry.data, is_internal));
+        message.entries.truncate(admitted.count());
+    }
+
+    fn allowance(&self, group: RaftGroupId, committed: u64) -> Allowance {
+        let image = self.images.current();
+        let Some(view) = image.groups.get(&group) else { return Allowance::NONE };
+        let majority = view.voters.len() / 2 + 1;
+        let is_live_peer = |node: &&NodeId| **node != image.node && image.is_live(**node);
+        let has_space = |node: &&NodeId| self.disk.report_of(**node) != Some(DiskReport::Full);
+        if view.voters.iter().filter(is_live_peer).filter(has_space).count() >= majority {
+            return Allowance::NONE;
+        }
+        // If a majority without this follower has the committed entries, those peers take the rest.
+        let others_are_current = view.in_sync().iter().filter(is_live_peer).count() >= majority;
+        let from_index = if others_are_current { committed + 1 } else { 0 };
+        Allowance { from_index, bytes: self.disk.wal_bytes_to_spare() }
+    }
 }
 
 #[cfg(test)]

@@ -178,7 +178,6 @@ impl Cluster {
     pub(crate) fn on_metadata_leadership(self: &Rc<Self>, shard: &Rc<ClusterShard>) {
         assert_eq!(shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
         self.heard.take();
-        self.quorum_responses.borrow_mut().clear();
         shard.spawn(Class::Latency, |shard| async move { shard.formation().begin_cluster().await });
     }
 }

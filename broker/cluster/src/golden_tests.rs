@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::catch_up::{GroupState, MetadataSnapshot};
 use crate::founding::MetadataLog;
+use crate::leadership_transfers::TransferLeadership;
 use crate::messages::*;
 use crate::metadata_writer::under_lease::{Commit, Lease};
 use crate::methods::Method;

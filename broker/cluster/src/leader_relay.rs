@@ -16,19 +16,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
+use context::{Images, ShardContext};
 use metadata::{
     FormatVersion, Image, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, RaftGroupId,
 };
-use rpc::{CallFailure, PeerId};
+use rpc::PeerId;
 use runtime::Mutant;
+use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::Cluster;
-use crate::messages::{LEADERS, decode_call, encode};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
+use crate::leader_silence::LeaderSilence;
+use crate::messages::LEADERS;
+use crate::metadata_writer::MetadataWriter;
+use crate::methods::Method;
+use crate::peers::{PeerCall, PeerMessage, Peers};
 
 /// How long a call waits for a change; also the least time between two requests for all leaders.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -41,7 +43,15 @@ const FAILURE_TIME_MAX: Duration = Duration::from_millis(1_500);
 /// How often a node asks for all leaders without a reason.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The request of [`BuiltInMethod::LeaderChanges`].
+/// The groups that the sender leads, to all nodes or to the one that relays them.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Announcements(pub Vec<LeaderAnnouncement>);
+
+impl PeerMessage for Announcements {
+    const KIND: u16 = LEADERS;
+}
+
+/// Waits briefly for changes of group leaders.
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaderQuery {
     /// The serial of the last response; `None` asks for all leaders.
@@ -49,7 +59,11 @@ struct LeaderQuery {
     has_offline_replicas: bool,
 }
 
-/// The response of [`BuiltInMethod::LeaderChanges`].
+impl PeerCall for LeaderQuery {
+    const METHOD: Method = Method::LeaderChanges;
+    type Response = LeaderChanges;
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaderChanges {
     serial: u64,
@@ -64,59 +78,8 @@ struct LeaderChanges {
 /// The serial, image and time of a response.
 type SentResponse = (u64, Arc<Image>, Instant);
 
-/// A node's state of the relay.
-#[derive(Default)]
-pub(crate) struct LeaderRelay {
-    /// Since when no call to the metadata leader has succeeded.
-    failed_since: Cell<Option<Instant>>,
-    /// A direct announcement has changed what the relay believes this node to know.
-    pub needs_all_leaders: Cell<bool>,
-    /// The last response to each node.
-    responses: RefCell<BTreeMap<NodeId, SentResponse>>,
-}
-
-/// Whether the cluster is large enough to relay announcements.
-pub(crate) fn is_large(shard: &ClusterShard, image: &Image) -> bool {
-    image.nodes.len() >= shard.node.relay_nodes_min.load(Ordering::Relaxed)
-}
-
-fn is_relayed(shard: &ClusterShard, image: &Image) -> bool {
-    is_large(shard, image) && image.format_version() >= FormatVersion::V5
-}
-
-/// Whether announcements reach the other nodes through the metadata leader. A repeated one can
-/// wait for the election of another.
-pub(crate) fn relays(shard: &Rc<ClusterShard>, is_repeated: bool) -> bool {
-    let Some(cluster) = shard.cluster() else { return false };
-    let works = match cluster.relay.failed_since.get() {
-        None => is_repeated || shard.leases().metadata_leader().is_some(),
-        Some(since) => is_repeated && since.elapsed() < FAILURE_TIME_MAX,
-    };
-    works && is_relayed(shard, &shard.image())
-}
-
-/// Follows the leaders that the metadata leader knows; runs as long as the metadata shard.
-pub(crate) async fn run_relay_loop(shard: Rc<ClusterShard>) {
-    let Some(cluster) = shard.cluster().cloned() else { return };
-    let mut follower = RelayFollower {
-        shard: &shard,
-        cluster: &cluster,
-        last: None,
-        substitute: None,
-        refreshed: (Instant::now(), 0),
-    };
-    loop {
-        let pause = match is_relayed(&shard, &shard.image()) {
-            true => follower.poll().await,
-            false => WAIT_MAX,
-        };
-        sleep(pause).await;
-    }
-}
-
-struct RelayFollower<'a> {
-    shard: &'a Rc<ClusterShard>,
-    cluster: &'a Cluster,
+/// What the relay loop remembers between its calls.
+struct RelayFollower {
     /// The node that responded last, and the serial of its response.
     last: Option<(NodeId, u64)>,
     /// The node that is asked while the metadata leader cannot be reached.
@@ -125,20 +88,153 @@ struct RelayFollower<'a> {
     refreshed: (Instant, usize),
 }
 
-impl RelayFollower<'_> {
+/// Learns the leaders of other nodes, directly or through the metadata leader, and passes them on.
+pub struct LeaderRelay {
+    shard: ShardContext,
+    images: Images,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    /// Since when no call to the metadata leader has succeeded.
+    failed_since: Cell<Option<Instant>>,
+    /// A direct announcement has changed what the relay believes this node to know.
+    needs_all_leaders: Cell<bool>,
+    /// The last response to each node.
+    responses: RefCell<BTreeMap<NodeId, SentResponse>>,
+    /// How long ago other nodes announced their groups.
+    silence: RefCell<LeaderSilence>,
+}
+
+impl LeaderRelay {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+    ) -> Rc<LeaderRelay> {
+        let part = Rc::new(LeaderRelay {
+            shard: shard.clone(),
+            images: images.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            failed_since: Cell::default(),
+            needs_all_leaders: Cell::default(),
+            responses: RefCell::default(),
+            silence: RefCell::default(),
+        });
+        peers.register_message(&part, |led: Announcements, it: Rc<Self>, from| {
+            it.receive(led.0, from)
+        });
+        if shard.id == METADATA_SHARD {
+            peers.register_fallible(
+                &part,
+                async |query: LeaderQuery, it: Rc<Self>, from: PeerId| {
+                    Ok(it.wait_for_changes(NodeId(from.node), query).await)
+                },
+            );
+        }
+        part
+    }
+
+    /// Whether the cluster is large enough to relay announcements.
+    pub fn is_large(&self, image: &Image) -> bool {
+        image.nodes.len() >= self.shard.node.relay_nodes_min.load(Ordering::Relaxed)
+    }
+
+    fn is_relayed(&self) -> bool {
+        let image = self.images.current();
+        self.is_large(&image) && image.format_version() >= FormatVersion::V5
+    }
+
+    /// Whether announcements reach the other nodes through the metadata leader. A repeated one can
+    /// wait for the election of another.
+    pub fn relays(&self, is_repeated: bool) -> bool {
+        let works = match self.failed_since.get() {
+            None => is_repeated || self.writer.metadata_leader().is_some(),
+            Some(since) => is_repeated && since.elapsed() < FAILURE_TIME_MAX,
+        };
+        self.peers.is_clustered() && works && self.is_relayed()
+    }
+
+    /// Follows the leaders that the metadata leader knows; runs as long as the metadata shard.
+    pub(crate) async fn run_relay_loop(self: Rc<Self>) {
+        let refreshed = (Instant::now(), 0);
+        let mut follower = RelayFollower { last: None, substitute: None, refreshed };
+        loop {
+            let pause = match self.is_relayed() {
+                true => self.poll(&mut follower).await,
+                false => WAIT_MAX,
+            };
+            sleep(pause).await;
+        }
+    }
+
+    /// Puts the groups whose leader has stopped announcing itself into the image; once per round.
+    pub(crate) fn note_silent_leaders(&self) {
+        // Release the images that were sent to nodes that have stopped calling.
+        self.responses.borrow_mut().retain(|_, (.., at)| at.elapsed() < 4 * CALL_TIMEOUT);
+        let silent = self.silence.borrow_mut().end_round(&self.writer.latest());
+        if !silent.iter().eq(&self.writer.latest().silent_leaders) {
+            self.writer.annotate(|image| {
+                image.silent_leaders = silent.into_iter().collect();
+                true
+            });
+            self.writer.publish_soon();
+        }
+    }
+
+    fn receive(&self, mut announced: Vec<LeaderAnnouncement>, from: PeerId) {
+        announced.retain(|led| led.leader == Some(NodeId(from.node)));
+        self.silence.borrow_mut().note_announced(&announced);
+        self.needs_all_leaders.set(true);
+        let writer = self.writer.clone();
+        task::spawn(Class::Latency, async move { writer.note_leaders(announced).await }).detach();
+    }
+
+    async fn wait_for_changes(&self, from: NodeId, query: LeaderQuery) -> LeaderChanges {
+        if !query.has_offline_replicas {
+            self.writer.publish_offline(from, OfflineSet::new());
+        }
+        let last = self.responses.borrow_mut().remove(&from);
+        let before =
+            last.filter(|(serial, ..)| query.serial == Some(*serial)).map(|(_, image, _)| image);
+        let began = Instant::now();
+        let (image, mut leaders) = loop {
+            let image = self.images.current();
+            let leaders = image.leaders_since(before.as_deref());
+            let is_due = before.as_ref().is_none_or(|before| before.controller != image.controller);
+            let left = WAIT_MAX.saturating_sub(began.elapsed());
+            if is_due || !leaders.is_empty() || left.is_zero() {
+                break (image, leaders);
+            }
+            let _ = timeout(left, self.images.next()).await;
+        };
+        if Mutant::RelayOmitsChanges.is_on() && before.is_some() {
+            leaders.clear();
+        }
+        let changes = LeaderChanges {
+            serial: runtime::random::u64(),
+            leads_metadata: self.writer.leads_metadata(),
+            leaders,
+            silent: image.silent_leaders.iter().map(|group| group.0).collect(),
+            with_offline_replicas: image.offline.nodes().collect(),
+        };
+        self.responses.borrow_mut().insert(from, (changes.serial, image, Instant::now()));
+        changes
+    }
+
     /// Makes one call, or two after a lasting failure. Returns the pause before the next.
-    async fn poll(&mut self) -> Duration {
-        let (image, failed_since) = (self.shard.image(), &self.cluster.relay.failed_since);
-        let leader = self.shard.leases().metadata_leader();
+    async fn poll(&self, follower: &mut RelayFollower) -> Duration {
+        let (image, failed_since) = (self.images.current(), &self.failed_since);
+        let leader = self.writer.metadata_leader();
         if leader == Some(image.node) {
             failed_since.set(None);
             return RETRY_PAUSE;
         }
         if let Some(leader) = leader {
-            if self.last.is_none_or(|(node, _)| node != leader) {
+            if follower.last.is_none_or(|(node, _)| node != leader) {
                 self.announce_own_groups(&image, leader);
             }
-            if self.ask(leader).await == Some(true) {
+            if self.ask(follower, leader).await == Some(true) {
                 failed_since.set(None);
                 return CALL_PAUSE;
             }
@@ -150,11 +246,11 @@ impl RelayFollower<'_> {
                 image.nodes.keys().copied().filter(|it| *it != image.node).collect();
             let random =
                 || others.get(runtime::random::below(others.len() as u64) as usize).copied();
-            self.substitute = self.substitute.or_else(random);
-            if let Some(substitute) = self.substitute
-                && self.ask(substitute).await.is_none()
+            follower.substitute = follower.substitute.or_else(random);
+            if let Some(substitute) = follower.substitute
+                && self.ask(follower, substitute).await.is_none()
             {
-                self.substitute = None;
+                follower.substitute = None;
             }
         }
         RETRY_PAUSE
@@ -164,112 +260,58 @@ impl RelayFollower<'_> {
     fn announce_own_groups(&self, image: &Image, leader: NodeId) {
         let mut led = image.leaders_since(None);
         led.retain(|led| led.leader == Some(image.node));
-        let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-        let _ = self.cluster.peers.send(peer, LEADERS, vec![encode(&led)]);
+        self.peers.send([leader], &Announcements(led));
     }
 
     /// Applies the response of `node`, if there is one, and returns whether it leads the metadata.
-    async fn ask(&mut self, node: NodeId) -> Option<bool> {
-        let image = self.shard.image();
-        let known = self.last.take().filter(|(last, _)| *last == node);
-        let serial = known.map(|(_, serial)| serial).filter(|_| !self.needs_all_leaders(&image));
+    async fn ask(&self, follower: &mut RelayFollower, node: NodeId) -> Option<bool> {
+        let image = self.images.current();
+        let known = follower.last.take().filter(|(last, _)| *last == node);
+        let serial =
+            known.map(|(_, serial)| serial).filter(|_| !self.may_lack_leaders(follower, &image));
         if serial.is_none() {
-            self.refreshed = (Instant::now(), image.groups.len());
-            self.cluster.relay.needs_all_leaders.set(false);
+            follower.refreshed = (Instant::now(), image.groups.len());
+            self.needs_all_leaders.set(false);
         }
         let query =
             LeaderQuery { serial, has_offline_replicas: image.offline.count_on(image.node) > 0 };
         let (me, peer) = (image.node, PeerId { node: node.0, shard: METADATA_SHARD });
         drop(image);
-        let call = self.cluster.peers.call(
-            peer,
-            BuiltInMethod::LeaderChanges.number(),
-            vec![encode(&query)],
-            CALL_TIMEOUT,
-        );
-        let mut changes: LeaderChanges = decode_call(&call.await.ok()?).ok()?;
-        self.last = Some((node, changes.serial));
+        let mut changes = self.peers.call_remote(peer, query, CALL_TIMEOUT).await.ok()?;
+        follower.last = Some((node, changes.serial));
         // Two nodes that are cut off must not confirm to each other that leaders are alive.
         if changes.leads_metadata {
             let silent = changes.silent.into_iter().map(RaftGroupId).collect();
-            self.cluster.leader_silence.borrow_mut().note_announced_except(&silent);
-            let image = self.shard.metadata_writer().latest();
+            self.silence.borrow_mut().note_announced_except(&silent);
+            let image = self.writer.latest();
             for other in image.nodes.keys().filter(|other| **other != me) {
                 if image.offline.count_on(*other) > 0
                     && !changes.with_offline_replicas.contains(other)
                 {
-                    self.shard.metadata_writer.publish_offline(*other, OfflineSet::new());
+                    self.writer.publish_offline(*other, OfflineSet::new());
                 }
             }
         }
         changes.leaders.retain(|led| led.leader.is_some_and(|leader| leader != me));
-        self.shard.controller().note_leaders(changes.leaders).await;
+        self.writer.note_leaders(changes.leaders).await;
         Some(changes.leads_metadata)
     }
 
     /// Whether this node may lack something that the relay has sent: it knows new groups, or waits
     /// for a suspected leader to be confirmed.
-    fn needs_all_leaders(&self, image: &Image) -> bool {
-        let (at, groups) = self.refreshed;
+    fn may_lack_leaders(&self, follower: &RelayFollower, image: &Image) -> bool {
+        let (at, groups) = follower.refreshed;
         let suspects = !image.suspected_leaders.is_empty()
             && image.suspicion_wait_left(Instant::now()).is_none();
-        let has_reason =
-            suspects || groups != image.groups.len() || self.cluster.relay.needs_all_leaders.get();
+        let has_reason = suspects || groups != image.groups.len() || self.needs_all_leaders.get();
         at.elapsed() >= if has_reason { WAIT_MAX } else { REFRESH_INTERVAL }
-    }
-}
-
-/// Handles [`BuiltInMethod::LeaderChanges`].
-pub(crate) async fn handle_leader_changes(
-    shard: &Rc<ClusterShard>,
-    from: NodeId,
-    body: Bytes,
-) -> Result<Vec<Bytes>, CallFailure> {
-    let query: LeaderQuery = decode_call(&body)?;
-    let Some(cluster) = shard.cluster() else {
-        return Err(CallFailure::unknown_method(BuiltInMethod::LeaderChanges.number()));
-    };
-    if !query.has_offline_replicas {
-        shard.metadata_writer.publish_offline(from, OfflineSet::new());
-    }
-    let last = cluster.relay.responses.borrow_mut().remove(&from);
-    let before =
-        last.filter(|(serial, ..)| query.serial == Some(*serial)).map(|(_, image, _)| image);
-    let began = Instant::now();
-    let (image, mut leaders) = loop {
-        let image = shard.image();
-        let leaders = image.leaders_since(before.as_deref());
-        let is_due = before.as_ref().is_none_or(|before| before.controller != image.controller);
-        let left = WAIT_MAX.saturating_sub(began.elapsed());
-        if is_due || !leaders.is_empty() || left.is_zero() {
-            break (image, leaders);
-        }
-        let _ = timeout(left, shard.replicas.next_image()).await;
-    };
-    if Mutant::RelayOmitsChanges.is_on() && before.is_some() {
-        leaders.clear();
-    }
-    let changes = LeaderChanges {
-        serial: runtime::random::u64(),
-        leads_metadata: shard.controller().leads_metadata(),
-        leaders,
-        silent: image.silent_leaders.iter().map(|group| group.0).collect(),
-        with_offline_replicas: image.offline.nodes().collect(),
-    };
-    cluster.relay.responses.borrow_mut().insert(from, (changes.serial, image, Instant::now()));
-    Ok(vec![encode(&changes)])
-}
-
-impl LeaderRelay {
-    /// Releases the images that were sent to nodes that have stopped calling.
-    pub fn forget_callers(&self) {
-        self.responses.borrow_mut().retain(|_, (.., at)| at.elapsed() < 4 * CALL_TIMEOUT);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::messages::encode;
 
     #[test]
     fn the_request_and_the_response_keep_their_bytes() {

@@ -6,32 +6,22 @@
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use context::Sharded;
 use futures_util::future::LocalBoxFuture;
-use metadata::{
-    Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, RaftGroupId,
-};
-use raft_group::{
-    Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
-};
-use replica::{node_of, replica_of};
-use rpc::{BadMessage, Body, CallFailure, Handler, HandlerFuture, NodeAddress, PeerId};
+use metadata::{METADATA_SHARD, MetadataRecord, NodeId, RaftGroupId};
+use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, NodeAddress, PeerId};
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
 
 use crate::cluster_id::run_publish_loop;
 use crate::cluster_state::Cluster;
 use crate::compaction_peers::{handle_cleaned_offset, handle_copy_batches};
 use crate::corrupt_source::find_resume_point;
-use crate::entry_admission::admit_entries;
 use crate::founding::MetadataLog;
-use crate::leader_relay::{handle_leader_changes, run_relay_loop};
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
-use crate::messages::{HEARTBEAT, Heartbeat, LEADERS, RAFT, decode, encode};
+use crate::messages::{HEARTBEAT, Heartbeat, RAFT, decode, encode};
 use crate::methods::BuiltInMethod;
 use crate::paged_calls::handle_paged;
 use crate::peers::address_of;
@@ -40,56 +30,6 @@ use crate::shard::ClusterShard;
 use crate::transaction_peers;
 use crate::upgrade::own_support;
 use crate::{offline_announcer, offline_peers};
-
-/// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
-const TICK: Duration = Duration::from_millis(50);
-
-/// Shortest time between two log lines about invalid Raft messages.
-const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
-pub struct PeerTransport {
-    shard: Weak<ClusterShard>,
-    batches: BTreeMap<PeerId, MessageBatch>,
-}
-
-impl PeerTransport {
-    pub fn new(shard: &Rc<ClusterShard>) -> PeerTransport {
-        PeerTransport { shard: Rc::downgrade(shard), batches: BTreeMap::new() }
-    }
-}
-
-impl Transport for PeerTransport {
-    fn send(&mut self, group: RaftGroupId, message: Message) {
-        let Some(shard) = self.shard.upgrade() else { return };
-        let Some(cluster) = shard.cluster() else { return };
-        let Some(to) = node_of(ReplicaId(message.to)) else { return };
-        let Some(host) = shard.link().host_on(to, group) else { return };
-        let peer = PeerId { node: to.0, shard: host };
-        let batch = self.batches.entry(peer).or_default();
-        batch.push(group, &message);
-        if batch.is_full() {
-            send_batch(cluster, peer, batch);
-        }
-    }
-
-    fn flush(&mut self) {
-        let Some(shard) = self.shard.upgrade() else { return };
-        let Some(cluster) = shard.cluster() else { return };
-        for (peer, batch) in &mut self.batches {
-            if !batch.is_empty() {
-                send_batch(cluster, *peer, batch);
-            }
-        }
-    }
-}
-
-fn send_batch(cluster: &Cluster, peer: PeerId, batch: &mut MessageBatch) {
-    let (pieces, sum) = batch.take_body();
-    if let Err(error) = cluster.peers.send(peer, RAFT, Body::with_sum(pieces, sum)) {
-        tracing::trace!(%peer, %error, "failed to send Raft messages");
-    }
-}
 
 /// Dispatches the messages and calls that this shard receives from peers.
 struct Receiver {
@@ -100,7 +40,7 @@ impl Handler for Receiver {
     fn message(&self, from: PeerId, kind: u16, body: Bytes, sum: u32) -> Result<(), BadMessage> {
         let Some(shard) = self.shard.upgrade() else { return Ok(()) };
         match kind {
-            RAFT => shard.link().handle_raft_messages(from, body, sum),
+            RAFT => shard.raft_receiver.handle_raft_messages(from, body, sum),
             HEARTBEAT if shard.id == METADATA_SHARD => {
                 let beat: Heartbeat = decode(&body)?;
                 if beat.node.0 == from.node
@@ -108,18 +48,6 @@ impl Handler for Receiver {
                 {
                     cluster.record_heartbeat(beat.node);
                 }
-                Ok(())
-            }
-            LEADERS if shard.id == METADATA_SHARD => {
-                let mut announced: Vec<LeaderAnnouncement> = decode(&body)?;
-                announced.retain(|led| led.leader == Some(NodeId(from.node)));
-                if let Some(cluster) = shard.cluster() {
-                    cluster.leader_silence.borrow_mut().note_announced(&announced);
-                    cluster.relay.needs_all_leaders.set(true);
-                }
-                shard.spawn(Class::Latency, |shard| async move {
-                    shard.controller().note_leaders(announced).await
-                });
                 Ok(())
             }
             other => shard.peers.receive(other, from, &body),
@@ -159,20 +87,13 @@ impl Handler for Receiver {
                 }
                 BuiltInMethod::CleanedOffset => handle_cleaned_offset(&shard, &body),
                 BuiltInMethod::CopyBatches => handle_copy_batches(&shard, body).await,
-                BuiltInMethod::TransferLeadership => {
-                    shard.leaders().handle_transfer_leadership(&body)
-                }
                 _ if shard.id != METADATA_SHARD => Err(unknown()),
                 BuiltInMethod::MetadataSnapshot => Ok(shard.copier().snapshot_metadata()),
                 BuiltInMethod::OfflineReplicas => offline_announcer::receive(&shard, from, &body),
                 BuiltInMethod::FindLeader => {
                     Ok(vec![encode(&(shard.formation().cluster_view(), MetadataLog::of(&shard)))])
                 }
-                BuiltInMethod::LeaderChanges => {
-                    handle_leader_changes(&shard, NodeId(from.node), body).await
-                }
                 BuiltInMethod::FormatSupport => Ok(vec![encode(&own_support(&shard))]),
-                BuiltInMethod::Quorum => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
                 BuiltInMethod::ChangeVoters => shard.voters().handle_voter_change(body).await,
                 BuiltInMethod::DiskReport => {
                     shard.disks().handle_disk_report(NodeId(from.node), body).await
@@ -185,11 +106,7 @@ impl Handler for Receiver {
 
     fn unreachable(&self, to: PeerId) {
         if let Some(shard) = self.shard.upgrade() {
-            shard.raft.report_unreachable(replica_of(NodeId(to.node)));
-            if let Some(cluster) = shard.cluster() {
-                cluster.isr.borrow_mut().note_disconnected(to);
-            }
-            shard.link().suspect(to);
+            shard.peer_failures.suspect(to);
         }
     }
 }
@@ -214,66 +131,6 @@ impl<'a> PeerLink<'a> {
         self.shard.set_cluster(Cluster::new(self.shard.peers.open_unreachable(receiver)));
     }
 
-    /// The connection to a peer shard broke: the groups that it leads may need a new leader.
-    fn suspect(self, peer: PeerId) {
-        let node = NodeId(peer.node);
-        self.shard.send_to(METADATA_SHARD, move |there| {
-            let suspect_leaders =
-                |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());
-            if there.metadata_writer().annotate(suspect_leaders) {
-                there.metadata_writer.publish_soon();
-            }
-        });
-        for status in self.shard.raft.statuses() {
-            let group = status.raft_group;
-            if self.shard.peers.host_on(node, group) == Some(peer.shard) {
-                self.shard.raft.suspect(group, replica_of(node));
-            }
-        }
-    }
-
-    fn handle_raft_messages(self, from: PeerId, body: Bytes, sum: u32) -> Result<(), BadMessage> {
-        let messages = decode_messages(body, sum).map_err(|e| BadMessage(e.to_string()))?;
-        let is_removed = self.shard.image().removed.contains_key(&NodeId(from.node));
-        for (group, mut message) in messages {
-            if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
-                self.reject_raft_message(from, group, "the sender id is that of another node");
-                continue;
-            }
-            // A removed node may replicate the metadata to register again, but cannot lead or vote.
-            if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
-                continue;
-            }
-            if !message.entries.is_empty()
-                && self.shard.replicas.leadership().is_hold_limit_reached(group)
-            {
-                continue;
-            }
-            admit_entries(self.shard, group, &mut message);
-            match self.shard.raft.step(group, message) {
-                Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
-                // The group is not hosted here yet, or no longer.
-                Err(StepError::UnknownGroup(_)) => {}
-                Err(StepError::Malformed { reason, .. }) => {
-                    self.reject_raft_message(from, group, reason);
-                    continue;
-                }
-            }
-            if group == METADATA_GROUP {
-                self.shard.quorum().note_quorum(NodeId(from.node));
-            }
-        }
-        Ok(())
-    }
-
-    /// Drops one invalid message. The connection stays open, because other groups share it.
-    fn reject_raft_message(self, from: PeerId, group: RaftGroupId, reason: &str) {
-        self.shard.metrics.raft_messages_rejected.add(1);
-        if self.shard.rejected_message_log.is_due(REJECTION_LOG_INTERVAL) {
-            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
-        }
-    }
-
     /// Starts peer communication; on every shard, before the metadata group starts.
     pub fn start_cluster(self) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
@@ -281,13 +138,10 @@ impl<'a> PeerLink<'a> {
             let peers = self.shard.peers.listen(receiver, self.nodes_in_log())?;
             self.shard.replicas.membership.join();
             self.shard.set_cluster(Cluster::new(peers));
-            self.shard
-                .spawn(Class::Control, |shard| async move { shard.link().run_tick_loop().await });
-            self.shard.spawn(Class::Control, |shard| async move {
-                shard.leaders().run_leader_announcement_loop().await
-            });
-            self.shard
-                .spawn(Class::Latency, |shard| async move { shard.isr().run_isr_loop().await });
+            task::spawn(Class::Control, self.shard.raft_receiver.clone().run_tick_loop()).detach();
+            task::spawn(Class::Control, self.shard.leaders.clone().run_leader_announcement_loop())
+                .detach();
+            task::spawn(Class::Latency, self.shard.isr.clone().run_isr_loop()).detach();
             self.shard.spawn(Class::Background, |shard| async move {
                 shard.reassignment_copier().run_reassignment_copy_loop().await
             });
@@ -298,7 +152,7 @@ impl<'a> PeerLink<'a> {
                 task::spawn(Class::Latency, publish).detach();
                 self.shard
                     .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
-                task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
+                task::spawn(Class::Control, self.shard.relay.clone().run_relay_loop()).detach();
                 task::spawn(Class::Background, run_redundancy_loop(self.shard.clone())).detach();
                 let announce = offline_announcer::run_announcer_loop(self.shard.clone());
                 task::spawn(Class::Latency, announce).detach();
@@ -367,16 +221,4 @@ impl<'a> PeerLink<'a> {
         }
         nodes
     }
-
-    async fn run_tick_loop(self) {
-        loop {
-            sleep(TICK).await;
-            for group in self.shard.raft.tick() {
-                self.shard.replicas.leadership().wake_fetches(group);
-            }
-        }
-    }
 }
-
-#[cfg(test)]
-mod isolation_tests;

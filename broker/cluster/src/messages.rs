@@ -52,15 +52,6 @@ pub struct ClusterView {
     pub nodes: Vec<(NodeId, String, u16)>,
 }
 
-/// A request to transfer leadership of a group.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct TransferLeadership {
-    /// Number of the group.
-    pub group: u64,
-    /// The transferee, a voter of the group.
-    pub to: NodeId,
-}
-
 /// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> bytes::Bytes {
     let bytes = postcard::to_allocvec(message);

@@ -24,7 +24,7 @@ use metadata::{
     RaftGroupId, encode_records, node_of,
 };
 use raft_group::{EntryKind, Leadership, ProposeError};
-use replica::{Raft, ReplicaShard};
+use replica::{ImageInstaller, Raft};
 use runtime::sync::Notify;
 use runtime::task::{Class, compute_urgent};
 use runtime::time::timeout;
@@ -43,7 +43,7 @@ const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
 pub struct MetadataWriter {
     shard: ShardContext,
     raft: Rc<Raft>,
-    replicas: Rc<ReplicaShard>,
+    installer: Rc<ImageInstaller>,
     peers: Rc<Peers>,
     /// Only on the metadata shard.
     applied: Option<AppliedMetadata>,
@@ -62,13 +62,13 @@ impl MetadataWriter {
         shard: &ShardContext,
         images: &Images,
         raft: &Rc<Raft>,
-        replicas: &Rc<ReplicaShard>,
+        installer: &Rc<ImageInstaller>,
         peers: &Rc<Peers>,
     ) -> Rc<MetadataWriter> {
         shard.router.register(MetadataWriter {
             shard: shard.clone(),
             raft: raft.clone(),
-            replicas: replicas.clone(),
+            installer: installer.clone(),
             peers: peers.clone(),
             applied: (shard.id == METADATA_SHARD)
                 .then(|| AppliedMetadata::new(images.current(), 0)),
@@ -312,10 +312,7 @@ impl MetadataWriter {
             let image = self.applied().latest();
             let calls = self.shards().map(|to| {
                 let image = image.clone();
-                self.on(
-                    to,
-                    move |there| async move { there.replicas.installer().install(image).await },
-                )
+                self.on(to, move |there| async move { there.installer.install(image).await })
             });
             join_all(calls).await;
         })

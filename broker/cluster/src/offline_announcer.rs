@@ -19,7 +19,6 @@ use runtime::shards::ShardId;
 use runtime::sync::Notify;
 use runtime::time::{Instant, timeout};
 
-use crate::leader_relay::{is_large, relays};
 use crate::messages::{decode_call, encode};
 use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
@@ -54,8 +53,8 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
         let offline = image.offline.of(image.node).iter();
         let offline: Announcement = offline.map(|(id, group)| (*id, group.0)).collect();
         // A new cluster needs a moment to finalize the format version that allows the relay.
-        let is_starting = is_large(&shard, &image) && started.elapsed() < IDLE_INTERVAL;
-        if offline.is_empty() && is_repeated && (is_starting || relays(&shard, true)) {
+        let is_starting = shard.relay.is_large(&image) && started.elapsed() < IDLE_INTERVAL;
+        if offline.is_empty() && is_repeated && (is_starting || shard.relay.relays(true)) {
             continue;
         }
         let body = encode(&offline);

@@ -11,14 +11,13 @@ use std::rc::Rc;
 use metadata::MetadataRecord;
 use runtime::sync::Semaphore;
 
-use crate::metadata_writer::{Change, ChangeError};
-use crate::shard::ClusterShard;
+use crate::metadata_writer::{Change, ChangeError, MetadataWriter};
 
 /// The number of ids that a shard allocates at a time.
 const PRODUCER_ID_BLOCK: i64 = 1000;
 
 /// A shard's producer id block.
-pub struct ProducerIdBlock {
+struct ProducerIdBlock {
     producer_ids: Cell<(i64, i64)>,
     /// Serializes block allocations.
     refill: Semaphore,
@@ -47,27 +46,39 @@ impl ProducerIdBlock {
     }
 }
 
-/// Allocates a producer id that is never handed out again, even after a restart.
-///
-/// # Errors
-/// [`ChangeError`].
-pub async fn next_producer_id(shard: &Rc<ClusterShard>) -> Result<i64, ChangeError> {
-    loop {
-        if let Some(id) = shard.producer_id_block.take_producer_id() {
-            return Ok(id);
+/// Hands out producer ids.
+pub struct ProducerIds {
+    writer: Rc<MetadataWriter>,
+    block: ProducerIdBlock,
+}
+
+impl ProducerIds {
+    pub(crate) fn new(writer: &Rc<MetadataWriter>) -> Rc<ProducerIds> {
+        Rc::new(ProducerIds { writer: writer.clone(), block: ProducerIdBlock::default() })
+    }
+
+    /// Allocates a producer id that is never handed out again, even after a restart.
+    ///
+    /// # Errors
+    /// [`ChangeError`].
+    pub async fn next_producer_id(&self) -> Result<i64, ChangeError> {
+        loop {
+            if let Some(id) = self.block.take_producer_id() {
+                return Ok(id);
+            }
+            let _lock = self.block.refill.acquire(1).await;
+            if let Some(id) = self.block.take_producer_id() {
+                return Ok(id);
+            }
+            let block = self.writer.change_metadata(|image| {
+                let begin = image.next_producer_id;
+                let next = begin + PRODUCER_ID_BLOCK;
+                let records = vec![MetadataRecord::ProducerIds { next }];
+                Change { records, response: begin..next }
+            });
+            let block = block.await?;
+            self.block.set_producer_ids(block);
         }
-        let _lock = shard.producer_id_block.refill.acquire(1).await;
-        if let Some(id) = shard.producer_id_block.take_producer_id() {
-            return Ok(id);
-        }
-        let block = shard.controller().change_metadata(|image| {
-            let begin = image.next_producer_id;
-            let next = begin + PRODUCER_ID_BLOCK;
-            let records = vec![MetadataRecord::ProducerIds { next }];
-            Change { records, response: begin..next }
-        });
-        let block = block.await?;
-        shard.producer_id_block.set_producer_ids(block);
     }
 }
 

@@ -5,20 +5,22 @@
 //! Kafka's `LeaderState`, a replica that has reached the log end of the time of its previous
 //! response counts as caught up at that time.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::{METADATA_GROUP, METADATA_SHARD, NodeId, TopicId};
+use context::ShardContext;
+use metadata::{METADATA_GROUP, METADATA_SHARD, NodeId, TopicId, node_of, replica_of};
 use raft_group::{GroupProgress, MemberProgress, ReplicaId};
-use replica::{node_of, replica_of};
+use replica::Raft;
 use rpc::PeerId;
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, sleep, wall_clock_ms};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::Cluster;
+use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
-use crate::peers::PeerCall;
-use crate::shard::ClusterShard;
+use crate::peers::{PeerCall, Peers};
 
 /// How long to wait for a leader that can respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,7 +29,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The leader's record of the last response from a replica of the metadata group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LastResponse {
+struct LastResponse {
     /// Wall clock time of the last response, in ms.
     at: i64,
     /// The end of the leader's log at that time.
@@ -63,7 +65,7 @@ pub struct ReplicaReport {
 
 /// Asks the metadata leader for its report.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct DescribeQuorum;
+struct DescribeQuorum;
 
 impl PeerCall for DescribeQuorum {
     const METHOD: Method = Method::Quorum;
@@ -72,24 +74,49 @@ impl PeerCall for DescribeQuorum {
 }
 
 /// Reports the progress of the metadata group.
-#[derive(Clone, Copy)]
-pub struct QuorumMonitor<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+pub struct QuorumMonitor {
+    shard: ShardContext,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    /// The last response of each replica of the metadata group; used while this node leads it.
+    responses: RefCell<BTreeMap<ReplicaId, LastResponse>>,
 }
 
-impl QuorumMonitor<'_> {
+impl QuorumMonitor {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+    ) -> Rc<QuorumMonitor> {
+        let part = Rc::new(QuorumMonitor {
+            shard: shard.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            responses: RefCell::default(),
+        });
+        if shard.id == METADATA_SHARD {
+            peers.register(&part, async |_: DescribeQuorum, it: Rc<Self>| {
+                it.confirmed_quorum().await
+            });
+        }
+        part
+    }
+
     /// The metadata group as its leader sees it; `None` if no leader responds in time.
-    pub async fn describe_quorum(self) -> Option<QuorumReport> {
+    pub async fn describe_quorum(&self) -> Option<QuorumReport> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(report) = self.confirmed_quorum().await {
                 return Some(report);
             }
-            if let Some(leader) = self.shard.leases().metadata_leader()
+            if let Some(leader) = self.writer.metadata_leader()
                 && leader != self.shard.node.node_id()
                 && let peer = (PeerId { node: leader.0, shard: METADATA_SHARD })
                 && let Ok(Some(report)) =
-                    self.shard.peers.call_remote(peer, DescribeQuorum, TIMEOUT).await
+                    self.peers.call_remote(peer, DescribeQuorum, TIMEOUT).await
             {
                 return Some(report);
             }
@@ -102,20 +129,15 @@ impl QuorumMonitor<'_> {
 
     /// The local report, if a majority confirms that this node leads: a leader that has lost its
     /// majority takes up to a second to step down.
-    pub(crate) async fn confirmed_quorum(self) -> Option<QuorumReport> {
-        self.shard
-            .raft
-            .confirm_leadership(METADATA_GROUP)
-            .await
-            .then(|| self.report_quorum())
-            .flatten()
+    async fn confirmed_quorum(&self) -> Option<QuorumReport> {
+        self.raft.confirm_leadership(METADATA_GROUP).await.then(|| self.report_quorum()).flatten()
     }
 
-    fn report_quorum(self) -> Option<QuorumReport> {
-        if !self.shard.controller().leads_metadata() {
+    fn report_quorum(&self) -> Option<QuorumReport> {
+        if !self.writer.leads_metadata() {
             return None;
         }
-        let progress = self.shard.raft.progress(METADATA_GROUP)?;
+        let progress = self.raft.progress(METADATA_GROUP)?;
         let report = |member: &MemberProgress| self.report_replica(&progress, member);
         let (voters, observers): (Vec<_>, Vec<_>) =
             progress.members.iter().partition(|member| member.voter);
@@ -129,22 +151,20 @@ impl QuorumMonitor<'_> {
     }
 
     fn report_replica(
-        self,
+        &self,
         progress: &GroupProgress,
         member: &MemberProgress,
     ) -> Option<ReplicaReport> {
         let node = node_of(member.replica)?;
-        let image = self.shard.metadata_writer().latest();
+        let image = self.writer.latest();
         let link = image.nodes.get(&node).and_then(|node| node.link.as_ref());
         let is_leader = node == self.shard.node.node_id();
         let heard = match is_leader {
             true => {
-                let now = self.shard.replicas.clock_ms();
+                let now = wall_clock_ms();
                 LastResponse { at: now, end: progress.last_index.0, caught_up: now }
             }
-            false => {
-                self.shard.cluster().map(|c| c.last_response(member.replica)).unwrap_or_default()
-            }
+            false => self.responses.borrow().get(&member.replica).copied().unwrap_or_default(),
         };
         let quorum = &self.shard.node.config.quorum;
         let named = quorum.voters.iter().find(|voter| voter.node_id == node.0);
@@ -169,28 +189,21 @@ impl QuorumMonitor<'_> {
     }
 
     /// Records a node's progress after a Raft message of the metadata group, if this node leads it.
-    pub(crate) fn note_quorum(self, from: NodeId) {
-        let Some(cluster) = self.shard.cluster() else { return };
-        let Some(progress) = self.shard.raft.progress(METADATA_GROUP) else { return };
+    pub(crate) fn note_quorum(&self, from: NodeId) {
+        let Some(progress) = self.raft.progress(METADATA_GROUP) else { return };
         let replica = replica_of(from);
         if let Some(member) = progress.members.iter().find(|member| member.replica == replica) {
-            cluster.record_response(
-                replica,
-                member.matched.0,
-                progress.last_index.0,
-                self.shard.replicas.clock_ms(),
-            );
+            self.record_response(replica, member.matched.0, progress.last_index.0, wall_clock_ms());
         }
     }
-}
 
-impl Cluster {
-    fn last_response(&self, replica: ReplicaId) -> LastResponse {
-        self.quorum_responses.borrow().get(&replica).copied().unwrap_or_default()
+    /// Forgets the responses of an earlier term in which this node led.
+    pub(crate) fn forget_responses(&self) {
+        self.responses.borrow_mut().clear();
     }
 
     fn record_response(&self, replica: ReplicaId, matched: u64, end: u64, now: i64) {
-        let mut heard = self.quorum_responses.borrow_mut();
+        let mut heard = self.responses.borrow_mut();
         let heard = heard.entry(replica).or_default();
         if matched >= end {
             heard.caught_up = now;

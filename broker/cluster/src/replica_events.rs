@@ -7,9 +7,7 @@ use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{
-    Image, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId,
-};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
     AbortQuery, ClusterEvents, CopyBuffer, CopyError, OtherReplicas, Partition, PeerCompaction,
@@ -66,27 +64,14 @@ impl ClusterEvents for ClusterShard {
         }
         if change.leadership == Leadership::Ready {
             self.metrics.elections.add(1);
+            self.quorum.forget_responses();
             cluster.on_metadata_leadership(&self);
         }
     }
 
     fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64) {
         self.metrics.elections.add(1);
-        self.isr().begin_isr(group);
-        self.spawn(Class::Latency, |shard| async move {
-            // Locally first: a client that learns of it from another node may connect at once.
-            shard
-                .controller()
-                .announce_leader(shard.isr().leader_announcement(&shard.image(), group, term))
-                .await;
-            if shard.replicas.leadership().leads_in(group, term) {
-                shard.leaders().broadcast_leader(shard.isr().leader_announcement(
-                    &shard.image(),
-                    group,
-                    term,
-                ));
-            }
-        });
+        self.leaders.begin_term(group, term);
     }
 
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {

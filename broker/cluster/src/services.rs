@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use crate::{
-    ClusterFormation, ClusterShard, DiskReports, GroupLeaders, IsrTracker, MetadataWriter,
-    PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier, ReassignmentDriver,
-    Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
+    ClusterFormation, ClusterShard, DiskReports, MetadataWriter, PeerLink, ReassignmentCalls,
+    ReassignmentCopier, ReassignmentDriver, Registration, Repairer, ReplicaCopier, ReplicaReader,
+    Startup, Voters,
 };
 
 impl ClusterShard {
@@ -29,16 +29,6 @@ impl ClusterShard {
         ClusterFormation { shard: self }
     }
 
-    /// Maintains the ISRs of the groups that this shard leads.
-    pub fn isr(self: &Rc<Self>) -> IsrTracker<'_> {
-        IsrTracker { shard: self }
-    }
-
-    /// Announces and transfers the leadership of groups.
-    pub fn leaders(self: &Rc<Self>) -> GroupLeaders<'_> {
-        GroupLeaders { shard: self }
-    }
-
     /// Use the field `metadata_writer`.
     pub fn leases(&self) -> &Rc<MetadataWriter> {
         &self.metadata_writer
@@ -47,11 +37,6 @@ impl ClusterShard {
     /// Connects this shard to other nodes.
     pub fn link(self: &Rc<Self>) -> PeerLink<'_> {
         PeerLink { shard: self }
-    }
-
-    /// Reports the progress of the metadata group.
-    pub fn quorum(self: &Rc<Self>) -> QuorumMonitor<'_> {
-        QuorumMonitor { shard: self }
     }
 
     /// Sends and handles the peer calls of reassignments.

@@ -4,19 +4,27 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
+use context::{NodeContext, Router, ShardMetrics, Sharded};
 use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
 use crate::applied_metadata::AppliedMetadata;
-use crate::balancing::{BalancingState, DescribeBalancer, MeasureLoad};
+use crate::balancing::{Balancer, LoadMeter};
 use crate::cluster_state::Cluster;
+use crate::entry_admission::EntryAdmission;
+use crate::isr_monitor::IsrTracker;
+use crate::leader_announcer::LeaderAnnouncer;
+use crate::leader_relay::LeaderRelay;
+use crate::leaders::GroupLeaders;
+use crate::leadership_transfers::LeadershipTransfers;
 use crate::leases::Leases;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peers::Peers;
-use crate::producer_ids::ProducerIdBlock;
+use crate::producer_ids::ProducerIds;
+use crate::quorum::QuorumMonitor;
+use crate::raft_transport::{PeerFailures, RaftReceiver};
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -36,39 +44,63 @@ pub struct ClusterShard {
     pub metadata_writer: Rc<MetadataWriter>,
     /// Lets other nodes change the metadata while this one leads it.
     pub leases: Rc<Leases>,
+    /// Hands out producer ids.
+    pub producer_ids: Rc<ProducerIds>,
+    /// Learns the leaders of other nodes.
+    pub relay: Rc<LeaderRelay>,
+    /// Announces the groups that this shard leads.
+    pub leaders: Rc<GroupLeaders>,
+    /// Transfers the leadership of groups.
+    pub transfers: Rc<LeadershipTransfers>,
+    /// Reports the progress of the metadata group.
+    pub quorum: Rc<QuorumMonitor>,
+    /// Evens out the load of the nodes and shards.
+    pub balancer: Rc<Balancer>,
+    pub(crate) isr: Rc<IsrTracker>,
+    pub(crate) raft_receiver: Rc<RaftReceiver>,
+    pub(crate) peer_failures: Rc<PeerFailures>,
     pub(crate) raft: Rc<Raft>,
-    pub(crate) producer_id_block: ProducerIdBlock,
-    pub(crate) balancing: BalancingState,
     pub(crate) offline_reports: OfflineReports,
-    /// Rate-limits the log line about invalid Raft messages.
-    pub(crate) rejected_message_log: LogRateLimiter,
     cluster: OnceCell<Rc<Cluster>>,
 }
 
 impl ClusterShard {
     /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
-        let ReplicaShard { shard: context, images, raft, .. } = &**replicas;
-        let peers = Peers::new(context, images);
-        let metadata_writer = MetadataWriter::new(context, images, raft, replicas, &peers);
+        let ReplicaShard { shard, images, partitions, raft, leadership, disk, .. } = &**replicas;
+        let peers = Peers::new(shard, images);
+        let writer = MetadataWriter::new(shard, images, raft, &replicas.installer, &peers);
+        let relay = LeaderRelay::new(shard, images, &peers, &writer);
+        let announcer = LeaderAnnouncer::new(shard, images, &peers, &writer, &relay);
+        let isr = IsrTracker::new(shard, images, raft, &peers, leadership, &announcer);
+        let transfers = LeadershipTransfers::new(shard, images, raft, &peers, disk, leadership);
+        let leaders =
+            GroupLeaders::new(images, raft, leadership, &writer, &isr, &announcer, &transfers);
+        let quorum = QuorumMonitor::new(shard, raft, &peers, &writer);
+        let admission = EntryAdmission::new(images, disk, &replicas.backlog);
+        let meter = LoadMeter::new(shard, images, partitions, &peers);
         let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             replicas: replicas.clone(),
-            leases: Leases::new(context, &peers, &metadata_writer),
+            leases: Leases::new(shard, &peers, &writer),
+            producer_ids: ProducerIds::new(&writer),
+            balancer: Balancer::new(shard, images, &peers, &writer, &meter),
+            raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
+            peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
             peers,
-            metadata_writer,
+            metadata_writer: writer,
+            relay,
+            isr,
+            transfers,
+            leaders,
+            quorum,
             raft: replicas.raft.clone(),
-            producer_id_block: ProducerIdBlock::default(),
-            balancing: BalancingState::default(),
             offline_reports: OfflineReports::default(),
-            rejected_message_log: LogRateLimiter::default(),
             cluster: OnceCell::new(),
         });
-        shard.peers.register(&shard, MeasureLoad::serve);
-        shard.peers.register(&shard, DescribeBalancer::serve);
         shard.peers.register(&shard, crate::health::NodeHealth::serve);
         shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
         shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);

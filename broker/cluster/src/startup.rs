@@ -15,7 +15,6 @@ use runtime::Mutant;
 use runtime::task::Class;
 use server::Listener;
 
-use crate::balancing::run_balancer_loop;
 use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
 use crate::upgrade::finalize_at_founding;
@@ -89,7 +88,11 @@ impl<'a> Startup<'a> {
     ) -> LocalBoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
             let endpoints = self.endpoints(bound).await;
-            self.shard.spawn(Class::Background, run_balancer_loop);
+            runtime::task::spawn(
+                Class::Background,
+                self.shard.balancer.clone().run_balancer_loop(),
+            )
+            .detach();
             if self.shard.cluster().is_some() {
                 self.shard.registration().join_cluster(endpoints).await?;
                 if self.shard.node.config.auto_finalize_format && self.is_founding() {

@@ -178,7 +178,7 @@ async fn elect(cluster: &Cluster<'_>, requested: &[RequestedTopic], limit: Durat
                 cluster
                     .shard()
                     .cluster
-                    .leaders()
+                    .transfers
                     .request_leadership_transfer(leader, *group, view.voters[0])
                     .await;
             }

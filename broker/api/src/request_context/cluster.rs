@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::{Change, ChangeError, next_producer_id};
+use cluster::{Change, ChangeError};
 use metadata::Image;
 use security::{Operation, Resource, ResourceType, SecurityImage, SecurityRecord};
 
@@ -94,6 +94,6 @@ impl Cluster<'_> {
 impl IdempotentProducer<'_> {
     /// Allocates a producer id.
     pub async fn next_id(&self) -> Result<i64, ChangeError> {
-        next_producer_id(&self.0.shard.cluster).await
+        self.0.shard.cluster.producer_ids.next_producer_id().await
     }
 }

@@ -3,13 +3,16 @@
 //! A shard reports what it has counted since the previous call and starts again, so the controller
 //! keeps no counters, and a replica that moves or restarts needs no special case.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use balancer::Disk;
+use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{METADATA_SHARD, NodeId, PartitionId};
+use replica::Partitions;
 use rpc::PeerId;
 use runtime::shards::ShardId;
 use runtime::task::{compute, yield_if_slice_used};
@@ -17,8 +20,7 @@ use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::methods::Method;
-use crate::peers::PeerCall;
-use crate::shard::ClusterShard;
+use crate::peers::{PeerCall, Peers};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The weight of the newest window in the moving average of a rate.
@@ -26,10 +28,10 @@ const NEWEST_WEIGHT: f64 = 0.5;
 
 /// Asks a shard for its traffic since the previous call.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct MeasureLoad;
+struct MeasureLoad;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ShardSample {
+struct ShardSample {
     elapsed_ms: u64,
     /// The node's capacity and available bytes; from its metadata shard only.
     disk: Option<(u64, u64)>,
@@ -51,12 +53,56 @@ impl PeerCall for MeasureLoad {
     type Response = ShardSample;
 }
 
-impl MeasureLoad {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> ShardSample {
-        let elapsed_ms =
-            shard.balancing.sampled.replace(Instant::now()).elapsed().as_millis() as u64;
+/// Reports the load of this shard, and collects that of all.
+pub(crate) struct LoadMeter {
+    shard: ShardContext,
+    images: Images,
+    partitions: Partitions,
+    peers: Rc<Peers>,
+    /// When this shard last reported its load.
+    sampled: Cell<Instant>,
+}
+
+impl LoadMeter {
+    pub fn new(
+        shard: &ShardContext,
+        images: &Images,
+        partitions: &Partitions,
+        peers: &Rc<Peers>,
+    ) -> Rc<LoadMeter> {
+        let part = Rc::new(LoadMeter {
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
+            peers: peers.clone(),
+            sampled: Cell::new(Instant::now()),
+        });
+        peers.register(&part, async |_: MeasureLoad, it: Rc<Self>| it.sample().await);
+        part
+    }
+
+    /// Measures the window since the previous call. Rates are averaged with those of `earlier`.
+    pub(super) async fn measure(&self, earlier: Option<Measurement>) -> Measurement {
+        let image = self.images.current();
+        let hosts = image.live_nodes().flat_map(|(node, _)| {
+            (0..image.slots().shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
+        });
+        let calls = hosts.map(|(node, to)| async move {
+            // The metadata has this node's previous shard count until it registers again.
+            if node == self.shard.node.node_id() && to.index() >= self.shard.count {
+                return (node, None);
+            }
+            let to = PeerId { node: node.0, shard: to };
+            (node, self.peers.call(to, MeasureLoad, CALL_TIMEOUT).await)
+        });
+        let samples = join_all(calls).await;
+        compute(move || combine(samples, earlier.filter(|earlier| earlier.silent.is_none()))).await
+    }
+
+    async fn sample(&self) -> ShardSample {
+        let elapsed_ms = self.sampled.replace(Instant::now()).elapsed().as_millis() as u64;
         let mut partitions = Vec::new();
-        for partition in shard.replicas.owned() {
+        for partition in self.partitions.owned() {
             let (bytes_in, bytes_out) = partition.load.take();
             let leads = partition.state.borrow().leads();
             let size_bytes = if leads { partition.size_bytes() } else { 0 };
@@ -70,8 +116,8 @@ impl MeasureLoad {
             }
             yield_if_slice_used().await;
         }
-        let disk = match shard.id {
-            METADATA_SHARD => disk_space(&shard).await,
+        let disk = match self.shard.id {
+            METADATA_SHARD => disk_space(&self.shard).await,
             _ => None,
         };
         ShardSample { elapsed_ms, disk, partitions }
@@ -79,7 +125,7 @@ impl MeasureLoad {
 }
 
 /// The sums over the node's working drives.
-async fn disk_space(shard: &ClusterShard) -> Option<(u64, u64)> {
+async fn disk_space(shard: &ShardContext) -> Option<(u64, u64)> {
     let (mut capacity, mut available) = (0, 0);
     for drive in shard.node.drives.online() {
         let space = runtime::fs::disk_space(&drive.path).await.ok()?;
@@ -104,24 +150,6 @@ pub(super) struct Measurement {
     pub disks: BTreeMap<NodeId, Disk>,
     /// A live node that did not respond, which leaves the measurement incomplete.
     pub silent: Option<NodeId>,
-}
-
-/// Measures the window since the previous call. Rates are averaged with those of `earlier`.
-pub(super) async fn measure(shard: &Rc<ClusterShard>, earlier: Option<Measurement>) -> Measurement {
-    let image = shard.image();
-    let hosts = image.live_nodes().flat_map(|(node, _)| {
-        (0..image.slots().shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
-    });
-    let calls = hosts.map(|(node, to)| async move {
-        // The metadata has this node's previous shard count until it registers again.
-        if node == shard.node.node_id() && to.index() >= shard.count {
-            return (node, None);
-        }
-        let to = PeerId { node: node.0, shard: to };
-        (node, shard.peers.call(to, MeasureLoad, CALL_TIMEOUT).await)
-    });
-    let samples = join_all(calls).await;
-    compute(move || combine(samples, earlier.filter(|earlier| earlier.silent.is_none()))).await
 }
 
 fn combine(

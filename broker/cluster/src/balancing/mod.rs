@@ -19,8 +19,7 @@ mod report;
 mod rounds;
 mod survey;
 
-pub(crate) use measurement::MeasureLoad;
+pub(crate) use measurement::LoadMeter;
 pub use operator::operator_holds;
-pub(crate) use report::DescribeBalancer;
-pub use report::{BalancerReport, MoveReport, describe_balancer};
-pub(crate) use rounds::{BalancingState, run_balancer_loop};
+pub use report::{BalancerReport, MoveReport};
+pub use rounds::Balancer;

@@ -3,26 +3,15 @@
 //! Any node asks the controller. While the loop has no current plan, the controller measures for a
 //! second and plans on the spot, so the report also works with the balancer off.
 
-use std::rc::Rc;
-use std::time::Duration;
-
 use balancer::{Goal, Load};
 use config::{BalancerConfig, BalancerMode};
-use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, PartitionId};
-use rpc::PeerId;
-use runtime::time::{Instant, sleep};
+use metadata::{Image, NodeId, PartitionId};
+use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use super::measurement::measure;
-use super::rounds::{complete_plan, survey};
 use super::survey::{PlannedMove, Survey, obstacle};
 use crate::methods::Method;
 use crate::peers::PeerCall;
-use crate::shard::ClusterShard;
-
-/// The window of a measurement on request.
-const WINDOW: Duration = Duration::from_secs(1);
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The field names are those of the command's JSON output.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -169,7 +158,12 @@ impl BalancerReport {
     }
 
     /// Adds what has happened since the measurement.
-    fn update(mut self, image: &Image, measured: Instant, is_published: bool) -> BalancerReport {
+    pub(super) fn update(
+        mut self,
+        image: &Image,
+        measured: Instant,
+        is_published: bool,
+    ) -> BalancerReport {
         let mode = BalancerConfig::of(image.defaults()).mode;
         let own = image.reassignments.iter().filter(|(_, it)| image.balancer.owns(it));
         self.moving = own
@@ -196,44 +190,12 @@ impl BalancerReport {
 
 /// Asks the controller's metadata shard for its report.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct DescribeBalancer;
+pub(super) struct DescribeBalancer;
 
 impl PeerCall for DescribeBalancer {
     const METHOD: Method = Method::DescribeBalancer;
     /// `None` if the node is not the controller.
     type Response = Option<BalancerReport>;
-}
-
-impl DescribeBalancer {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<BalancerReport> {
-        if !shard.controller().leads_metadata() {
-            return None;
-        }
-        if let Some((at, report)) = shard.balancing.published.borrow().clone() {
-            return Some(report.update(&shard.image(), at, true));
-        }
-        let asked = Instant::now();
-        let _alone = shard.balancing.requesting.acquire(1).await;
-        if shard.balancing.requested.borrow().as_ref().is_none_or(|(at, _)| *at < asked) {
-            measure(&shard, None).await;
-            sleep(WINDOW).await;
-            let (_, report) =
-                complete_plan(survey(&shard, measure(&shard, None).await).await).await;
-            shard.balancing.requested.replace(Some((Instant::now(), report)));
-        }
-        let (at, report) = shard.balancing.requested.borrow().clone()?;
-        Some(report.update(&shard.image(), at, false))
-    }
-}
-
-/// The controller's report; `None` if there is no controller, or if it does not respond. Format
-/// version 5 must be finalized.
-pub async fn describe_balancer(shard: &Rc<ClusterShard>) -> Option<BalancerReport> {
-    let image = shard.image();
-    assert!(image.format_version() >= FormatVersion::V5, "older nodes lack the call");
-    let controller = if shard.cluster().is_some() { image.controller? } else { image.node };
-    let to = PeerId { node: controller.0, shard: METADATA_SHARD };
-    shard.peers.call(to, DescribeBalancer, CALL_TIMEOUT).await?
 }
 
 #[cfg(test)]

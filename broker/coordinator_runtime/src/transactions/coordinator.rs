@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use cluster::{ClusterShard, next_producer_id};
+use cluster::ClusterShard;
 use config::NodeConfig;
 use context::MemoryBudget;
 use coordinator_core::Marker;
@@ -72,9 +72,10 @@ impl Coordinator for TransactionCoordinator {
     async fn perform(context: CallContext<Self>, call: Call) -> CallResult {
         let runtime = &context.runtime;
         match call {
-            Call::AllocateProducerId(id) => {
-                CallResult::ProducerIdAllocated(id, next_producer_id(&runtime.cluster).await.ok())
-            }
+            Call::AllocateProducerId(id) => CallResult::ProducerIdAllocated(
+                id,
+                runtime.cluster.producer_ids.next_producer_id().await.ok(),
+            ),
             Call::WriteMarkers(markers) => {
                 record_outcome(runtime, &markers);
                 let marker = Marker {

@@ -373,7 +373,7 @@ async fn coordinate_boot(
     // Clients must never see a leader epoch lower than one that they already know.
     let known = shard
         .shards()
-        .map(|to| shard.on(to, |there| async move { there.cluster.leaders().leaders_in_logs() }));
+        .map(|to| shard.on(to, |there| async move { there.cluster.leaders.leaders_in_logs() }));
     shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
     shard.replicas.resume_deletions().await;

@@ -178,7 +178,7 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
         join_all(shard.shards().map(|to| {
             shard.on(
                 to,
-                |there| async move { there.cluster.leaders().transfer_all_leadership().await },
+                |there| async move { there.cluster.transfers.transfer_all_leadership().await },
             )
         }))
         .await;

@@ -88,7 +88,7 @@ impl Shard {
     pub fn start_tasks(self: &Rc<Self>) {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
-        self.replicas.group_host.start(PeerTransport::new(&self.cluster));
+        self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
         self.replicas.start_pending_features();
         self.catalog.start();
         resolve_connection_overrides(self);

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use cluster::{MoveReport, describe_balancer};
+use cluster::MoveReport;
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, ShardMove, plan_shard_moves};
@@ -37,7 +37,7 @@ pub(super) async fn respond(
             Err((ErrorCode::UnsupportedVersion, needs_version_5("Balancing")))
         }
         Query::ShardPlan => Ok(compute(move || json(&shard_plan(&image))).await),
-        Query::Balancer => match describe_balancer(&shard.cluster).await {
+        Query::Balancer => match shard.cluster.balancer.describe().await {
             Some(report) => Ok(json(&report)),
             None => Err((ErrorCode::NotController, "The controller did not respond.".to_owned())),
         },

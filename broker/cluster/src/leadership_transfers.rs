@@ -1,0 +1,357 @@
+//! Leadership transfers.
+//!
+//! Lives on: every shard. Leadership is transferred to a group's preferred leader, and away from a
+//! leader that is shutting down, is fenced, or has a full or slow disk. Time is counted in the
+//! rounds of `leaders.rs`.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::{Images, Router, ShardContext, Sharded};
+use metadata::{
+    Image, LeaderAnnouncement, METADATA_GROUP, NodeId, RaftGroupId, node_of, replica_of,
+};
+use raft_group::{GroupStatus, Leadership, ReplicaId};
+use replica::{DiskState, LeaderTracker, Raft};
+use rpc::PeerId;
+use runtime::task::Class;
+use runtime::time::{Instant, sleep};
+use serde::{Deserialize, Serialize};
+
+use crate::methods::Method;
+use crate::peers::{PeerCall, Peers};
+
+/// Rounds for which a preferred leader must have been in sync before it gets its group back.
+const ROUNDS_IN_SYNC: u32 = 20;
+/// Rounds between the attempts of a node with a full disk to transfer leadership to one that has
+/// space.
+const ROUNDS_FULL: u32 = 4;
+/// Rounds for which a leader's disk must lag the other replicas before it transfers leadership.
+/// Commits do not wait for that disk, but its unwritten entries fill memory.
+const ROUNDS_OUTRUN: u32 = 4;
+/// Rounds for which a leader must be fenced before its followers request a leadership transfer.
+const ROUNDS_FENCED: u32 = 4;
+/// How long a stopping node waits for its leadership transfers, and how often it polls.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Timeout of a leadership transfer request to another node.
+const TRANSFER_CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A request to transfer leadership of a group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TransferLeadership {
+    /// Number of the group.
+    pub group: u64,
+    /// The transferee, a voter of the group.
+    pub to: NodeId,
+}
+
+impl PeerCall for TransferLeadership {
+    const METHOD: Method = Method::TransferLeadership;
+    type Response = ();
+}
+
+/// How well the replicas of a group keep up with its commits; used to choose a leader.
+struct GroupPace {
+    term: u64,
+    /// The commit index at the last check.
+    committed: u64,
+    replicas: BTreeMap<ReplicaId, Pace>,
+}
+
+/// How well one replica keeps up with the commit index.
+#[derive(Default)]
+struct Pace {
+    /// Consecutive checks at which the replica had not reached the previous check's commit index.
+    rounds_lagging: u32,
+}
+
+/// Transfers the leadership of groups.
+pub struct LeadershipTransfers {
+    shard: ShardContext,
+    images: Images,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    disk: Rc<DiskState>,
+    leadership: Rc<LeaderTracker>,
+    /// Follower progress of each group that this shard leads.
+    paces: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
+    /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
+    rounds_in_sync: RefCell<BTreeMap<RaftGroupId, u32>>,
+    /// For how many rounds the leader of a group that this shard follows has been fenced.
+    rounds_fenced: RefCell<BTreeMap<RaftGroupId, u32>>,
+    rounds_full: Cell<u32>,
+    rounds_outrun: Cell<u32>,
+}
+
+impl Sharded for LeadershipTransfers {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+impl LeadershipTransfers {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        disk: &Rc<DiskState>,
+        leadership: &Rc<LeaderTracker>,
+    ) -> Rc<LeadershipTransfers> {
+        let part = shard.router.register(LeadershipTransfers {
+            shard: shard.clone(),
+            images: images.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            disk: disk.clone(),
+            leadership: leadership.clone(),
+            paces: RefCell::default(),
+            rounds_in_sync: RefCell::default(),
+            rounds_fenced: RefCell::default(),
+            rounds_full: Cell::new(0),
+            rounds_outrun: Cell::new(0),
+        });
+        peers.register(&part, async |call: TransferLeadership, it: Rc<Self>| it.serve(call));
+        part
+    }
+
+    /// Replaces the leaders that cannot serve clients; once per round.
+    pub(crate) fn replace_unfit_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
+        let (rounds_full, may) =
+            (self.rounds_full.get(), |it: &GroupStatus, to| self.may_store(it, to));
+        if !self.disk.is_full() {
+            self.rounds_full.set(0);
+        } else if rounds_full % ROUNDS_FULL != 0
+            || self.transfer_led_groups(image, statuses, may) > 0
+        {
+            self.rounds_full.set(rounds_full + 1);
+        }
+        self.replace_fenced_leaders(image, statuses);
+        // A group that waits for metadata here serves no clients, even if Raft is healthy.
+        self.transfer_led_groups(image, statuses, |it, _| self.leadership.is_held(it.raft_group));
+    }
+
+    /// Gives up leadership if this disk keeps lagging the other replicas; once per round.
+    pub(crate) fn leave_if_outrun(&self, image: &Image, statuses: &[GroupStatus]) {
+        let rounds = if self.is_outrun(image, statuses) { self.rounds_outrun.get() + 1 } else { 0 };
+        self.rounds_outrun.set(rounds);
+        if rounds == ROUNDS_OUTRUN {
+            // Restart the count: a group accepts no writes during a leadership transfer.
+            self.rounds_outrun.set(0);
+            let may = |status: &GroupStatus, to| {
+                self.rounds_lagging(status.raft_group, status.term.0, to) == 0
+                    && self.may_store(status, to)
+            };
+            let groups = self.transfer_led_groups(image, statuses, may);
+            tracing::info!(
+                groups,
+                "this disk is slower than those of other replicas; transferring leadership"
+            );
+        }
+    }
+
+    /// Whether this is a data group, and `transferee` has the disk space to lead it.
+    fn may_store(&self, status: &GroupStatus, transferee: ReplicaId) -> bool {
+        status.raft_group != METADATA_GROUP
+            && node_of(transferee).is_some_and(|node| self.disk.has_space_to_lead(node))
+    }
+
+    /// Gives groups back to their preferred leaders, once those have been in sync for a while.
+    pub(crate) fn prefer(&self, image: &Image, led: &[LeaderAnnouncement]) {
+        if !self.shard.node.config.prefer_leaders {
+            return;
+        }
+        let mut rounds = self.rounds_in_sync.borrow_mut();
+        for announced in led {
+            let group = RaftGroupId(announced.group);
+            let Some(view) = image.groups.get(&group) else { continue };
+            let preferred = view.voters[0];
+            let in_sync = announced.isr.as_ref().is_none_or(|isr| isr.contains(&preferred));
+            let replica = replica_of(preferred);
+            let keeps_up =
+                in_sync && self.rounds_lagging(group, announced.term, replica) < ROUNDS_OUTRUN / 2;
+            let offline = |node| image.offline.count(group, node);
+            let is_worse = offline(preferred) > offline(image.node);
+            if preferred == image.node
+                || !keeps_up
+                || is_worse
+                || !image.is_live(preferred)
+                || !self.disk.has_space_to_lead(preferred)
+            {
+                rounds.remove(&group);
+                continue;
+            }
+            let seen = rounds.entry(group).or_default();
+            *seen += 1;
+            if *seen >= ROUNDS_IN_SYNC {
+                rounds.remove(&group);
+                self.transfer(group, replica_of(preferred));
+            }
+        }
+    }
+
+    /// Takes over from fenced leaders. A fenced leader is hidden from clients, but its group elects
+    /// no other while the followers still hear from it. This happens when only its connection to
+    /// the metadata leader is broken.
+    ///
+    /// Followers request the transfer in rotation, so there is one transferee at a time. A follower
+    /// that is itself cut off from the metadata leader makes no request.
+    fn replace_fenced_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
+        let me = image.node;
+        let mut rounds = BTreeMap::new();
+        for status in statuses {
+            let group = status.raft_group;
+            let Leadership::Following(Some(leader)) = status.leadership.leadership else {
+                continue;
+            };
+            let leader = node_of(leader).filter(|leader| image.is_fenced(*leader));
+            let view = image.groups.get(&group).filter(|view| view.in_sync().contains(&me));
+            let (Some(leader), Some(view)) = (leader, view) else { continue };
+            if group == METADATA_GROUP || image.controller.is_none() || !image.is_live(me) {
+                continue;
+            }
+            let seen = self.rounds_fenced.borrow().get(&group).map_or(1, |seen| seen + 1);
+            rounds.insert(group, seen);
+            let turn = view.voters[seen as usize % view.voters.len()];
+            if seen > ROUNDS_FENCED && turn == me {
+                self.spawn(Class::Latency, async move |it: Rc<Self>| {
+                    it.request_leadership_transfer(leader, group, me).await
+                });
+            }
+        }
+        self.rounds_fenced.replace(rounds);
+    }
+
+    /// Whether, in a group that this shard leads, the local disk lacks entries that were committed
+    /// a round ago.
+    fn is_outrun(&self, image: &Image, statuses: &[GroupStatus]) -> bool {
+        let me = replica_of(image.node);
+        statuses.iter().any(|status| {
+            is_led(status) && self.rounds_lagging(status.raft_group, status.term.0, me) > 0
+        })
+    }
+
+    /// Transfers leadership of every group that another node can lead; called at shutdown.
+    pub async fn transfer_all_leadership(&self) {
+        if !self.peers.is_clustered() {
+            return;
+        }
+        let began = Instant::now();
+        while began.elapsed() < TRANSFER_TIMEOUT {
+            if self.transfer_led_groups(&self.images.current(), &self.raft.statuses(), |_, _| true)
+                == 0
+            {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Starts leadership transfers for the groups that this shard leads, to transferees that `may`
+    /// allows. Returns the number of transfers requested.
+    fn transfer_led_groups(
+        &self,
+        image: &Image,
+        statuses: &[GroupStatus],
+        may: impl Fn(&GroupStatus, ReplicaId) -> bool,
+    ) -> usize {
+        let mut asked = 0;
+        for status in statuses.iter().filter(|status| is_led(status)) {
+            if let Some(transferee) =
+                transferee(status, image, |transferee| may(status, transferee))
+            {
+                asked += 1;
+                self.transfer(status.raft_group, transferee);
+            }
+        }
+        asked
+    }
+
+    /// Asks the leader of a data group to transfer leadership to another voter. Does not wait for
+    /// the transfer.
+    pub async fn request_leadership_transfer(
+        self: &Rc<Self>,
+        leader: NodeId,
+        group: RaftGroupId,
+        to: NodeId,
+    ) {
+        if leader == self.shard.node.node_id() {
+            let Some(host) = self.images.current().groups.get(&group).map(|view| view.shard) else {
+                return;
+            };
+            let transfer = async move |there: Rc<Self>| there.transfer(group, replica_of(to));
+            return self.on(host, transfer).await;
+        }
+        let Some(shard) = self.peers.host_on(leader, group) else { return };
+        let (peer, call) =
+            (PeerId { node: leader.0, shard }, TransferLeadership { group: group.0, to });
+        if let Err(error) = self.peers.call_remote(peer, call, TRANSFER_CALL_TIMEOUT).await {
+            tracing::debug!(%group, leader = leader.0, %error, "leadership transfer failed");
+        }
+    }
+
+    fn serve(&self, TransferLeadership { group, to }: TransferLeadership) {
+        let group = RaftGroupId(group);
+        let is_voter =
+            self.images.current().groups.get(&group).is_some_and(|it| it.voters.contains(&to));
+        if group != METADATA_GROUP && is_voter {
+            self.transfer(group, replica_of(to));
+        }
+    }
+
+    fn transfer(&self, group: RaftGroupId, to: ReplicaId) {
+        if let Err(error) = self.raft.transfer_leadership(group, to) {
+            tracing::debug!(%group, %error, "leadership transfer failed");
+        }
+    }
+
+    /// Counts one round for each replica that lacks what was committed at the previous one.
+    pub(crate) fn note_pace(&self, status: &GroupStatus) {
+        let mut seen = self.paces.borrow_mut();
+        let (term, committed) = (status.term.0, status.committed.0);
+        let new = || GroupPace { term, committed, replicas: BTreeMap::new() };
+        let of_group = seen.entry(status.raft_group).or_insert_with(new);
+        if of_group.term != term {
+            *of_group = new();
+        }
+        let before = std::mem::replace(&mut of_group.committed, committed);
+        for (replica, matched) in &status.matched {
+            let pace = of_group.replicas.entry(*replica).or_default();
+            pace.rounds_lagging = if matched.0 >= before { 0 } else { pace.rounds_lagging + 1 };
+        }
+    }
+
+    /// For how many rounds a replica has lacked the previous round's committed entries, in a group
+    /// that this shard leads.
+    fn rounds_lagging(&self, group: RaftGroupId, term: u64, replica: ReplicaId) -> u32 {
+        let seen = self.paces.borrow();
+        let seen = seen.get(&group).filter(|seen| seen.term == term);
+        seen.and_then(|seen| seen.replicas.get(&replica)).map_or(0, |pace| pace.rounds_lagging)
+    }
+}
+
+pub(crate) fn is_led(status: &GroupStatus) -> bool {
+    matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
+}
+
+/// Of the eligible voters with the fewest offline replicas in the group, the one with the longest
+/// log.
+fn transferee(
+    status: &GroupStatus,
+    image: &Image,
+    is_eligible: impl Fn(ReplicaId) -> bool,
+) -> Option<ReplicaId> {
+    let me = replica_of(image.node);
+    let others = status.matched.iter().filter(|(replica, _)| *replica != me);
+    let able = others.filter(|(replica, _)| {
+        let live = node_of(*replica).is_some_and(|node| image.is_live(node));
+        live && status.membership.voters.contains(replica) && is_eligible(*replica)
+    });
+    let offline = |replica| node_of(replica).map(|it| image.offline.count(status.raft_group, it));
+    let best =
+        able.max_by_key(|(replica, matched)| (std::cmp::Reverse(offline(*replica)), *matched));
+    best.map(|(replica, _)| *replica)
+}

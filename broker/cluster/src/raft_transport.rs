@@ -1,0 +1,209 @@
+//! Carries Raft messages between the shards of different nodes.
+//!
+//! Lives on: every shard of a cluster node. Messages may be lost: Raft retransmits.
+
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::{Images, LogRateLimiter, ShardContext, Sharded};
+use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, node_of, replica_of};
+use raft_group::{
+    Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
+};
+use replica::{LeaderTracker, Raft};
+use rpc::{BadMessage, Body, PeerId};
+use runtime::time::{Instant, sleep};
+
+use crate::entry_admission::EntryAdmission;
+use crate::isr_monitor::IsrTracker;
+use crate::messages::RAFT;
+use crate::metadata_writer::MetadataWriter;
+use crate::peers::Peers;
+use crate::quorum::QuorumMonitor;
+
+/// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
+const TICK: Duration = Duration::from_millis(50);
+
+/// Shortest time between two log lines about invalid Raft messages.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
+pub struct PeerTransport {
+    peers: Weak<Peers>,
+    batches: BTreeMap<PeerId, MessageBatch>,
+}
+
+impl PeerTransport {
+    pub fn new(peers: &Rc<Peers>) -> PeerTransport {
+        PeerTransport { peers: Rc::downgrade(peers), batches: BTreeMap::new() }
+    }
+}
+
+impl Transport for PeerTransport {
+    fn send(&mut self, group: RaftGroupId, message: Message) {
+        let Some(peers) = self.peers.upgrade() else { return };
+        let Some(connections) = peers.connections() else { return };
+        let Some(to) = node_of(ReplicaId(message.to)) else { return };
+        let Some(host) = peers.host_on(to, group) else { return };
+        let peer = PeerId { node: to.0, shard: host };
+        let batch = self.batches.entry(peer).or_default();
+        batch.push(group, &message);
+        if batch.is_full() {
+            send_batch(connections, peer, batch);
+        }
+    }
+
+    fn flush(&mut self) {
+        let Some(peers) = self.peers.upgrade() else { return };
+        let Some(connections) = peers.connections() else { return };
+        for (peer, batch) in &mut self.batches {
+            if !batch.is_empty() {
+                send_batch(connections, *peer, batch);
+            }
+        }
+    }
+}
+
+fn send_batch(connections: &rpc::Peers, peer: PeerId, batch: &mut MessageBatch) {
+    let (pieces, sum) = batch.take_body();
+    if let Err(error) = connections.send(peer, RAFT, Body::with_sum(pieces, sum)) {
+        tracing::trace!(%peer, %error, "failed to send Raft messages");
+    }
+}
+
+/// Steps this shard's Raft groups with the messages of peers, and with the clock.
+pub(crate) struct RaftReceiver {
+    shard: ShardContext,
+    images: Images,
+    raft: Rc<Raft>,
+    leadership: Rc<LeaderTracker>,
+    admission: Rc<EntryAdmission>,
+    quorum: Rc<QuorumMonitor>,
+    /// Rate-limits the log line about invalid Raft messages.
+    rejection_log: LogRateLimiter,
+}
+
+impl RaftReceiver {
+    pub fn new(
+        shard: &ShardContext,
+        images: &Images,
+        raft: &Rc<Raft>,
+        leadership: &Rc<LeaderTracker>,
+        admission: &Rc<EntryAdmission>,
+        quorum: &Rc<QuorumMonitor>,
+    ) -> Rc<RaftReceiver> {
+        Rc::new(RaftReceiver {
+            shard: shard.clone(),
+            images: images.clone(),
+            raft: raft.clone(),
+            leadership: leadership.clone(),
+            admission: admission.clone(),
+            quorum: quorum.clone(),
+            rejection_log: LogRateLimiter::default(),
+        })
+    }
+
+    pub fn handle_raft_messages(
+        &self,
+        from: PeerId,
+        body: Bytes,
+        sum: u32,
+    ) -> Result<(), BadMessage> {
+        let messages = decode_messages(body, sum).map_err(|e| BadMessage(e.to_string()))?;
+        let is_removed = self.images.current().removed.contains_key(&NodeId(from.node));
+        for (group, mut message) in messages {
+            if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
+                self.reject_raft_message(from, group, "the sender id is that of another node");
+                continue;
+            }
+            // A removed node may replicate the metadata to register again, but cannot lead or vote.
+            if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
+                continue;
+            }
+            if !message.entries.is_empty() && self.leadership.is_hold_limit_reached(group) {
+                continue;
+            }
+            self.admission.admit_entries(group, &mut message);
+            match self.raft.step(group, message) {
+                Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
+                // The group is not hosted here yet, or no longer.
+                Err(StepError::UnknownGroup(_)) => {}
+                Err(StepError::Malformed { reason, .. }) => {
+                    self.reject_raft_message(from, group, reason);
+                    continue;
+                }
+            }
+            if group == METADATA_GROUP {
+                self.quorum.note_quorum(NodeId(from.node));
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops one invalid message. The connection stays open, because other groups share it.
+    fn reject_raft_message(&self, from: PeerId, group: RaftGroupId, reason: &str) {
+        self.shard.metrics.raft_messages_rejected.add(1);
+        if self.rejection_log.is_due(REJECTION_LOG_INTERVAL) {
+            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
+        }
+    }
+
+    /// Advances Raft's clock; runs as long as the shard.
+    pub async fn run_tick_loop(self: Rc<Self>) {
+        loop {
+            sleep(TICK).await;
+            for group in self.raft.tick() {
+                self.leadership.wake_fetches(group);
+            }
+        }
+    }
+}
+
+/// Reacts to broken connections.
+pub(crate) struct PeerFailures {
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    isr: Rc<IsrTracker>,
+}
+
+impl PeerFailures {
+    pub fn new(
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        isr: &Rc<IsrTracker>,
+    ) -> Rc<PeerFailures> {
+        Rc::new(PeerFailures {
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            isr: isr.clone(),
+        })
+    }
+
+    /// The connection to a peer shard broke: the groups that it leads may need a new leader.
+    pub fn suspect(&self, peer: PeerId) {
+        let node = NodeId(peer.node);
+        self.raft.report_unreachable(replica_of(node));
+        self.isr.note_disconnected(peer);
+        self.writer.send_to(METADATA_SHARD, move |there| {
+            let suspect_leaders =
+                |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());
+            if there.annotate(suspect_leaders) {
+                there.publish_soon();
+            }
+        });
+        for status in self.raft.statuses() {
+            let group = status.raft_group;
+            if self.peers.host_on(node, group) == Some(peer.shard) {
+                self.raft.suspect(group, replica_of(node));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod isolation_tests;
