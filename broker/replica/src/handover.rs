@@ -34,7 +34,6 @@ use crate::adopter::Adopter;
 use crate::apply::Applier;
 use crate::checkpoint_format::log_checkpoint;
 use crate::checkpointing::Checkpointer;
-use crate::entry;
 use crate::pace::Pace;
 use crate::partition_table::Partitions;
 use crate::producer_bound::ProducerLimiter;

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use context::ShardContext;
 use futures_util::future::join_all;
@@ -15,7 +14,7 @@ use record::layout;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task;
-use runtime::time::{self, Instant};
+use runtime::time::Instant;
 
 use crate::backlog::{Backlog, FlushInProgress};
 use crate::cache_eviction::CachedWrites;
@@ -149,6 +148,9 @@ impl Flusher {
 mod tests {
     use std::future::poll_fn;
     use std::task::Poll;
+    use std::time::Duration;
+
+    use runtime::time;
 
     use super::*;
     use crate::fixture::on_a_shard;
