@@ -183,7 +183,7 @@ impl GroupLeaders<'_> {
                 image.silent_leaders = silent.into_iter().collect();
                 true
             });
-            self.shard.formation().publish_soon();
+            self.shard.metadata_writer.publish_soon();
         }
     }
 
