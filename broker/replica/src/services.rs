@@ -35,11 +35,6 @@ impl ReplicaShard {
         Compactor { shard: self }
     }
 
-    /// Appends batches of another cluster at their original offsets.
-    pub fn mirrored(self: &Rc<Self>) -> crate::MirroredAppender<'_> {
-        crate::MirroredAppender { shard: self }
-    }
-
     /// Queues large batches that are written only to their segments.
     pub(crate) fn extent_queues(&self) -> &Rc<crate::extents::ExtentQueues> {
         &self.extent_queues

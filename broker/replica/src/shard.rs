@@ -47,6 +47,7 @@ use crate::leadership::LeaderTracker;
 use crate::log_start::LogStartProposer;
 use crate::lookups::OffsetLookup;
 use crate::membership::Membership;
+use crate::mirrored::MirroredAppender;
 use crate::observers::Observers;
 use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
@@ -193,6 +194,8 @@ pub struct ReplicaShard {
     pub leadership: Rc<LeaderTracker>,
     /// Moves log start offsets through the Raft log.
     pub log_start: Rc<LogStartProposer>,
+    /// Appends batches of another cluster at their original offsets.
+    pub mirrored: Rc<MirroredAppender>,
     /// The hand-overs of partitions between shards that are in progress.
     pub moves: Rc<ShardMoves>,
     /// Recovers the batches that the WAL refers to.
@@ -313,6 +316,9 @@ impl ReplicaShard {
         );
         let log_start =
             Rc::new(part!(LogStartProposer: partitions, membership, raft, lookups, leadership));
+        let mirrored = Rc::new(
+            part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
+        );
         let moves = Rc::new(ShardMoves::default());
         let applier = Rc::new(
             part!(Applier: shard, images, partitions, tail, backlog, disk, observers, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
@@ -339,6 +345,7 @@ impl ReplicaShard {
             checkpointer,
             leadership,
             log_start,
+            mirrored,
             moves,
             extent_replay,
             logs,

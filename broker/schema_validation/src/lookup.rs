@@ -8,11 +8,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard, Method, PeerCall};
-use context::{Router, Sharded};
+use cluster::{Change, ClusterShard, MetadataWriter, Method, PeerCall, Peers};
+use context::Images;
 use metadata::{FormatVersion, Image, LeaderEpoch, Offset, PartitionId};
 use registry_log::{Guid, SchemaId, Store, TOPIC, read_batches};
-use replica::{ReadLimits, ReadPart};
+use replica::{OffsetLookup, PartitionReader, Partitions, ReadLimits, ReadPart};
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, timeout};
@@ -39,160 +39,154 @@ pub(crate) struct SchemaLookup {
     store: RefCell<Option<(PartitionId, Store)>>,
     /// Held while reading.
     lock: Semaphore,
-    cluster: Rc<ClusterShard>,
-}
-
-impl SchemaLookup {
-    pub fn new(cluster: &Rc<ClusterShard>) -> Rc<SchemaLookup> {
-        cluster.peers.register(cluster, FindSchemaIds::serve);
-        cluster.peers.register(cluster, FindSchemaGuids::serve);
-        let (store, lock) = (RefCell::default(), Semaphore::new(1));
-        cluster.router().register(SchemaLookup { store, lock, cluster: cluster.clone() })
-    }
-
-    pub async fn find(&self, queries: Vec<SchemaQuery>) -> Option<Vec<bool>> {
-        find_schema_ids(&self.cluster, queries).await
-    }
-}
-
-impl Sharded for SchemaLookup {
-    fn router(&self) -> &Router {
-        self.cluster.router()
-    }
+    images: Images,
+    partitions: Partitions,
+    reader: Rc<PartitionReader>,
+    lookups: Rc<OffsetLookup>,
+    peers: Rc<Peers>,
+    metadata_writer: Rc<MetadataWriter>,
 }
 
 /// The partition, and the fields of each [`SchemaQuery`] for an id.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
+struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
 
 impl PeerCall for FindSchemaIds {
     const METHOD: Method = Method::FindSchemaIds;
     type Response = Option<Vec<bool>>;
 }
 
-impl FindSchemaIds {
-    async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
-        look_up(&shard, self.0, &self.1, SchemaId::Number).await
-    }
-}
-
 /// The same for GUIDs. Needs format version 7.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct FindSchemaGuids(PartitionId, Vec<([u8; 16], String, bool)>);
+struct FindSchemaGuids(PartitionId, Vec<([u8; 16], String, bool)>);
 
 impl PeerCall for FindSchemaGuids {
     const METHOD: Method = Method::FindSchemaGuids;
     type Response = Option<Vec<bool>>;
 }
 
-impl FindSchemaGuids {
-    async fn serve(self, shard: Rc<ClusterShard>) -> Option<Vec<bool>> {
-        look_up(&shard, self.0, &self.1, |bytes| SchemaId::Guid(Guid(bytes))).await
+impl SchemaLookup {
+    pub fn new(cluster: &ClusterShard) -> Rc<SchemaLookup> {
+        let (replicas, peers) = (&cluster.replicas, &cluster.peers);
+        let lookup = Rc::new(SchemaLookup {
+            store: RefCell::default(),
+            lock: Semaphore::new(1),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            reader: replicas.reader.clone(),
+            lookups: replicas.lookups.clone(),
+            peers: peers.clone(),
+            metadata_writer: cluster.metadata_writer.clone(),
+        });
+        peers.register(&lookup, async |call: FindSchemaIds, lookup: Rc<SchemaLookup>| {
+            lookup.look_up(call.0, &call.1, SchemaId::Number).await
+        });
+        peers.register(&lookup, async |call: FindSchemaGuids, lookup: Rc<SchemaLookup>| {
+            lookup.look_up(call.0, &call.1, |bytes| SchemaId::Guid(Guid(bytes))).await
+        });
+        lookup
     }
-}
 
-async fn look_up<T: Copy>(
-    shard: &Rc<ClusterShard>,
-    partition: PartitionId,
-    queries: &[(T, String, bool)],
-    to_id: fn(T) -> SchemaId,
-) -> Option<Vec<bool>> {
-    let store = timeout(CALL_TIMEOUT, catch_up(shard, partition)).await.ok()??;
-    let is_registered = |(id, subject, is_prefix): &(T, String, bool)| {
-        store.is_registered(to_id(*id), subject, *is_prefix)
-    };
-    Some(queries.iter().map(is_registered).collect())
-}
+    async fn look_up<T: Copy>(
+        &self,
+        partition: PartitionId,
+        queries: &[(T, String, bool)],
+        to_id: fn(T) -> SchemaId,
+    ) -> Option<Vec<bool>> {
+        let store = timeout(CALL_TIMEOUT, self.catch_up(partition)).await.ok()??;
+        let is_registered = |(id, subject, is_prefix): &(T, String, bool)| {
+            store.is_registered(to_id(*id), subject, *is_prefix)
+        };
+        Some(queries.iter().map(is_registered).collect())
+    }
 
-/// Whether each id is registered, as of some moment during the call. `None` if that is unknown.
-pub(crate) async fn find_schema_ids(
-    shard: &Rc<ClusterShard>,
-    queries: Vec<SchemaQuery>,
-) -> Option<Vec<bool>> {
-    let (image, count) = (shard.image(), queries.len());
-    let Some(topic) = image.topic(TOPIC) else {
-        // The first registration creates the topic, and this image may be older than that.
-        let exists =
-            |it: &Image| Change { records: Vec::new(), response: it.topic(TOPIC).is_some() };
-        let exists = timeout(CALL_TIMEOUT, shard.controller().change_metadata(exists)).await;
-        return (exists.ok()? == Ok(false)).then(|| vec![false; count]);
-    };
-    let placement = image.placement(topic, 0)?;
-    let leader = shard.peers.leader_of(&placement)?;
-    let (mut ids, mut guids) = (Vec::new(), Vec::new());
-    for SchemaQuery { id, subject, is_prefix } in &queries {
-        match *id {
-            SchemaId::Number(id) => ids.push((id, subject.clone(), *is_prefix)),
-            SchemaId::Guid(Guid(guid)) => guids.push((guid, subject.clone(), *is_prefix)),
+    /// Whether each id is registered, as of some moment during the call. `None` if that is unknown.
+    pub async fn find(&self, queries: Vec<SchemaQuery>) -> Option<Vec<bool>> {
+        let (image, count) = (self.images.current(), queries.len());
+        let Some(topic) = image.topic(TOPIC) else {
+            // The first registration creates the topic, and this image may be older than that.
+            let exists =
+                |it: &Image| Change { records: Vec::new(), response: it.topic(TOPIC).is_some() };
+            let exists = timeout(CALL_TIMEOUT, self.metadata_writer.change_metadata(exists)).await;
+            return (exists.ok()? == Ok(false)).then(|| vec![false; count]);
+        };
+        let placement = image.placement(topic, 0)?;
+        let leader = self.peers.leader_of(&placement)?;
+        let (mut ids, mut guids) = (Vec::new(), Vec::new());
+        for SchemaQuery { id, subject, is_prefix } in &queries {
+            match *id {
+                SchemaId::Number(id) => ids.push((id, subject.clone(), *is_prefix)),
+                SchemaId::Guid(Guid(guid)) => guids.push((guid, subject.clone(), *is_prefix)),
+            }
         }
-    }
-    let needed = if guids.is_empty() { FormatVersion::V4 } else { FormatVersion::V7 };
-    if leader.node != image.node.0 && image.format_version() < needed {
-        return None;
-    }
-    let (calls, mut found) = (&shard.peers, [Vec::new(), Vec::new()]);
-    if !ids.is_empty() {
-        found[0] = calls.call(leader, FindSchemaIds(placement.id, ids), CALL_TIMEOUT).await??;
-    }
-    if !guids.is_empty() {
-        found[1] = calls.call(leader, FindSchemaGuids(placement.id, guids), CALL_TIMEOUT).await??;
-    }
-    let [mut ids, mut guids] = found.map(Vec::into_iter);
-    let in_order = queries.iter().map(|query| match query.id {
-        SchemaId::Number(_) => ids.next(),
-        SchemaId::Guid(_) => guids.next(),
-    });
-    in_order.collect()
-}
-
-/// A store with every registration that was acknowledged before the call.
-async fn catch_up(shard: &Rc<ClusterShard>, id: PartitionId) -> Option<Store> {
-    if !shard.replicas.lookups().still_leads(id).await {
-        return None;
-    }
-    let (start, end) = {
-        let partition = shard.replicas.partition(id)?;
-        let state = partition.state.borrow();
-        state.accepts_batches().then(|| (state.log_start_offset(), state.high_watermark()))?
-    };
-    let index = shard.router().service::<SchemaLookup>();
-    let _lock = index.lock.acquire(1).await;
-    let known = index.store.borrow().clone();
-    let known = known.filter(|(of, store)| *of == id && store.next_offset() >= start);
-    let mut store = known.map_or_else(|| Store::starting_at(start), |(_, store)| store);
-    while store.next_offset() < end {
-        let offset = store.next_offset();
-        read_batches(&mut store, &read(shard, id, offset).await?, start, end).ok()?;
-        if store.next_offset() == offset {
+        let needed = if guids.is_empty() { FormatVersion::V4 } else { FormatVersion::V7 };
+        if leader.node != image.node.0 && image.format_version() < needed {
             return None;
         }
-        // Saved at each step, so that a long load continues after a timeout.
-        index.store.replace(Some((id, store.clone())));
-        yield_if_needed().await;
+        let (calls, mut found) = (&self.peers, [Vec::new(), Vec::new()]);
+        if !ids.is_empty() {
+            found[0] = calls.call(leader, FindSchemaIds(placement.id, ids), CALL_TIMEOUT).await??;
+        }
+        if !guids.is_empty() {
+            found[1] =
+                calls.call(leader, FindSchemaGuids(placement.id, guids), CALL_TIMEOUT).await??;
+        }
+        let [mut ids, mut guids] = found.map(Vec::into_iter);
+        let in_order = queries.iter().map(|query| match query.id {
+            SchemaId::Number(_) => ids.next(),
+            SchemaId::Guid(_) => guids.next(),
+        });
+        in_order.collect()
     }
-    Some(store)
-}
 
-/// Reads as a consumer does, which includes falling back on other replicas.
-async fn read(shard: &Rc<ClusterShard>, partition: PartitionId, offset: i64) -> Option<Vec<u8>> {
-    let part = ReadPart {
-        slot: 0,
-        partition,
-        offset: Offset(offset),
-        bytes_max: Some(READ_BYTES_MAX),
-        current_leader_epoch: LeaderEpoch::NONE,
-        last_fetched_epoch: LeaderEpoch::NONE,
-        preferred: None,
-    };
-    let limits = ReadLimits {
-        bytes_max: READ_BYTES_MAX,
-        bytes_min: 0,
-        read_committed: false,
-        from_any_replica: false,
-        deadline: Instant::now(),
-    };
-    let (_, read) = shard.replicas.reader().read_parts(&[part], &limits).await.pop()?;
-    Some(read.ok()?.records.concat())
+    /// A store with every registration that was acknowledged before the call.
+    async fn catch_up(&self, id: PartitionId) -> Option<Store> {
+        if !self.lookups.still_leads(id).await {
+            return None;
+        }
+        let (start, end) = {
+            let partition = self.partitions.get(id)?;
+            let state = partition.state.borrow();
+            state.accepts_batches().then(|| (state.log_start_offset(), state.high_watermark()))?
+        };
+        let _lock = self.lock.acquire(1).await;
+        let known = self.store.borrow().clone();
+        let known = known.filter(|(of, store)| *of == id && store.next_offset() >= start);
+        let mut store = known.map_or_else(|| Store::starting_at(start), |(_, store)| store);
+        while store.next_offset() < end {
+            let offset = store.next_offset();
+            read_batches(&mut store, &self.read(id, offset).await?, start, end).ok()?;
+            if store.next_offset() == offset {
+                return None;
+            }
+            // Saved at each step, so that a long load continues after a timeout.
+            self.store.replace(Some((id, store.clone())));
+            yield_if_needed().await;
+        }
+        Some(store)
+    }
+
+    /// Reads as a consumer does, which includes falling back on other replicas.
+    async fn read(&self, partition: PartitionId, offset: i64) -> Option<Vec<u8>> {
+        let part = ReadPart {
+            slot: 0,
+            partition,
+            offset: Offset(offset),
+            bytes_max: Some(READ_BYTES_MAX),
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            preferred: None,
+        };
+        let limits = ReadLimits {
+            bytes_max: READ_BYTES_MAX,
+            bytes_min: 0,
+            read_committed: false,
+            from_any_replica: false,
+            deadline: Instant::now(),
+        };
+        let (_, read) = self.reader.read_parts(&[part], &limits).await.pop()?;
+        Some(read.ok()?.records.concat())
+    }
 }
 
 #[cfg(test)]

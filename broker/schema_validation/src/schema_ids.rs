@@ -91,7 +91,7 @@ pub struct SchemaValidator {
 
 impl SchemaValidator {
     /// Also serves the lookups of other shards and nodes. The caller wires it as the append check.
-    pub fn new(cluster: &Rc<ClusterShard>) -> Rc<SchemaValidator> {
+    pub fn new(cluster: &ClusterShard) -> Rc<SchemaValidator> {
         let (images, lookup) = (cluster.replicas.images.clone(), SchemaLookup::new(cluster));
         Rc::new(SchemaValidator { confirmed: RefCell::default(), images, lookup })
     }

@@ -87,7 +87,7 @@ impl Cursor {
         &self,
         replicas: &Rc<ReplicaShard>,
     ) -> Result<Option<Position>, String> {
-        let log = replicas.mirrored().position(self.id).map_err(|e| e.to_string())?;
+        let log = replicas.mirrored.position(self.id).map_err(|e| e.to_string())?;
         if log.high_watermark < log.log_end {
             return Ok(None);
         }

@@ -249,7 +249,7 @@ impl Fetcher<'_> {
             }
             let (partition, bytes) = (member.cursor.id, batches.len());
             let append = MirroredAppend { partition, expected_end, batches, log_start, end: 0 };
-            match self.copier.replicas.mirrored().place(append).await {
+            match self.copier.replicas.mirrored.place(append).await {
                 Ok(_) => self.copier.copied(&member.cursor, bytes),
                 Err(error) if member.is_current() => {
                     let error = format!("cannot append to the mirror: {error}");
@@ -274,7 +274,7 @@ impl Fetcher<'_> {
             if !member.is_current() {
                 continue;
             }
-            match self.copier.replicas.mirrored().position(cursor.id) {
+            match self.copier.replicas.mirrored.position(cursor.id) {
                 Ok(log) if log.log_end == position.end => {
                     if let Some(source_end) =
                         cursor.source_end.get().filter(|_| cursor.is_verified.get())

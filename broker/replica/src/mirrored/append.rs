@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use context::Images;
 use metadata::{Offset, PartitionId};
 use raft_group::{Durability, ProposeError, WindowFull};
 use record::BatchRejection;
@@ -21,12 +22,18 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
 use super::plan::{ADVANCE_MAX, AppendPlan, view};
-use crate::acknowledgement::Proposal;
+use crate::acknowledgement::{Acknowledger, Proposal};
 use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
+use crate::backlog::Backlog;
+use crate::disk_state::DiskState;
 use crate::entry::{self, ItemKind};
+use crate::leadership::LeaderTracker;
+use crate::log_start::LogStartProposer;
+use crate::partition_table::Partitions;
+use crate::producer_bound::ProducerLimiter;
 use crate::replica_acks::ReplicaAcks;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::{Partition, Raft};
 use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
@@ -97,17 +104,24 @@ pub struct PlacedAppend {
 }
 
 /// Appends batches of another cluster at their original offsets.
-#[derive(Clone, Copy)]
-pub struct MirroredAppender<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct MirroredAppender {
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) disk: Rc<DiskState>,
+    pub(crate) acknowledger: Rc<Acknowledger>,
+    pub(crate) producers: Rc<ProducerLimiter>,
+    pub(crate) leadership: Rc<LeaderTracker>,
+    pub(crate) log_start: Rc<LogStartProposer>,
 }
 
-impl MirroredAppender<'_> {
+impl MirroredAppender {
     /// The offsets of a read-only partition that this shard leads.
     ///
     /// # Errors
     /// This shard does not lead the partition, or its topic is writable.
-    pub fn position(self, id: PartitionId) -> Result<MirroredPosition, MirroredAppendError> {
+    pub fn position(&self, id: PartitionId) -> Result<MirroredPosition, MirroredAppendError> {
         let partition = self.led(id)?;
         let state = partition.state.borrow();
         Ok(MirroredPosition {
@@ -121,7 +135,7 @@ impl MirroredAppender<'_> {
     ///
     /// # Errors
     /// [`MirroredAppendError`].
-    pub async fn place(self, append: MirroredAppend) -> Result<PlacedAppend, MirroredAppendError> {
+    pub async fn place(&self, append: MirroredAppend) -> Result<PlacedAppend, MirroredAppendError> {
         let placed = timeout(ROOM_WAIT_MAX, self.place_in_order(&append)).await;
         placed.unwrap_or(Err(AppendError::TimedOut.into()))
     }
@@ -131,14 +145,14 @@ impl MirroredAppender<'_> {
     /// # Errors
     /// [`MirroredAppendError::Append`]. The batches may still commit.
     pub async fn committed(
-        self,
+        &self,
         placed: PlacedAppend,
         time_limit: Duration,
     ) -> Result<(), MirroredAppendError> {
         let PlacedAppend { end, partition, log_start, proposal, join } = placed;
         if timeout(time_limit, join.done()).await.is_err() {
             join.expire();
-            self.shard.acknowledger.forget_expired();
+            self.acknowledger.forget_expired();
         }
         let (last, none) = (Offset(end - 1), Offset::NONE);
         let appended = Appended {
@@ -150,20 +164,20 @@ impl MirroredAppender<'_> {
         };
         let part = AppendPart { slot: 0, partition, records: Bytes::new(), missing: None };
         let mut responses = [(0, Ok(appended))];
-        self.shard.acknowledger().check_acknowledged(&[part], &mut responses);
+        self.acknowledger.check_acknowledged(&[part], &mut responses);
         let [(_, response)] = responses;
         response.map_err(|rejected| rejected.error)?;
-        let started = self.shard.partition(partition).map(|it| it.state.borrow().earliest_offset());
+        let started = self.partitions.get(partition).map(|it| it.state.borrow().earliest_offset());
         match started.is_some_and(|started| started >= log_start) {
             true => Ok(()),
             false => Err(AppendError::TimedOut.into()),
         }
     }
 
-    fn led(self, id: PartitionId) -> Result<Rc<Partition>, MirroredAppendError> {
-        let absent = || AppendError::absent(&self.shard.partitions, id);
-        let partition = self.shard.partition(id).ok_or_else(absent)?;
-        if rejects_as_offline(&self.shard.images, &partition) {
+    fn led(&self, id: PartitionId) -> Result<Rc<Partition>, MirroredAppendError> {
+        let absent = || AppendError::absent(&self.partitions, id);
+        let partition = self.partitions.get(id).ok_or_else(absent)?;
+        if rejects_as_offline(&self.images, &partition) {
             return Err(AppendError::Offline.into());
         }
         if !partition.state.borrow().accepts_batches() {
@@ -176,7 +190,7 @@ impl MirroredAppender<'_> {
     }
 
     async fn place_in_order(
-        self,
+        &self,
         append: &MirroredAppend,
     ) -> Result<PlacedAppend, MirroredAppendError> {
         let lock = self.led(append.partition)?.append_lock.clone();
@@ -189,9 +203,9 @@ impl MirroredAppender<'_> {
         // the last entry counts only within one leadership.
         let mut leadership = None;
         loop {
-            self.shard.disk.report_if_wal_is_full();
-            while self.shard.flusher().is_backlogged() && !self.shard.disk.is_full() {
-                self.shard.flusher().room().await;
+            self.disk.report_if_wal_is_full();
+            while self.backlog.is_backlogged() && !self.disk.is_full() {
+                self.backlog.room().await;
             }
             let partition = self.ending_at(append.partition, end)?;
             let current = (partition.incarnation, partition.state.borrow().leadership_generation());
@@ -215,12 +229,12 @@ impl MirroredAppender<'_> {
             };
             match has_room {
                 true => yield_if_slice_used().await,
-                false => self.shard.raft.window_closed().await,
+                false => self.raft.window_closed().await,
             }
         }
     }
 
-    fn ending_at(self, id: PartitionId, end: i64) -> Result<Rc<Partition>, MirroredAppendError> {
+    fn ending_at(&self, id: PartitionId, end: i64) -> Result<Rc<Partition>, MirroredAppendError> {
         let partition = self.led(id)?;
         let log_end_offset = partition.state.borrow().log_end_offset();
         match log_end_offset == end {
@@ -230,24 +244,23 @@ impl MirroredAppender<'_> {
     }
 
     /// Applies the checks of a produce, and returns the acknowledgements needed besides the commit.
-    fn admit(self, partition: &Rc<Partition>) -> Result<Option<ReplicaAcks>, AppendError> {
-        check_online_replicas(&self.shard.images, partition, ORIGIN)?;
-        if self.shard.disk.lacks_space_for_produce(partition) {
+    fn admit(&self, partition: &Rc<Partition>) -> Result<Option<ReplicaAcks>, AppendError> {
+        check_online_replicas(&self.images, partition, ORIGIN)?;
+        if self.disk.lacks_space_for_produce(partition) {
             return Err(AppendError::DiskFull);
         }
         let state = partition.state.borrow();
-        let acks =
-            self.shard.acknowledger().required_replica_acks(state.group(), state.config(), true);
+        let acks = self.acknowledger.required_replica_acks(state.group(), state.config(), true);
         Ok(acks?.filter(|acks| *acks != ReplicaAcks::Held))
     }
 
     /// Copies a batch into the open window. Returns the entry's index, or `None` without room.
-    fn put_batch(self, partition: &Partition, batch: &[u8]) -> Result<Option<u64>, AppendError> {
+    fn put_batch(&self, partition: &Partition, batch: &[u8]) -> Result<Option<u64>, AppendError> {
         let mut state = partition.state.borrow_mut();
-        if !self.shard.leadership().bind_metadata(partition, state.group())? {
+        if !self.leadership.bind_metadata(partition, state.group())? {
             return Ok(None);
         }
-        let mut window = match self.shard.raft.open_window(state.group(), Durability::Disk) {
+        let mut window = match self.raft.open_window(state.group(), Durability::Disk) {
             Ok(window) => window,
             Err(ProposeError::Backlog { .. }) => return Ok(None),
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
@@ -266,24 +279,24 @@ impl MirroredAppender<'_> {
             }
         }
         let known = state.producers().counts();
-        state.extend(&header, batch, self.shard.producers.clock_ms());
-        self.shard.producers().count_added(known, state.producers().counts());
+        state.extend(&header, batch, self.producers.clock_ms());
+        self.producers.count_added(known, state.producers().counts());
         partition.traffic.count_in(data_records(&header), batch.len());
         partition.load.count_in(batch.len());
         Ok(Some(window.ticket().index.0))
     }
 
     /// Proposes the log start offset if it is new. Returns false if there is no room.
-    fn put_log_start(self, partition: &Partition, to: i64) -> Result<bool, AppendError> {
+    fn put_log_start(&self, partition: &Partition, to: i64) -> Result<bool, AppendError> {
         if to <= partition.state.borrow().earliest_offset() {
             return Ok(true);
         }
-        self.shard.log_start().propose_log_start(partition, to).map_err(|_| AppendError::NotLeader)
+        self.log_start.propose_log_start(partition, to).map_err(|_| AppendError::NotLeader)
     }
 
     /// Registers the waits that [`MirroredAppender::committed`] ends with.
     fn track(
-        self,
+        &self,
         partition: &Partition,
         log_start: i64,
         replica_acks: Option<(ReplicaAcks, u64)>,
@@ -297,7 +310,7 @@ impl MirroredAppender<'_> {
             partition.waiters.borrow_mut().wait_log_start(log_start, ProduceTicket::take(&join));
         }
         if let Some((acks, index)) = replica_acks {
-            self.shard.acknowledger().wait_replica_acks(group, acks, index, &join);
+            self.acknowledger.wait_replica_acks(group, acks, index, &join);
         }
         let proposal = Proposal {
             incarnation: partition.incarnation,

@@ -47,7 +47,7 @@ async fn copy(
 ) -> Result<i64, MirroredAppendError> {
     let batches = Bytes::from(batches.concat());
     let append = async {
-        let appender = bench.shard.mirrored();
+        let appender = &bench.shard.mirrored;
         let append = MirroredAppend { partition: ID, expected_end, batches, log_start, end };
         let placed = appender.place(append).await?;
         let end = placed.end;
@@ -108,7 +108,7 @@ fn a_repeated_copy_reports_the_log_end_and_a_resumed_one_skips_what_is_stored() 
         assert!(matches!(unordered, Err(MirroredAppendError::Batch(_))), "{unordered:?}");
         let distant = copy(&bench, 4, &[], (i64::MAX, 0)).await;
         assert!(matches!(distant, Err(MirroredAppendError::GapTooLarge { .. })), "{distant:?}");
-        assert_eq!(bench.shard.mirrored().position(ID).unwrap().log_end, 4);
+        assert_eq!(bench.shard.mirrored.position(ID).unwrap().log_end, 4);
     });
 }
 

@@ -84,7 +84,7 @@ async fn append_all(
     parts: Vec<(PartitionId, MirroredAppend)>,
     timeout: Duration,
 ) -> Vec<Result<i64, MirroredAppendError>> {
-    let appender = replicas.mirrored();
+    let appender = &replicas.mirrored;
     let appends = parts.into_iter().map(|(_, append)| async move {
         let placed = appender.place(append).await?;
         let end = placed.end;
