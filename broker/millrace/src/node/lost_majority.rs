@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster::{Change, MetadataWriter};
+use cluster::{AppliedMetadata, Change};
 use config::NodeConfig;
 use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
@@ -147,7 +147,7 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let identity = data_dir::open(dir, config.node_id, Formation::Agreed).await?;
     let defaults = Arc::new(config.values.clone());
     let image = Arc::new(Image::empty(&identity.cluster_id, node, 1, defaults));
-    let writer = MetadataWriter::new(image, 0);
+    let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for (stream, dir) in super::drives::locate_streams(config).await? {
         let stream = recovery::read_stream(&dir, stream, config).await?;
