@@ -25,6 +25,7 @@
 //! become leader before the source responds. The copy then ends, and leaves newer partition state
 //! unchanged.
 
+pub(crate) mod gauge;
 mod urgency;
 
 use std::rc::Rc;

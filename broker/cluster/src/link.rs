@@ -142,6 +142,7 @@ impl<'a> PeerLink<'a> {
             task::spawn(Class::Control, self.shard.leaders.clone().run_leader_announcement_loop())
                 .detach();
             task::spawn(Class::Latency, self.shard.isr.clone().run_isr_loop()).detach();
+            self.shard.spawn(Class::Latency, crate::catch_up::gauge::run_gauge_loop);
             self.shard.spawn(Class::Background, |shard| async move {
                 shard.reassignment_copier().run_reassignment_copy_loop().await
             });
