@@ -25,6 +25,7 @@
 //! become leader before the source responds. The copy then ends, and leaves newer partition state
 //! unchanged.
 
+pub(crate) mod gauge;
 mod urgency;
 
 use std::rc::Rc;
@@ -302,7 +303,7 @@ impl ReplicaCopier<'_> {
         }
         let writer = self.shard.metadata_writer();
         writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
-        self.shard.formation().publish_soon();
+        self.shard.metadata_writer.publish_soon();
         self.shard.replicas.checkpointer().checkpoint_metadata().await?;
         Ok(RaftIndex(snapshot.index))
     }
@@ -336,7 +337,7 @@ impl ReplicaCopier<'_> {
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
-        self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
+        self.shard.replicas.store_copied(&partition, &mut copied).await?;
         match fetched {
             // The rebuild of an offline replica discards the stale segments.
             Err(stale @ CopyError::Stale { .. }) => {
@@ -380,7 +381,7 @@ impl ReplicaCopier<'_> {
             if can_wait && !may_copy(self.shard, id, Side::Follower) {
                 return Err(CopyError::Throttled);
             }
-            if self.shard.replicas.disk().is_scarce() {
+            if self.shard.replicas.disk.is_scarce() {
                 return Err(CopyError::NoSpace);
             }
             if can_wait && self.shard.cluster().is_some_and(|cluster| cluster.needs_catch_up()) {
@@ -403,7 +404,7 @@ impl ReplicaCopier<'_> {
             };
             charge_throttle(self.shard, id, Side::Follower, bytes);
             if copied.is_enough() {
-                self.shard.replicas.flusher().store_copied(partition, copied).await?;
+                self.shard.replicas.store_copied(partition, copied).await?;
             }
             while self.shard.replicas.flusher().is_backlogged() {
                 self.shard.replicas.flusher().room().await;

@@ -13,14 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use context::Sharded;
 use futures_util::future::join_all;
-use metadata::{Image, METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
 use runtime::sync::Notify;
-use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
 
-use crate::leader_relay::{is_large, relays};
 use crate::messages::{decode_call, encode};
 use crate::methods::BuiltInMethod;
 use crate::shard::ClusterShard;
@@ -48,15 +46,15 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
     let (mut pause, started) = (INTERVAL, Instant::now());
     loop {
         let is_repeated = timeout(pause, shard.offline_reports.changed.notified()).await.is_err();
-        if !cluster.member.is_registered() {
+        if !shard.replicas.membership.is_registered() {
             continue;
         }
         let image = shard.metadata_writer().latest();
         let offline = image.offline.of(image.node).iter();
         let offline: Announcement = offline.map(|(id, group)| (*id, group.0)).collect();
         // A new cluster needs a moment to finalize the format version that allows the relay.
-        let is_starting = is_large(&shard, &image) && started.elapsed() < IDLE_INTERVAL;
-        if offline.is_empty() && is_repeated && (is_starting || relays(&shard, true)) {
+        let is_starting = shard.relay.is_large(&image) && started.elapsed() < IDLE_INTERVAL;
+        if offline.is_empty() && is_repeated && (is_starting || shard.relay.relays(true)) {
             continue;
         }
         let body = encode(&offline);
@@ -85,22 +83,8 @@ pub(crate) fn receive(
 ) -> Result<Vec<Bytes>, CallFailure> {
     let offline: Announcement = decode_call(body)?;
     let offline = offline.into_iter().map(|(id, group)| (id, RaftGroupId(group)));
-    publish_offline(shard, NodeId(from.node), offline.collect());
+    shard.metadata_writer.publish_offline(NodeId(from.node), offline.collect());
     Ok(Vec::new())
-}
-
-/// Puts the offline replicas of `node` into the image of every shard; on the metadata shard.
-pub(crate) fn publish_offline(shard: &Rc<ClusterShard>, node: NodeId, offline: OfflineSet) {
-    if *shard.metadata_writer().latest().offline.of(node) == offline {
-        return;
-    }
-    shard.metadata_writer().annotate(|image: &mut Image| {
-        image.offline.set(node, offline);
-        true
-    });
-    let shard = shard.clone();
-    task::spawn(Class::Latency, async move { shard.controller().publish_metadata().await })
-        .detach();
 }
 
 /// Publishes and announces the offline replicas of this shard.
@@ -110,7 +94,7 @@ pub(crate) fn report_offline(shard: &Rc<ClusterShard>, offline: OfflineSet) {
         let reports = &there.offline_reports;
         reports.by_shard.borrow_mut().insert(from, offline);
         let all = reports.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
-        publish_offline(there, there.node.node_id(), all);
+        there.metadata_writer.publish_offline(there.node.node_id(), all);
         reports.changed.notify_one();
     });
 }

@@ -7,14 +7,11 @@ use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{
-    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId,
-    RaftGroupId,
-};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
-    AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    PeerCompaction, ReadError, SchemaQuery, node_of,
+    AbortQuery, ClusterEvents, CopyBuffer, CopyError, OtherReplicas, Partition, PeerCompaction,
+    ReadError, node_of,
 };
 use runtime::task::Class;
 
@@ -23,33 +20,17 @@ use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
 use crate::resume_points;
-use crate::schema_lookup;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 
-impl ImageSubscriber for ClusterShard {
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        if let Some(cluster) = self.cluster().filter(|_| delta.nodes_changed()) {
-            cluster.update_peer_addresses(delta.before, delta.image);
-        }
-    }
-}
-
 impl ClusterEvents for ClusterShard {
-    fn find_schema_ids(
-        self: Rc<Self>,
-        queries: Vec<SchemaQuery>,
-    ) -> LocalBoxFuture<'static, Option<Vec<bool>>> {
-        async move { schema_lookup::find_schema_ids(&self, queries).await }.boxed_local()
-    }
-
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
         match entry.kind {
             EntryKind::Control => self.metadata_writer().apply(index, term, &entry.payload),
             _ => self.metadata_writer().advance(index, term),
         }
-        self.formation().publish_soon();
+        self.metadata_writer.publish_soon();
     }
 
     fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
@@ -79,38 +60,25 @@ impl ClusterEvents for ClusterShard {
             changed
         };
         if self.metadata_writer().annotate(note) {
-            self.formation().publish_soon();
+            self.metadata_writer.publish_soon();
         }
         if change.leadership == Leadership::Ready {
             self.metrics.elections.add(1);
+            self.quorum.forget_responses();
             cluster.on_metadata_leadership(&self);
         }
     }
 
     fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64) {
         self.metrics.elections.add(1);
-        self.isr().begin_isr(group);
-        self.spawn(Class::Latency, |shard| async move {
-            // Locally first: a client that learns of it from another node may connect at once.
-            shard
-                .controller()
-                .announce_leader(shard.isr().leader_announcement(&shard.image(), group, term))
-                .await;
-            if shard.replicas.leadership().leads_in(group, term) {
-                shard.leaders().broadcast_leader(shard.isr().leader_announcement(
-                    &shard.image(),
-                    group,
-                    term,
-                ));
-            }
-        });
+        self.leaders.begin_term(group, term);
     }
 
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {
         let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         self.send_to(METADATA_SHARD, move |there| {
             if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
-                there.formation().publish_soon();
+                there.metadata_writer.publish_soon();
             }
             there.spawn(Class::Latency, |shard| async move {
                 shard.controller().note_leaders(vec![announced]).await
@@ -133,18 +101,10 @@ impl ClusterEvents for ClusterShard {
     fn disk_state_changed(self: Rc<Self>) {
         if self.cluster().is_some() {
             self.spawn(Class::Latency, |shard| async move {
-                let report = shard.replicas.disk().disk_report().await;
+                let report = replica::disk_report(&shard.replicas).await;
                 shard.disks().exchange_disk_reports(report).await;
             });
         }
-    }
-
-    fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool {
-        self.disks().has_space_to_lead(node)
-    }
-
-    fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool {
-        self.disks().majority_lacks_space(group)
     }
 }
 

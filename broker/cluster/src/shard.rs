@@ -4,18 +4,27 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
-use metadata::{Image, METADATA_SHARD};
+use context::{NodeContext, Router, ShardMetrics, Sharded};
+use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
-use crate::balancing::{BalancingState, DescribeBalancer, MeasureLoad};
+use crate::applied_metadata::AppliedMetadata;
+use crate::balancing::{Balancer, LoadMeter};
 use crate::cluster_state::Cluster;
+use crate::entry_admission::EntryAdmission;
+use crate::isr_monitor::IsrTracker;
+use crate::leader_announcer::LeaderAnnouncer;
+use crate::leader_relay::LeaderRelay;
+use crate::leaders::GroupLeaders;
+use crate::leadership_transfers::LeadershipTransfers;
+use crate::leases::Leases;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
-use crate::peer_calls::PeerMethods;
-use crate::producer_ids::ProducerIdBlock;
-use crate::schema_lookup::{FindSchemaGuids, FindSchemaIds, SchemaIndex};
+use crate::peers::Peers;
+use crate::producer_ids::ProducerIds;
+use crate::quorum::QuorumMonitor;
+use crate::raft_transport::{PeerFailures, RaftReceiver};
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -29,48 +38,72 @@ pub struct ClusterShard {
     pub metrics: Arc<ShardMetrics>,
     /// The layer below.
     pub replicas: Rc<ReplicaShard>,
-    /// TLS and SCRAM for peer connections; set before the cluster starts, if they are configured.
-    pub peer_security: OnceCell<Rc<dyn rpc::Security>>,
+    /// Calls the shards of all nodes.
+    pub peers: Rc<Peers>,
+    /// Changes the metadata and publishes its images.
+    pub metadata_writer: Rc<MetadataWriter>,
+    /// Lets other nodes change the metadata while this one leads it.
+    pub leases: Rc<Leases>,
+    /// Hands out producer ids.
+    pub producer_ids: Rc<ProducerIds>,
+    /// Learns the leaders of other nodes.
+    pub relay: Rc<LeaderRelay>,
+    /// Announces the groups that this shard leads.
+    pub leaders: Rc<GroupLeaders>,
+    /// Transfers the leadership of groups.
+    pub transfers: Rc<LeadershipTransfers>,
+    /// Reports the progress of the metadata group.
+    pub quorum: Rc<QuorumMonitor>,
+    /// Evens out the load of the nodes and shards.
+    pub balancer: Rc<Balancer>,
+    pub(crate) isr: Rc<IsrTracker>,
+    pub(crate) raft_receiver: Rc<RaftReceiver>,
+    pub(crate) peer_failures: Rc<PeerFailures>,
     pub(crate) raft: Rc<Raft>,
-    pub(crate) producer_id_block: ProducerIdBlock,
-    pub(crate) peer_methods: PeerMethods,
-    pub(crate) balancing: BalancingState,
-    pub(crate) schema_index: SchemaIndex,
     pub(crate) offline_reports: OfflineReports,
-    /// Rate-limits the log line about invalid Raft messages.
-    pub(crate) rejected_message_log: LogRateLimiter,
-    metadata_writer: Option<MetadataWriter>,
     cluster: OnceCell<Rc<Cluster>>,
 }
 
 impl ClusterShard {
     /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
-        let writes_metadata = replicas.id == METADATA_SHARD;
+        let ReplicaShard { shard, images, partitions, raft, leadership, disk, .. } = &**replicas;
+        let peers = Peers::new(shard, images);
+        let writer = MetadataWriter::new(shard, images, raft, &replicas.installer, &peers);
+        let relay = LeaderRelay::new(shard, images, &peers, &writer);
+        let announcer = LeaderAnnouncer::new(shard, images, &peers, &writer, &relay);
+        let isr = IsrTracker::new(shard, images, raft, &peers, leadership, &announcer);
+        let transfers = LeadershipTransfers::new(shard, images, raft, &peers, disk, leadership);
+        let leaders =
+            GroupLeaders::new(images, raft, leadership, &writer, &isr, &announcer, &transfers);
+        let quorum = QuorumMonitor::new(shard, raft, &peers, &writer);
+        let admission = EntryAdmission::new(images, disk, &replicas.backlog);
+        let meter = LoadMeter::new(shard, images, partitions, &peers);
         let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             replicas: replicas.clone(),
-            peer_security: OnceCell::new(),
+            leases: Leases::new(shard, &peers, &writer),
+            producer_ids: ProducerIds::new(&writer),
+            balancer: Balancer::new(shard, images, &peers, &writer, &meter),
+            raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
+            peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
+            peers,
+            metadata_writer: writer,
+            relay,
+            isr,
+            transfers,
+            leaders,
+            quorum,
             raft: replicas.raft.clone(),
-            producer_id_block: ProducerIdBlock::default(),
-            peer_methods: PeerMethods::default(),
-            balancing: BalancingState::default(),
-            schema_index: SchemaIndex::default(),
             offline_reports: OfflineReports::default(),
-            rejected_message_log: LogRateLimiter::default(),
-            metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),
             cluster: OnceCell::new(),
         });
-        shard.calls().register::<MeasureLoad>();
-        shard.calls().register::<DescribeBalancer>();
-        shard.calls().register::<FindSchemaIds>();
-        shard.calls().register::<crate::health::NodeHealth>();
-        shard.calls().register::<FindSchemaGuids>();
-        shard.calls().register::<crate::remote_copy::RemoteSegments>();
-        shard.calls().register::<crate::remote_copy::BegunEnd>();
+        shard.peers.register(&shard, crate::health::NodeHealth::serve);
+        shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
+        shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
         shard
     }
 
@@ -79,12 +112,9 @@ impl ClusterShard {
         self.replicas.image()
     }
 
-    /// The writer of the metadata log; only on [`METADATA_SHARD`].
-    ///
-    /// # Panics
-    /// On any other shard: a defect in routing.
-    pub fn metadata_writer(&self) -> &MetadataWriter {
-        self.metadata_writer.as_ref().expect("only the metadata shard writes metadata")
+    /// Use the field `metadata_writer`.
+    pub fn metadata_writer(&self) -> &AppliedMetadata {
+        self.metadata_writer.applied()
     }
 
     /// This shard's connections and cluster state; `None` on a standalone node.

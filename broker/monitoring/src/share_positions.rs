@@ -6,18 +6,18 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::{ClusterShard, PeerCall, RegisteredMethod};
+use cluster::{Method, PeerCall};
 use context::Sharded;
 use coordinator_runtime::ShareStateShard;
 use futures_util::future::join_all;
 use metadata::TopicId;
 use rpc::PeerId;
+use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
 use share_coordinator::Summary;
 
 use crate::MonitorShard;
 use crate::group_positions::Groups;
-use crate::time_slice::TimeSlice;
 
 const GROUPS_PER_CALL_MAX: usize = 128;
 
@@ -26,17 +26,19 @@ const GROUPS_PER_CALL_MAX: usize = 128;
 pub(crate) struct SharePositions(Vec<(i32, String)>);
 
 impl PeerCall for SharePositions {
-    const METHOD: RegisteredMethod = RegisteredMethod::SharePositions;
+    const METHOD: Method = Method::SharePositions;
     /// The positions of each group; none if its coordinator is not loaded on that shard.
     type Response = Vec<Vec<Summary>>;
+}
 
-    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
-        let coordinators = cluster.router().service::<ShareStateShard>();
-        let (mut positions, mut slice) = (Vec::new(), TimeSlice::begin());
+impl SharePositions {
+    pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> Vec<Vec<Summary>> {
+        let coordinators = shard.replicas.router().service::<ShareStateShard>();
+        let mut positions = Vec::new();
         for (index, group_id) in self.0 {
             let summaries = coordinators.inspect_partition(index, |it| it.describe(&group_id));
             positions.push(summaries.unwrap_or_default());
-            slice.step().await;
+            yield_if_slice_used().await;
         }
         positions
     }
@@ -48,14 +50,14 @@ type Wanted = (usize, i32);
 /// Adds the positions of the share groups among `groups`.
 pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
     let coordinators = shard.router().service::<ShareStateShard>();
-    let (mut wanted, mut slice) = (BTreeMap::<PeerId, Vec<Wanted>>::new(), TimeSlice::begin());
+    let mut wanted = BTreeMap::<PeerId, Vec<Wanted>>::new();
     for &group in &groups.share_groups {
         if let Some(placement) = coordinators.placement_of(&groups.stats[group].name)
-            && let Some(leader) = shard.cluster.calls().leader_of(&placement)
+            && let Some(leader) = shard.cluster.peers.leader_of(&placement)
         {
             wanted.entry(leader).or_default().push((group, placement.id.index));
         }
-        slice.step().await;
+        yield_if_slice_used().await;
     }
     let calls = wanted.into_iter().map(|(leader, wanted)| read_from(shard, leader, wanted, groups));
     let (found, image) = (join_all(calls).await, shard.replicas.image());
@@ -65,7 +67,7 @@ pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
                 let partition = (&**topic, partition.index);
                 groups.add_position(group, partition, start_offset, delivery_complete_count);
             }
-            slice.step().await;
+            yield_if_slice_used().await;
         }
     }
 }

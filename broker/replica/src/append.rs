@@ -31,17 +31,16 @@ use runtime::task::yield_if_needed;
 use runtime::time::Instant;
 
 use crate::acknowledgement::Proposal;
+use crate::append_check::{PendingCheck, is_checked, run_check, without_condition};
 use crate::append_error::{AppendError, Rejected, will_be_retried};
 use crate::append_queue::WaitingParts;
 use crate::append_rules::{is_rejected_by_the_log, validate};
-use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
 use crate::large_batch::{Validation, validate_large};
-use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
-use crate::schema_ids::{Unconfirmed, check_schema_ids, confirm_schema_ids};
 use crate::shard::{Partition, ReplicaShard};
+use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
 
@@ -99,7 +98,7 @@ pub type AppendResponse = (u32, Result<Appended, Rejected>);
 enum Attempt {
     Done(Appended),
     NoRoom,
-    NeedsSchemas(Unconfirmed),
+    AwaitsCheck(PendingCheck),
     IsLarge(Arc<TopicConfig>),
 }
 
@@ -143,8 +142,7 @@ impl Appender<'_> {
         mut time_limit: Option<Duration>,
     ) -> Vec<AppendResponse> {
         let join = ProduceJoin::new();
-        let (now_ms, producer_clock_ms) =
-            (self.shard.clock_ms(), self.shard.producer_bound.clock_ms());
+        let (now_ms, producer_clock_ms) = (self.shard.clock_ms(), self.shard.producers.clock_ms());
         let request =
             Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
         let mut responses = Vec::with_capacity(parts.len());
@@ -179,10 +177,7 @@ impl Appender<'_> {
         if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.shard.produce_timeouts.watch(&join, time_limit);
-            if !join.done().await {
-                self.shard.replica_acks.borrow_mut().forget_expired();
-            }
+            self.shard.acknowledger.wait(&join, time_limit).await;
             self.shard.acknowledger().check_acknowledged(&parts, &mut responses);
         }
         responses
@@ -194,7 +189,7 @@ impl Appender<'_> {
         part: &AppendPart,
         request: &Request<'_>,
     ) -> Option<Result<Appended, Rejected>> {
-        self.shard.disk().report_if_wal_is_full();
+        self.shard.disk.report_if_wal_is_full();
         let partition = self.shard.partition(part.partition);
         if let Some(partition) = &partition
             && partition.append_lock.try_acquire(1).is_none()
@@ -216,7 +211,7 @@ impl Appender<'_> {
         }
         match self.try_append(partition, part, request, Validation::Bounded) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
-            Ok(Attempt::NoRoom | Attempt::NeedsSchemas(_) | Attempt::IsLarge(_)) => None,
+            Ok(Attempt::NoRoom | Attempt::AwaitsCheck(_) | Attempt::IsLarge(_)) => None,
             Err(e) => Some(Err(self.rejected(part, e))),
         }
     }
@@ -236,7 +231,7 @@ impl Appender<'_> {
             }
             let partition = self.shard.partition(part.partition);
             // Checked first to avoid validating the batch again. On a full disk it is rejected.
-            let may_wait = !self.shard.disk().is_full() || request.origin == Origin::Coordinator;
+            let may_wait = !self.shard.disk.is_full() || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
                 self.shard.raft.window_closed().await;
                 continue;
@@ -253,10 +248,8 @@ impl Appender<'_> {
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
                 Ok(Attempt::NoRoom) => self.shard.raft.window_closed().await,
-                Ok(Attempt::NeedsSchemas(ids)) => {
-                    // Boxed to keep the future of every produce small.
-                    let confirmed = Box::pin(confirm_schema_ids(self.shard, ids)).await;
-                    confirmed.map_err(|e| self.rejected(part, e))?;
+                Ok(Attempt::AwaitsCheck(check)) => {
+                    check.await.map_err(|e| self.rejected(part, e))?;
                 }
                 Ok(Attempt::IsLarge(config)) => {
                     // An outdated result holds memory that the new one needs.
@@ -272,7 +265,7 @@ impl Appender<'_> {
     }
 
     fn waits_for_flush(self) -> bool {
-        self.shard.flusher().is_backlogged() && !self.shard.disk().is_full()
+        self.shard.flusher().is_backlogged() && !self.shard.disk.is_full()
     }
 
     /// Whether the window is temporarily too full for this batch.
@@ -293,14 +286,6 @@ impl Appender<'_> {
         }
     }
 
-    /// The error for a partition that this shard does not have.
-    pub(crate) fn absent_partition_error(self, id: PartitionId) -> AppendError {
-        match self.shard.is_elsewhere(id) {
-            true => AppendError::NotLeader,
-            false => AppendError::UnknownPartition,
-        }
-    }
-
     /// Rejects a part that never reaches `try_append`.
     pub(crate) fn rejected_early(self, part: &AppendPart, error: AppendError) -> Rejected {
         self.note_missing(part);
@@ -309,7 +294,7 @@ impl Appender<'_> {
 
     fn note_missing(self, part: &AppendPart) {
         if let Some(missing) = part.missing {
-            self.shard.rejected.borrow_mut().note(part.partition, missing, Instant::now());
+            self.shard.retries.note(part.partition, missing);
         }
     }
 
@@ -337,15 +322,16 @@ impl Appender<'_> {
         let (origin, source) = (request.origin, (request.source_of)(part));
         let is_marker = matches!(source, BatchSource::Marker { .. });
         self.note_missing(part);
-        let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
-        if rejects_as_offline(self.shard, &partition) {
+        let partition =
+            partition.ok_or_else(|| AppendError::absent(&self.shard.partitions, part.partition))?;
+        if rejects_as_offline(&self.shard.images, &partition) {
             return Err(AppendError::Offline);
         }
         if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader);
         }
-        check_online_replicas(self.shard, &partition, origin)?;
-        if origin != Origin::Coordinator && self.shard.disk().lacks_space_for_produce(&partition) {
+        check_online_replicas(&self.shard.images, &partition, origin)?;
+        if origin != Origin::Coordinator && self.shard.disk.lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config().clone();
@@ -367,18 +353,19 @@ impl Appender<'_> {
         let (records, now_ms) = (&part.records, request.now_ms);
         let validated = match validate(self.shard, records, &config, origin, now_ms, validation) {
             Err(BatchRejection::BaseOffset { base_offset }) => {
-                let part = check_condition(self.shard, &partition, part, base_offset)?;
+                let check = self.shard.append_check.get();
+                let part = without_condition(check, &partition, part, base_offset)?;
                 return self.try_append(Some(partition), &part, request, Validation::Unbounded);
             }
             validated => validated?,
         };
         let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
-        if (config.key_schema.is_some() || config.value_schema.is_some())
-            && origin != Origin::Coordinator
-            && let Some(ids) =
-                check_schema_ids(self.shard, partition.id.topic, &config, records, validation)?
+        if is_checked(&config, origin)
+            && let Some(check) = self.shard.append_check.get()
+            && let Some(pending) =
+                run_check(check, &partition, &config, records, validation, &self.shard.scratch)?
         {
-            return Ok(Attempt::NeedsSchemas(ids));
+            return Ok(Attempt::AwaitsCheck(pending));
         }
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {
@@ -425,14 +412,12 @@ impl Appender<'_> {
             }
         }
         let batch = &validated.header;
-        if self.shard.rejected.borrow_mut().hold_back(partition.id, batch)
-            && !state.continues(batch)
-        {
+        if self.shard.retries.hold_back(partition.id, batch) && !state.continues(batch) {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
-        self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
+        self.shard.retries.record_appended(partition.id, batch);
         self.shard.producers().count_added(known, state.producers().counts());
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {

@@ -118,7 +118,7 @@ impl Compactor<'_> {
     fn handle_failure(self, partition: &Rc<Partition>, error: &LogError) {
         if self.shard.still_has(partition) {
             tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
-            self.shard.offline().suspect_files(partition, error);
+            self.shard.observers.notify(|it| it.file_error(partition, error));
         }
     }
 
@@ -236,7 +236,7 @@ impl Compactor<'_> {
     async fn raise_purge_offset(self, partition: &Partition) -> i64 {
         let (id, image) = (partition.id, self.shard.image());
         let is_replicated = self.shard.has_other_replicas(id)
-            || (self.shard.cluster().is_some() && image.reassignment_of(id).is_some());
+            || (self.shard.membership.is_member() && image.reassignment_of(id).is_some());
         let peers = match is_replicated {
             true => self.shard.events().compaction_of_peers(id).await,
             false => PeerCompaction::NONE,
@@ -356,7 +356,7 @@ mod tests {
             partition.state.borrow_mut().reconfigure(Arc::new(config));
             // Room for nine keys.
             let settings = NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.settings()).clone() };
-            shard.settings.replace(Rc::new(settings));
+            shard.images.replace_settings(settings);
             let (mut unfinished, mut passes) = (BTreeSet::new(), 0);
             while shard.compactor().run_round(&mut unfinished).await {
                 passes += 1;

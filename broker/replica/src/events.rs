@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{OfflineSet, PartitionId, RaftGroupId};
 use partition::PeerCompaction;
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 
@@ -17,16 +17,7 @@ use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
-use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
-
-/// A service that follows the metadata.
-pub trait ImageSubscriber {
-    /// Called in subscription order, after the partitions and Raft groups of the new image exist
-    /// and before the entries that waited for it are applied. A shard may skip images. This runs
-    /// on every shard for every leader change, so it must cost no more than the delta.
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>);
-}
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.
 pub trait ClusterEvents: OtherReplicas {
@@ -50,15 +41,6 @@ pub trait ClusterEvents: OtherReplicas {
     fn offline_replicas_changed(self: Rc<Self>, offline: OfflineSet);
     /// The disk is full, or was at the last check; on the metadata shard.
     fn disk_state_changed(self: Rc<Self>);
-    /// Whether `node` has the disk space to take over leadership.
-    fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool;
-    /// Whether full disks of other voters leave no majority to store a produced batch.
-    fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool;
-    /// Whether each schema id is registered; `None` if `_schemas` is unavailable.
-    fn find_schema_ids(
-        self: Rc<Self>,
-        queries: Vec<SchemaQuery>,
-    ) -> LocalBoxFuture<'static, Option<Vec<bool>>>;
 }
 
 /// Requests to the replicas of a partition on other nodes.

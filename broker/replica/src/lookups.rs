@@ -5,12 +5,18 @@
 
 use std::rc::Rc;
 
+use context::Images;
 use futures_util::future::LocalBoxFuture;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{ActiveProducer, PartitionState};
 
-use crate::offline::access::rejects_as_offline;
-use crate::shard::{Partition, ReplicaShard};
+use crate::cold_reader::ColdReader;
+use crate::hook::Hook;
+use crate::membership::Membership;
+use crate::partition_table::Partitions;
+use crate::segment_errors::SegmentErrors;
+use crate::shard::{Partition, Raft};
+use crate::spill::access::rejects_as_offline;
 
 /// Special timestamps of ListOffsets.
 pub mod timestamp {
@@ -79,23 +85,27 @@ pub enum LookupError {
 }
 
 /// Looks up offsets, leader epochs and producers.
-#[derive(Clone, Copy)]
-pub struct OffsetLookup<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct OffsetLookup {
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) segment_errors: Rc<SegmentErrors>,
+    pub(crate) cold_reader: Hook<dyn ColdReader>,
 }
 
-impl<'a> OffsetLookup<'a> {
+impl OffsetLookup {
     /// Looks up one partition for ListOffsets. `timestamp` is valid for the request's version.
     ///
     /// # Errors
     /// [`LookupError`].
     pub fn list_offset(
-        self,
+        &self,
         id: PartitionId,
         timestamp: i64,
         current_leader_epoch: LeaderEpoch,
         read_committed: bool,
-    ) -> LocalBoxFuture<'a, Result<FoundOffset, LookupError>> {
+    ) -> LocalBoxFuture<'_, Result<FoundOffset, LookupError>> {
         Box::pin(async move {
             let partition = self.known(id)?;
             let limit = |state: &PartitionState| match read_committed {
@@ -117,11 +127,13 @@ impl<'a> OffsetLookup<'a> {
                 return Err(LookupError::Storage);
             }
             let mut found = found.map_err(|error| {
-                self.shard.reader().handle_read_error(&partition, &error);
+                self.segment_errors.report(&partition, &error);
                 LookupError::Storage
             })?;
-            if partition.state.borrow().remote_end().is_some() {
-                found = self.shard.tiering().find_timestamp(&partition, timestamp, found).await?;
+            if partition.state.borrow().remote_end().is_some()
+                && let Some(cold) = self.cold_reader.get()
+            {
+                found = cold.find_timestamp(&partition, timestamp, found).await?;
             }
             // The search may have found batches that were committed while it ran.
             let limit = limit(&partition.state.borrow());
@@ -134,7 +146,7 @@ impl<'a> OffsetLookup<'a> {
     /// # Errors
     /// [`LookupError`].
     pub fn epoch_end(
-        self,
+        &self,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         current_leader_epoch: LeaderEpoch,
@@ -150,7 +162,7 @@ impl<'a> OffsetLookup<'a> {
     ///
     /// # Errors
     /// [`LookupError`].
-    pub fn active_producers(self, id: PartitionId) -> Result<Vec<ActiveProducer>, LookupError> {
+    pub fn active_producers(&self, id: PartitionId) -> Result<Vec<ActiveProducer>, LookupError> {
         let partition = self.known(id)?;
         let state = partition.state.borrow();
         Ok(state.producers().active())
@@ -158,24 +170,24 @@ impl<'a> OffsetLookup<'a> {
 
     /// Whether a majority confirms that this node leads the partition's group; costs a heartbeat
     /// round.
-    pub async fn still_leads(self, id: PartitionId) -> bool {
-        if self.shard.cluster().is_none() {
+    pub async fn still_leads(&self, id: PartitionId) -> bool {
+        if !self.membership.is_member() {
             return true;
         }
-        let group = self.shard.partition(id).map(|partition| partition.state.borrow().group());
+        let group = self.partitions.get(id).map(|partition| partition.state.borrow().group());
         match group {
-            Some(group) => self.shard.raft.confirm_leadership(group).await,
+            Some(group) => self.raft.confirm_leadership(group).await,
             None => false,
         }
     }
 
-    pub(crate) fn known(self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
-        match self.shard.partition(id) {
-            Some(partition) if rejects_as_offline(self.shard, &partition) => {
+    pub(crate) fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
+        match self.partitions.get(id) {
+            Some(partition) if rejects_as_offline(&self.images, &partition) => {
                 Err(LookupError::Storage)
             }
             Some(partition) => Ok(partition),
-            None if self.shard.is_elsewhere(id) => Err(LookupError::NotLeader),
+            None if self.partitions.is_elsewhere(id) => Err(LookupError::NotLeader),
             None => Err(LookupError::UnknownPartition),
         }
     }
@@ -250,7 +262,7 @@ mod tests {
     fn a_deletion_right_after_a_reassignment_requires_its_metadata_on_replicas() {
         on_a_shard(|bench| async move {
             let (shard, group) = (&bench.shard, RaftGroupId(2));
-            shard.become_member().set_registered();
+            shard.membership.set_registered();
             bench.write(0, 1_000).await;
             let (topic, index) = (TOPIC, 0);
             let partition = PartitionRecord { group, epoch_base: 20 };
@@ -268,7 +280,7 @@ mod tests {
                 std::time::Duration::from_secs(60),
             );
             assert_eq!(bench.run_with(deletion).await, Ok(Offset(1)));
-            assert_eq!(shard.cluster().unwrap().bound_metadata(group), moved);
+            assert_eq!(shard.leadership().bound_metadata(group), moved);
         });
     }
 
@@ -276,7 +288,12 @@ mod tests {
     fn a_partition_on_another_node_is_distinguished_from_an_unknown_one() {
         on_a_shard(|bench| async move {
             assert_eq!(bench.shard.lookups().active_producers(PARTITION), Ok(Vec::new()));
-            bench.shard.partitions.borrow_mut().clear();
+            bench
+                .shard
+                .partitions
+                .ids()
+                .into_iter()
+                .for_each(|id| drop(bench.shard.partitions.remove(id)));
             assert_eq!(
                 bench.shard.lookups().active_producers(PARTITION),
                 Err(LookupError::NotLeader)

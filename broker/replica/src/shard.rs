@@ -3,51 +3,73 @@
 //! Everything here lives on one thread. State is changed in synchronous code; async code performs
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
-use std::cell::{Cell, OnceCell, RefCell, RefMut};
-use std::rc::{Rc, Weak};
+use std::cell::{Cell, RefCell, RefMut};
+use std::ops::Deref;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
 use context::drives::{Drive, DriveLease};
-use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
-use local_store::checkpoint::{ChangeMark, Tracked};
+use context::{
+    ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
+};
+use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
-use metadata::{Image, ImageDelta, PartitionId, RaftGroupId, TopicId, visits};
+use metadata::{Image, PartitionId, RaftGroupId, TopicId};
 use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
-use runtime::collections::HashMap;
-use runtime::shards::ShardId;
-use runtime::sync::{Notify, Semaphore};
-use runtime::time::{Instant, timeout};
+use runtime::sync::Semaphore;
 
-use crate::checkpointing::CheckpointState;
+use crate::aborted::AbortLookup;
+use crate::acknowledgement::Acknowledger;
+use crate::adopter::Adopter;
+use crate::append_check::AppendCheck;
+use crate::apply::Applier;
+use crate::backlog::Backlog;
+use crate::checkpointing::Checkpointer;
 use crate::cleaner_buffer::CleanerBuffer;
-use crate::cluster_member::ClusterMember;
+use crate::cold_reader::ColdReader;
 use crate::disk_monitor::DiskMonitor;
-use crate::events::{ClusterEvents, ImageSubscriber};
-use crate::extents::{PartitionExtents, ShardExtents};
+use crate::disk_state::DiskState;
+use crate::events::ClusterEvents;
+use crate::extent_replay::ExtentReplay;
+use crate::extents::{ExtentQueues, PartitionExtents, ShardExtents};
 use crate::files::Files;
-use crate::hosting::{HostingState, replica_of};
+use crate::flush_task::FlushTask;
+use crate::handover::Handover;
+use crate::hook::Hook;
+use crate::hosting::{GroupHost, replica_of};
 use crate::large_batch::LargeBatches;
-use crate::leadership::LeadershipState;
+use crate::leadership::LeaderTracker;
+use crate::log_start::LogStartProposer;
+use crate::lookups::OffsetLookup;
+use crate::membership::Membership;
+use crate::mirrored::MirroredAppender;
+use crate::observers::Observers;
 use crate::offline::OfflineState;
-use crate::produce_timeouts::ProduceTimeouts;
-use crate::producer_bound::ProducerBound;
+use crate::partition_table::Partitions;
+use crate::partitions::ImageInstaller;
+use crate::producer_bound::ProducerLimiter;
+use crate::read::PartitionReader;
+use crate::reassigned_replicas::ReassignedReplicas;
+use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
-use crate::rejected::{RejectedBatches, Unplaced};
+use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
-use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
-use crate::schema_ids::SchemaIdCache;
-use crate::segment_flush::SegmentFlush;
-use crate::segments::{self, OpenerState};
+use crate::segment_errors::SegmentErrors;
+use crate::segment_flush::Flusher;
+use crate::segments::{self, LogOpener};
+use crate::shard_moves::ShardMoves;
+use crate::spill::Spills;
+use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
 use crate::waiters::Waiters;
-use crate::watch::Watches;
+use crate::watch::Watcher;
 
 /// The most bytes that one batch may decompress to during validation.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
@@ -87,68 +109,127 @@ pub struct Partition {
     pub(crate) traffic: Rc<TopicTraffic>,
 }
 
+impl Partition {
+    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
+    /// advanced, and drops the cached batches before it.
+    pub fn follow_log_start(&self, tail: &TailBytes) {
+        if self.is_offline() {
+            return;
+        }
+        let start = self.log.log_start_offset();
+        let mut state = self.state.borrow_mut();
+        if start > state.log_start_offset() {
+            state.advance_log_start(start);
+        }
+        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+        let flushed = start.min(state.flushed_end());
+        let freed = state.trim_cache(flushed);
+        drop(state);
+        tail.shrank(freed);
+    }
+}
+
+/// Builds a part from clones of the variables that have the names of its fields, and its own state.
+macro_rules! part {
+    ($part:ident: $($used:ident),+ $(; $state:expr)?) => {
+        $part { $($used: $used.clone(),)+ $(state: $state)? }
+    };
+}
+
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
 pub struct ReplicaShard {
-    /// This shard's number.
-    pub id: ShardId,
-    /// The number of shards of the node.
-    pub count: usize,
-    /// Read-only state shared by all shards of the node.
-    pub node: Arc<NodeContext>,
-    /// This shard's metrics.
-    pub metrics: Arc<ShardMetrics>,
+    /// The shard's identity, metrics and mailbox.
+    pub shard: ShardContext,
+    /// The installed metadata.
+    pub images: Images,
+    /// The partitions owned.
+    pub partitions: Partitions,
+    /// Whether the node is part of a cluster.
+    pub membership: Membership,
+    /// The size of the tail caches.
+    pub tail: TailBytes,
     /// Raft groups hosted here.
     pub raft: Rc<Raft>,
-    /// Records and bytes appended and served, by topic.
-    pub traffic: TrafficCounters,
-    pub(crate) router: Rc<Router>,
-    events: OnceCell<Weak<dyn ClusterEvents>>,
-    subscribers: RefCell<Vec<Weak<dyn ImageSubscriber>>>,
-    /// Unset on a standalone node.
-    cluster: OnceCell<Rc<ClusterMember>>,
-    tail_bytes: Cell<usize>,
-
-    pub(crate) image: RefCell<Arc<Image>>,
-    /// Notified when a new image is installed.
-    pub(crate) installed: Notify,
-    /// The node config, including dynamic changes.
-    pub(crate) settings: RefCell<Rc<NodeConfig>>,
-    pub(crate) partitions: RefCell<HashMap<PartitionId, Rc<Partition>>>,
-    pub(crate) wal: Rc<Wal>,
-    pub(crate) log_store: Rc<LogStore>,
+    /// The write-ahead log of those groups.
+    pub wal: Rc<Wal>,
+    /// The files of the partitions.
+    pub log_store: Rc<LogStore>,
     /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
-    pub(crate) maintenance: Semaphore,
+    pub maintenance: Semaphore,
+    /// Records and bytes appended and served, by topic.
+    pub traffic: Rc<TrafficCounters>,
+    /// What awaits a flush or a checkpoint.
+    pub backlog: Rc<Backlog>,
+    /// Decides when a batch may be acknowledged.
+    pub acknowledger: Rc<Acknowledger>,
+    /// Tracks rejected batches that producers will retry.
+    pub retries: Rc<RetryTracker>,
+    /// Bounds producer state.
+    pub producers: Rc<ProducerLimiter>,
+    /// Notifies waiting fetches of updates.
+    pub watcher: Rc<Watcher>,
+    /// The substitute logs of partitions whose segments cannot be written.
+    pub spills: Rc<Spills>,
+    /// Handles failed reads of segments.
+    pub segment_errors: Rc<SegmentErrors>,
+    /// Looks up aborted transactions.
+    pub aborts: Rc<AbortLookup>,
+    /// Reads committed batches.
+    pub reader: Rc<PartitionReader>,
+    /// Looks up offsets, leader epochs and producers.
+    pub lookups: Rc<OffsetLookup>,
+    /// Serves the offsets below the local logs.
+    pub cold_reader: Hook<dyn ColdReader>,
+    /// The features that follow the replicas.
+    pub observers: Observers,
+    /// Whether the disks of this node and of others have space.
+    pub disk: Rc<DiskState>,
+    /// The cluster layer; wired before the commit loop starts.
+    pub events: Hook<dyn ClusterEvents>,
+    /// Flushes committed batches to segments.
+    pub flusher: Rc<Flusher>,
+    /// Writes checkpoints.
+    pub checkpointer: Rc<Checkpointer>,
+    /// Knows which groups this shard leads, and which wait for metadata.
+    pub leadership: Rc<LeaderTracker>,
+    /// Moves log start offsets through the Raft log.
+    pub log_start: Rc<LogStartProposer>,
+    /// Appends batches of another cluster at their original offsets.
+    pub mirrored: Rc<MirroredAppender>,
+    /// The hand-overs of partitions between shards that are in progress.
+    pub moves: Rc<ShardMoves>,
+    /// Recovers the batches that the WAL refers to.
+    pub extent_replay: Rc<ExtentReplay>,
+    /// Opens partitions and their logs.
+    pub logs: Rc<LogOpener>,
+    /// Opens and removes the replicas that reassignments move.
+    pub reassigned: Rc<ReassignedReplicas>,
+    /// Starts and stops Raft groups.
+    pub group_host: Rc<GroupHost>,
+    /// Creates, updates and drops partitions as the metadata changes.
+    pub installer: Rc<ImageInstaller>,
+    /// Applies committed entries.
+    pub applier: Rc<Applier>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) recovered: Rc<RecoveredLogs>,
+    pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
+
     pub(crate) scratch: RefCell<Scratch>,
     pub(crate) large_batches: LargeBatches,
-    /// Partitions changed by the entry that is being applied; empty between entries.
-    pub(crate) touched: RefCell<Vec<Rc<Partition>>>,
     /// Rate-limits the log line about unreadable segments.
     pub(crate) unreadable_segment_log: LogRateLimiter,
 
-    pub(crate) checkpoints: CheckpointState,
     pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
-    pub(crate) extents: ShardExtents,
-    pub(crate) hosting: HostingState,
-    pub(crate) leadership: LeadershipState,
-    pub(crate) moves: crate::shard_moves::ShardMoveState,
     /// Replicas that may have a directory on another drive than their own, with that drive.
     pub(crate) leftover_dirs: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
     pub(crate) offline: OfflineState,
-    pub(crate) opener: OpenerState,
-    pub(crate) produce_timeouts: ProduceTimeouts,
-    pub(crate) producer_bound: ProducerBound,
-    /// Rejected batches that clients will retry; later batches must wait for them.
-    pub(crate) rejected: RefCell<RejectedBatches<PartitionId>>,
-    /// The same, for partitions that this node did not know.
-    pub(crate) unplaced: RefCell<RejectedBatches<Unplaced>>,
-    pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
-    pub(crate) schema_ids: SchemaIdCache,
-    pub(crate) segment_flush: SegmentFlush,
+    /// The check before an append, for topics that ask for one.
+    pub append_check: Hook<dyn AppendCheck>,
+    pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
-    pub(crate) watches: Watches,
 }
 
 impl ReplicaShard {
@@ -157,215 +238,254 @@ impl ReplicaShard {
     /// # Panics
     /// If shard 0 has not opened the data directory.
     pub fn new(router: &Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<ReplicaShard> {
-        let (id, count) = (router.id, router.count);
-        let identity = node.identity.get().expect("the data directory is open");
-        let defaults = Arc::new(node.config.values.clone());
-        let image = Image::empty(&identity.cluster_id, node.node_id(), count, defaults);
-        let options = RaftOptions::new(replica_of(node.node_id()), id.0);
+        let shard = ShardContext::new(router, node.clone());
+        let images = Images::new(&shard);
+        let partitions = Partitions::new(&images);
+        let membership = Membership::standalone(&images);
+        let tail = TailBytes::new(&shard);
+        let options = RaftOptions::new(replica_of(node.node_id()), shard.id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
         let options = node.memory.fit_raft(options);
         let extents = ShardExtents::new(&options);
-        let metrics = node.metrics.shards[id.index()].clone();
+        let metrics = shard.metrics.clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
-        router.register(ReplicaShard {
-            id,
-            count,
-            metrics: node.metrics.shards[id.index()].clone(),
-            raft: RaftShard::new(options, wal.clone()),
-            traffic: TrafficCounters::default(),
-            router: router.clone(),
-            events: OnceCell::new(),
-            subscribers: RefCell::default(),
-            cluster: OnceCell::new(),
-            tail_bytes: Cell::new(0),
-            image: RefCell::new(Arc::new(image)),
-            installed: Notify::new(),
-            settings: RefCell::new(Rc::new(node.config.clone())),
-            partitions: RefCell::default(),
-            wal,
-            log_store: segments::log_store(&node),
-            maintenance: Semaphore::new(1),
+        let raft = RaftShard::new(options, wal.clone());
+        let log_store = segments::log_store(&node);
+        crate::obsolete_files::supply_proofs(&log_store, &shard, &images);
+        let maintenance = Semaphore::new(1);
+        let traffic = Rc::new(TrafficCounters::default());
+        let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
+        let retries = RetryTracker::new(&shard, &images);
+        let producers = ProducerLimiter::new(&shard, &images, &partitions);
+        let watcher = Watcher::new(&partitions, &raft);
+        let backlog = Backlog::new(&shard, &raft);
+        let observers = Observers::default();
+        let spills = Spills::new(
+            &shard,
+            &membership,
+            &partitions,
+            &raft,
+            &wal,
+            &log_store,
+            &backlog,
+            &tail,
+            &observers,
+        );
+        let events = Hook::default();
+        let cold_reader = Hook::default();
+        let segment_errors = SegmentErrors::new(&shard, &observers, &events);
+        let aborts = Rc::new(AbortLookup {
+            partitions: partitions.clone(),
+            tail: tail.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+        });
+        let reader = Rc::new(PartitionReader {
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
+            raft: raft.clone(),
+            tail: tail.clone(),
+            aborts: aborts.clone(),
+            segment_errors: segment_errors.clone(),
+            events: events.clone(),
+            cold_reader: cold_reader.clone(),
+        });
+        let lookups = Rc::new(OffsetLookup {
+            images: images.clone(),
+            partitions: partitions.clone(),
+            membership: membership.clone(),
+            raft: raft.clone(),
+            segment_errors: segment_errors.clone(),
+            cold_reader: cold_reader.clone(),
+        });
+        let disk = DiskState::new(&shard, &images, &wal, &observers);
+        let extent_queues =
+            Rc::new(part!(ExtentQueues: shard, images, partitions, raft, disk; extents));
+        let flusher = Rc::new(
+            part!(Flusher: shard, tail, log_store, maintenance, backlog, spills, extent_queues; Default::default()),
+        );
+        let recovered = Rc::new(RecoveredLogs::default());
+        let changes = Rc::new(ChangeList::default());
+        let checkpointer = router.register(part!(Checkpointer: shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills, events, extent_queues, flusher, recovered, changes; Default::default()));
+        let flush_task = Rc::new(
+            part!(FlushTask: shard, wal, maintenance, backlog, disk, flusher, checkpointer),
+        );
+        let leadership = Rc::new(
+            part!(LeaderTracker: shard, images, partitions, membership, raft, backlog, events, acknowledger, retries, extent_queues; Default::default()),
+        );
+        let log_start =
+            Rc::new(part!(LogStartProposer: partitions, membership, raft, lookups, leadership));
+        let mirrored = Rc::new(
+            part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
+        );
+        let moves = Rc::new(ShardMoves::default());
+        let applier = Rc::new(
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+        );
+        let extent_replay = Rc::new(
+            part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
+        );
+        let logs = Rc::new(
+            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
+        );
+        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
+        let adopter = Rc::new(
+            part!(Adopter: shard, partitions, observers, leadership, moves, logs, reassigned),
+        );
+        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, moves, applier, logs, reassigned, adopter));
+        let group_host = Rc::new(
+            part!(GroupHost: shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier, extent_replay; Default::default()),
+        );
+        let installer = Rc::new(
+            part!(ImageInstaller: shard, images, partitions, membership, traffic, observers, retries, flush_task, applier, logs, reassigned, adopter, handover, group_host),
+        );
+        let replicas = router.register(ReplicaShard {
+            flusher,
+            checkpointer,
+            leadership,
+            log_start,
+            mirrored,
+            moves,
+            extent_replay,
+            logs,
+            reassigned,
+            group_host,
+            installer,
+            applier,
+            extent_queues,
+            recovered,
+            pending: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
-            touched: RefCell::default(),
             unreadable_segment_log: LogRateLimiter::default(),
-            checkpoints: CheckpointState::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
-            extents,
-            hosting: HostingState::default(),
-            leadership: LeadershipState::default(),
-            moves: Default::default(),
             leftover_dirs: RefCell::default(),
             offline: OfflineState::default(),
-            opener: OpenerState::default(),
-            produce_timeouts: ProduceTimeouts::default(),
-            producer_bound: ProducerBound::new(&node.config.limits),
-            rejected: RefCell::default(),
-            unplaced: RefCell::default(),
-            replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
-            schema_ids: SchemaIdCache::default(),
-            segment_flush: SegmentFlush::default(),
+            append_check: Hook::default(),
+            segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),
-            watches: Watches::default(),
-            node,
-        })
-    }
-
-    /// Sets the receiver of this shard's events; once, before the commit loop starts.
-    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
-        let events = Rc::downgrade(events);
-        assert!(self.events.set(events).is_ok(), "shard {} is connected twice", self.id);
-    }
-
-    pub(crate) fn events(&self) -> Rc<dyn ClusterEvents> {
-        self.events
-            .get()
-            .and_then(Weak::upgrade)
-            .expect("the layer above outlives the shard's tasks")
-    }
-
-    /// Adds a subscriber to new images, after those that were added before.
-    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
-        let subscriber = Rc::downgrade(subscriber);
-        self.subscribers.borrow_mut().push(subscriber);
-    }
-
-    pub(crate) fn notify_subscribers(&self, delta: &ImageDelta<'_>) {
-        for subscriber in self.subscribers.borrow().iter().filter_map(Weak::upgrade) {
-            subscriber.image_installed(delta);
-        }
-    }
-
-    /// Makes this a shard of a cluster node that is not registered yet.
-    pub fn become_member(&self) -> Rc<ClusterMember> {
-        self.cluster.get_or_init(Rc::default).clone()
-    }
-
-    /// `None` on a standalone node.
-    pub(crate) fn cluster(&self) -> Option<&Rc<ClusterMember>> {
-        self.cluster.get()
-    }
-
-    /// Whether another node has a replica of the partition.
-    pub(crate) fn has_other_replicas(&self, id: PartitionId) -> bool {
-        let image = self.image();
-        let has_others = |group| image.voters(group).iter().any(|node| *node != image.node);
-        self.cluster().is_some() && image.group_of(id).is_some_and(has_others)
-    }
-
-    /// The bytes in the tail caches.
-    pub(crate) fn tail_bytes(&self) -> usize {
-        self.tail_bytes.get()
-    }
-
-    /// Records that the tail caches grew by `bytes`.
-    pub(crate) fn tail_grew(&self, bytes: usize) {
-        self.tail_bytes.set(self.tail_bytes.get() + bytes);
-        self.metrics.tail_cache_added_bytes.add(bytes as u64);
-        self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
-    }
-
-    /// Records that the tail caches shrank by `bytes`.
-    pub(crate) fn tail_shrank(&self, bytes: usize) {
-        let cached = self.tail_bytes.get();
-        assert!(bytes <= cached, "freed {bytes} bytes of tail caches that hold {cached}");
-        self.tail_bytes.set(cached - bytes);
-        self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
+            shard,
+            images,
+            partitions,
+            membership,
+            acknowledger,
+            retries,
+            producers,
+            watcher,
+            segment_errors,
+            aborts,
+            reader,
+            lookups,
+            cold_reader,
+            tail,
+            raft,
+            wal,
+            log_store,
+            maintenance,
+            traffic,
+            backlog,
+            spills,
+            observers,
+            disk,
+            events,
+        });
+        let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
+        replicas.observers.add(replicas.offline.policy.get_or_init(policy));
+        replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
+        let pending =
+            || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
+        replicas.observers.add(replicas.pending.get_or_init(pending));
+        replicas
     }
 
     /// The shard's buffers for decompression.
     pub fn scratch(&self) -> RefMut<'_, Scratch> {
         self.scratch.borrow_mut()
     }
+}
 
-    /// Wall clock, ms.
+// Transitional forwarders.
+impl ReplicaShard {
+    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
+        let events = Rc::downgrade(events);
+        self.events.set(events);
+    }
+
+    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
+        self.images.subscribe(subscriber);
+    }
+
+    pub fn has_other_replicas(&self, id: PartitionId) -> bool {
+        self.membership.has_other_replicas(id)
+    }
+
+    pub fn tail_shrank(&self, bytes: usize) {
+        self.tail.shrank(bytes);
+    }
+
     pub fn clock_ms(&self) -> i64 {
         runtime::time::wall_clock_ms()
     }
 
-    /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.image.borrow().clone()
+        self.images.current()
     }
 
-    /// The partition, if this shard owns it.
     pub fn partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.partitions.borrow().get(&id).cloned()
+        self.partitions.get(id)
     }
 
-    /// Whether a partition that is not on this shard exists, and is therefore on another node.
     pub fn is_elsewhere(&self, id: PartitionId) -> bool {
-        let image = self.image();
-        let topic = image.topic_by_id(id.topic);
-        topic.is_some_and(|topic| {
-            usize::try_from(id.index).is_ok_and(|i| i < topic.partitions.len())
-        })
+        self.partitions.is_elsewhere(id)
     }
 
-    /// Whether this is a node of a cluster that is not registered yet.
-    pub(crate) fn owns_nothing_yet(&self) -> bool {
-        self.cluster().is_some_and(|cluster| !cluster.is_registered())
-    }
-
-    /// Whether the partition has been neither removed nor replaced by a reset.
     pub fn still_has(&self, partition: &Rc<Partition>) -> bool {
-        self.partition(partition.id).is_some_and(|now| Rc::ptr_eq(&now, partition))
+        self.partitions.still_has(partition)
     }
 
-    /// All partitions owned, in no particular order.
     pub fn owned(&self) -> Vec<Rc<Partition>> {
-        visits::record(self.partitions.borrow().len());
-        self.partitions.borrow().values().cloned().collect()
+        self.partitions.owned()
     }
 
-    /// The partitions owned that belong to `group`, by id.
     pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
-        let image = self.image();
-        let owned = image.partitions().of(group).filter_map(|id| self.partition(id));
-        owned.filter(|partition| partition.state.borrow().group() == group).collect()
+        self.partitions.owned_in(group)
     }
 
-    /// Waits until no leader is in doubt, for a fraction of a second at most.
-    pub async fn wait_leaders_confirmed(&self) {
-        loop {
-            let changed = self.installed.notified();
-            let Some(left) = self.image().suspicion_wait_left(Instant::now()) else { return };
-            let _ = timeout(left, changed).await;
-        }
-    }
-
-    /// Waits, up to the timeout, until this shard knows the leader of every partition of these
-    /// topics, so that a topic reported as created is usable. Groups created with the topic must
-    /// hold an election first.
-    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
-        let known = async {
-            loop {
-                let changed = self.installed.notified();
-                if topics.iter().all(|id| self.image().has_leaders(*id)) {
-                    return;
-                }
-                changed.await;
-            }
-        };
-        let _ = timeout(time_limit, known).await;
-    }
-
-    /// The current settings. Static ones are also in `node.config`.
     pub fn settings(&self) -> Rc<NodeConfig> {
-        self.settings.borrow().clone()
+        self.images.settings()
     }
 
-    /// Waits until this shard installs another image.
+    pub async fn wait_leaders_confirmed(&self) {
+        self.images.wait_leaders_confirmed().await;
+    }
+
+    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
+        self.images.leaders_known(topics, time_limit).await;
+    }
+
     pub async fn next_image(&self) {
-        self.installed.notified().await;
+        self.images.next().await;
+    }
+
+    pub fn events(&self) -> Rc<dyn ClusterEvents> {
+        self.events.wired()
+    }
+}
+
+impl Deref for ReplicaShard {
+    type Target = ShardContext;
+
+    fn deref(&self) -> &ShardContext {
+        &self.shard
     }
 }
 
 impl Sharded for ReplicaShard {
     fn router(&self) -> &Router {
-        &self.router
+        &self.shard.router
     }
 }

@@ -31,20 +31,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use context::Sharded;
 use local_store::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
 use metadata::{Image, PartitionId, Topic, TopicId};
+use runtime::fs;
 use runtime::task::Class;
-use runtime::time::sleep;
-use runtime::{Mutant, fs};
 
-use crate::extents::STARTING_BATCH_DIVISOR;
-use crate::shard::{Partition, ReplicaShard};
-
-/// The delay between attempts at checkpoints that omit the reassigned partitions.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+use crate::is_deleted;
+use crate::shard::ReplicaShard;
 
 /// Directories of partitions that were reassigned to other nodes.
 #[derive(Default)]
@@ -118,8 +113,8 @@ impl StrayDirs<'_> {
                 }
             }
         }
-        if let Some(cluster) = self.shard.cluster() {
-            cluster.removing.borrow_mut().extend(dirs.iter().map(|(id, _)| *id));
+        if self.shard.membership.is_member() {
+            dirs.iter().for_each(|(id, _)| self.shard.partitions.begin_removal(*id));
         }
         // `LogStore::resume_deletions` removes them.
         for dir in rename_dirs(&obsolete, RenameReason::Deletion).await?.into_iter().flatten() {
@@ -133,9 +128,9 @@ impl StrayDirs<'_> {
     fn expected(self, image: &Image, topic: &str, index: i32) -> Option<PartitionId> {
         let topic = image.topic(topic)?;
         let id = PartitionId { topic: topic.id, index };
-        let is_mine = match self.shard.cluster() {
-            Some(_) => self.keeps_files(image, topic, id),
-            None => self.shard.logs().was_checkpointed(id),
+        let is_mine = match self.shard.membership.is_member() {
+            true => self.keeps_files(image, topic, id),
+            false => self.shard.logs().was_checkpointed(id),
         };
         is_mine.then_some(id)
     }
@@ -157,7 +152,9 @@ impl StrayDirs<'_> {
     /// Collects the replicas that were being added when the node stopped, no longer are, and that
     /// no shard has opened since. A shard that has opened one removes it itself.
     pub async fn collect_abandoned_replicas(self, moved: &mut ReassignedDirs) {
-        let Some(cluster) = self.shard.cluster() else { return };
+        if !self.shard.membership.is_member() {
+            return;
+        }
         for (id, dir) in std::mem::take(&mut moved.adding) {
             let image = self.shard.image();
             let topic = image.topic_by_id(id.topic);
@@ -166,7 +163,7 @@ impl StrayDirs<'_> {
             let is_gone =
                 move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
             if !comes && self.shard.all_shards(is_gone).await {
-                cluster.removing.borrow_mut().insert(id);
+                self.shard.partitions.begin_removal(id);
                 moved.dirs.insert((id, dir));
             }
         }
@@ -178,18 +175,10 @@ impl StrayDirs<'_> {
     }
 
     fn reassigned_away(self, image: &Image, id: PartitionId) -> bool {
-        self.shard.cluster().is_some()
+        self.shard.membership.is_member()
             && image.topic_by_id(id.topic).is_some_and(|topic| {
                 image.placement(topic, id.index).is_some() && !self.keeps_files(image, topic, id)
             })
-    }
-
-    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
-    pub(crate) async fn keep_logs(self, left: &[Rc<Partition>]) {
-        let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.shard.log_store.keep_as_strays(&logs).await {
-            tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
-        }
     }
 
     /// Removes the directories of reassigned partitions in the background, after startup.
@@ -201,19 +190,11 @@ impl StrayDirs<'_> {
         }
     }
 
-    /// Waits until every shard's checkpoint lists only partitions that the shard owns.
-    pub(crate) async fn wait_checkpoints_pruned(self) {
-        let forgotten = |there: Rc<ReplicaShard>| async move {
-            there.checkpointer().ensure_checkpoint_pruned().await
-        };
-        while !self.shard.all_shards(forgotten).await {
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
     async fn remove_reassigned_dirs(self, moved: ReassignedDirs) {
-        let Some(cluster) = self.shard.cluster().cloned() else { return };
-        self.wait_checkpoints_pruned().await;
+        if !self.shard.membership.is_member() {
+            return;
+        }
+        self.shard.checkpointer().wait_checkpoints_pruned().await;
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
         let aside = if moved.doomed { RenameReason::UnconfirmedStray } else { RenameReason::Stray };
         match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
@@ -229,26 +210,9 @@ impl StrayDirs<'_> {
             }
         }
         for (id, _) in &moved.dirs {
-            cluster.removing.borrow_mut().remove(id);
+            self.shard.partitions.end_removal(*id);
         }
     }
-}
-
-/// Tells the shard's logs which of the files that they find are obsolete.
-pub(crate) fn supply_proofs(shard: &Rc<ReplicaShard>) {
-    let weak = Rc::downgrade(shard);
-    shard.log_store.know_deleted_topics(move |topic| {
-        weak.upgrade().is_some_and(|shard| is_deleted(&shard.image(), TopicId(topic)))
-    });
-    if let Some(bytes_min) = shard.node.config.extent_bytes_min {
-        shard.log_store.expect_extents(bytes_min / STARTING_BATCH_DIVISOR);
-    }
-}
-
-/// Whether the deletion of a topic is known to be committed.
-pub(crate) fn is_deleted(image: &Image, topic: TopicId) -> bool {
-    let is_unknown = Mutant::UnknownTopicDeleted.is_on() && image.topic_by_id(topic).is_none();
-    is_unknown || image.deleted_topics.contains(topic)
 }
 
 /// Whether this node has a replica of the partition or is adding one.
@@ -290,12 +254,13 @@ mod tests {
     #[test]
     fn an_unopened_adding_replica_is_removed_with_its_topic() {
         on_a_shard(|bench| async move {
-            let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
+            let shard = &bench.shard;
+            bench.join_a_cluster();
             let (here, index) = (RaftGroupId(1), 0);
             let mut moved = reassigned_away();
             moved.push(MetadataRecord::BeginReassignment { topic: TOPIC, index, to: here, id: 0 });
             bench.change(&moved).await;
-            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            bench.run_until(|| shard.partitions.removing() == 0).await;
             bench.write(1, 1_000).await;
             shard.flusher().flush_throttled().await.unwrap();
 
@@ -313,8 +278,8 @@ mod tests {
             shard.strays().collect_abandoned_replicas(&mut moved).await;
             shard.strays().delete_reassigned_dirs(moved);
             let id = PartitionId { topic: TOPIC, index };
-            assert!(cluster.removing.borrow().contains(&id));
-            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            assert!(shard.partitions.is_removing(id));
+            bench.run_until(|| shard.partitions.removing() == 0).await;
             assert!(!fs::exists(&dir).await.unwrap());
         });
     }

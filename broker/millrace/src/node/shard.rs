@@ -16,6 +16,7 @@ use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
+use schema_validation::SchemaValidator;
 use server::Server;
 
 use super::connection_limits::resolve_connection_overrides;
@@ -35,6 +36,7 @@ pub struct Shard {
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
     pub catalog: Rc<CatalogWriter>,
+    pub schemas: Rc<SchemaValidator>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
 }
@@ -53,6 +55,7 @@ impl Shard {
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             router: router.clone(),
+            schemas: SchemaValidator::new(&cluster),
             replicas,
             cluster,
             monitor: MonitorShard::new(&groups),
@@ -63,13 +66,14 @@ impl Shard {
             bound_server: RefCell::new(None),
         });
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
-            shard.cluster.peer_security.get_or_init(|| peers);
+            shard.cluster.peers.set_security(peers);
         }
         shard.replicas.connect(&shard.cluster);
+        shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
         shard.replicas.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
-        shard.replicas.subscribe(&shard.cluster);
+        shard.replicas.subscribe(&shard.cluster.peers);
         shard.replicas.subscribe(&shard.groups);
         shard.replicas.subscribe(&shard.transactions);
         shard.replicas.subscribe(&shard.api.share.coordinators);
@@ -84,7 +88,8 @@ impl Shard {
     pub fn start_tasks(self: &Rc<Self>) {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
-        self.replicas.group_host().start(PeerTransport::new(&self.cluster));
+        self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
+        self.replicas.start_pending_features();
         self.catalog.start();
         resolve_connection_overrides(self);
     }

@@ -42,7 +42,7 @@ async fn run_report_loop(shard: Rc<ReplicaShard>) {
     let (mut reported, mut next_transfer) = (OfflineSet::new(), Instant::now());
     let mut trimming: Option<task::Task<()>> = None;
     loop {
-        let partitions = shard.offline().offline_partitions();
+        let partitions = shard.spills.partitions();
         shard.metrics.replicas_offline.set(partitions.len() as u64);
         shard.metrics.spill_bytes.set(partitions.iter().map(|it| it.flush_log().bytes()).sum());
         let offline = offline_set(&partitions);
@@ -78,7 +78,7 @@ fn transfer_leadership(shard: &Rc<ReplicaShard>, offline: &OfflineSet) -> bool {
     for group in offline.values().copied().collect::<BTreeSet<_>>() {
         if shard.leadership().leads_in_image(&image, group)
             && let Some(to) =
-                image.better_leader_among(group, |node| shard.events().has_space_to_lead(node))
+                image.better_leader_among(group, |node| shard.disk.has_space_to_lead(node))
         {
             any = true;
             match shard.raft.transfer_leadership(group, replica_of(to)) {
@@ -95,15 +95,14 @@ fn transfer_leadership(shard: &Rc<ReplicaShard>, offline: &OfflineSet) -> bool {
 /// Drops spilled batches that other replicas have in checkpointed segments. A spill log of one
 /// segment is kept whole, so that a short outage is repaired without the network.
 async fn run_trim_loop(shard: Rc<ReplicaShard>) {
-    shard.strays().wait_checkpoints_pruned().await;
+    shard.checkpointer().wait_checkpoints_pruned().await;
     loop {
         sleep(INTERVAL).await;
         let is_large = |partition: &Rc<Partition>| {
             let spill = partition.flush_log();
             spill.bytes() > u64::from(spill.config().segment_bytes)
         };
-        let large: Vec<_> =
-            shard.offline().offline_partitions().into_iter().filter(is_large).collect();
+        let large: Vec<_> = shard.spills.partitions().into_iter().filter(is_large).collect();
         let ids: Vec<_> = large.iter().map(|partition| partition.id).collect();
         let stored = shard.events().checkpointed_by_peers(&ids).await;
         for partition in large {
@@ -133,7 +132,7 @@ async fn run_check_loop(shard: Rc<ReplicaShard>) {
     let mut pending = Vec::new();
     loop {
         if pending.is_empty() {
-            pending = shard.partitions.borrow().keys().copied().collect();
+            pending = shard.partitions.ids();
         }
         for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
             if let Some(partition) = shard.partition(id).filter(|it| !it.is_offline())
