@@ -6,25 +6,25 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::Images;
 use metadata::{CapacityRecord, FormatVersion, Image};
 use runtime::time::sleep;
 
-use crate::metadata_writer::Change;
-use crate::shard::ClusterShard;
+use crate::metadata_writer::{Change, MetadataWriter};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Returns once the metadata has this node's limit.
-pub async fn publish(shard: Rc<ClusterShard>) {
-    while shard.image().format_version() < FormatVersion::V5 {
-        shard.replicas.next_image().await;
+pub async fn publish(images: Images, writer: Rc<MetadataWriter>) {
+    while images.current().format_version() < FormatVersion::V5 {
+        images.next().await;
     }
-    while CapacityRecord::unpublished(&shard.image()).is_some() {
+    while CapacityRecord::unpublished(&images.current()).is_some() {
         let publish = |image: &Image| Change {
             records: Vec::from_iter(CapacityRecord::unpublished(image)),
             response: (),
         };
-        match shard.controller().change_metadata(publish).await {
+        match writer.change_metadata(publish).await {
             Ok(()) => return,
             Err(error) => tracing::debug!(%error, "failed to publish the partition limit"),
         }

@@ -32,12 +32,6 @@ pub struct Cluster {
     pub(crate) copy_progress: RefCell<BTreeMap<PartitionId, CopyProgress>>,
     /// The replication throttles of the leader side and the follower side.
     buckets: [TokenBucket; 2],
-    /// The last heartbeat of each node; used while this node leads the metadata group.
-    pub(crate) heard: RefCell<controller::Sessions>,
-    /// One change of voters at a time.
-    pub(crate) changing_voters: Semaphore,
-    /// Nodes that have joined and may not be registered yet, with join time and directory id.
-    pub(crate) joining: RefCell<controller::Joiners>,
 }
 
 impl Cluster {
@@ -54,9 +48,6 @@ impl Cluster {
             skip_delays: RefCell::default(),
             copy_progress: RefCell::default(),
             buckets: Default::default(),
-            heard: RefCell::default(),
-            changing_voters: Semaphore::new(1),
-            joining: RefCell::default(),
         })
     }
 

@@ -5,27 +5,29 @@
 //! RemoveRaftVoter. Editing a file never removes a voter. Any remaining difference is logged.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
-use context::voter_marker_path;
+use context::{NodeContext, voter_marker_path};
 use metadata::NodeId;
+use replica::Raft;
 use runtime::fs;
 
-use crate::founding::MetadataLog;
-use crate::shard::ClusterShard;
+use crate::discovery::metadata_voters;
+use crate::voters::Voters;
 
 /// Runs once per start, on the metadata shard, after the node has registered.
-pub async fn reconcile(shard: Rc<ClusterShard>) {
-    let config = &shard.node.config;
+pub async fn reconcile(node: Arc<NodeContext>, raft: Rc<Raft>, voters: Rc<Voters>) {
+    let config = &node.config;
     let named: Vec<NodeId> = config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
-    let is_named = named.contains(&shard.node.node_id());
+    let is_named = named.contains(&node.node_id());
     let mut markers = Vec::new();
-    for drive in shard.node.drives.online() {
+    for drive in node.drives.online() {
         let marker = voter_marker_path(&drive.path);
         markers.push((fs::exists(&marker).await.unwrap_or(true), marker));
     }
     let is_marked = markers.iter().any(|(exists, _)| *exists);
     if config.quorum.auto_join || (is_named && !is_marked) {
-        shard.voters().join_voters().await;
+        voters.join_voters().await;
     }
     for (exists, marker) in markers {
         let updated = match (is_named, exists) {
@@ -37,7 +39,7 @@ pub async fn reconcile(shard: Rc<ClusterShard>) {
             tracing::debug!(%error, "failed to update the voter marker; the next start retries");
         }
     }
-    if let MetadataLog::Voters(actual) = MetadataLog::of(&shard)
+    if let Some(actual) = metadata_voters(&raft)
         && !named.is_empty()
         && actual != named
     {

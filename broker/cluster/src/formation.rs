@@ -8,55 +8,115 @@
 //! with an error if its directory has a different id. The leader adds each node that is not a voter
 //! as a learner.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
-use context::Sharded;
+use context::ShardContext;
 use controller::{JoinStep, Joiners, form_cluster};
-use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId};
-use raft_group::{ConfChange, MemberChange, Membership, ProposeError};
-use replica::{node_of, replica_of};
+use futures_util::future::LocalBoxFuture;
+use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, node_of, replica_of};
+use raft_group::{ConfChange, MemberChange, Membership, ProposeError, RaftIndex};
+use replica::{GroupHost, Raft};
 use rpc::{CallFailure, NodeAddress};
-use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 
-use crate::cluster_state::Cluster;
+use crate::discovery::{ClusterView, FindLeader, JoinRequest, MetadataLog, metadata_voters};
 use crate::founding::{self, Beginning};
-use crate::messages::{ClusterView, JOIN_REJECTED, Join, NOT_CONTROLLER, decode_extended};
-use crate::shard::ClusterShard;
-use crate::startup::StartError;
+use crate::messages::{JOIN_REJECTED, NOT_CONTROLLER};
+use crate::metadata_writer::MetadataWriter;
+use crate::peers::{Extended, Peers};
+use crate::registration::{Registration, StartError};
 
 /// Delay before cluster formation is retried because another entry was appended first.
 const FORM_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Forms the cluster and admits nodes to it.
-#[derive(Clone, Copy)]
-pub struct ClusterFormation<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+pub struct ClusterFormation {
+    shard: ShardContext,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    group_host: Rc<GroupHost>,
+    registration: Rc<Registration>,
+    /// Nodes that have joined and may not be registered yet.
+    pub(crate) joiners: RefCell<Joiners>,
 }
 
-impl ClusterFormation<'_> {
+impl ClusterFormation {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        group_host: &Rc<GroupHost>,
+        registration: &Rc<Registration>,
+    ) -> Rc<ClusterFormation> {
+        let part = Rc::new(ClusterFormation {
+            shard: shard.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            group_host: group_host.clone(),
+            registration: registration.clone(),
+            joiners: RefCell::default(),
+        });
+        if shard.id == METADATA_SHARD {
+            peers.register(&part, async |_: FindLeader, it: Rc<Self>| {
+                Extended(it.cluster_view(), Some(it.metadata_log()))
+            });
+            peers.register_fallible(&part, async |call: JoinRequest, it: Rc<Self>, _| {
+                it.handle_join(call)
+            });
+        }
+        part
+    }
+
+    /// Starts the metadata group from its recovered state; once, on the metadata shard. Returns
+    /// whether the group is new on this node.
+    pub fn bring_up_metadata(&self) -> LocalBoxFuture<'_, Result<bool, StartError>> {
+        Box::pin(async move {
+            let is_new = !self.group_host.has_recovered(METADATA_GROUP);
+            let first = match is_new {
+                true => self.first_metadata_members().await?,
+                false => Membership::default(),
+            };
+            self.group_host.bring_up(
+                METADATA_GROUP,
+                first,
+                RaftIndex(self.writer.applied_index()),
+            )?;
+            let me = replica_of(self.shard.node.node_id());
+            let status = self.raft.status(METADATA_GROUP);
+            if status.is_some_and(|status| status.membership.is_sole_voter(me)) {
+                self.raft.ready(METADATA_GROUP).await?;
+            }
+            Ok(is_new)
+        })
+    }
+
     /// The initial members of the metadata group: the configured voters, this node alone, or the
     /// initial voters of the cluster that it joins. In the last case, waits until the cluster is
     /// found.
-    pub(crate) async fn first_metadata_members(self) -> Result<Membership, StartError> {
+    async fn first_metadata_members(&self) -> Result<Membership, StartError> {
         let quorum = &self.shard.node.config.quorum;
         let me = self.shard.node.node_id();
         let of = |voters: Vec<NodeId>| Membership::of_voters(voters.into_iter().map(replica_of));
         let formed = if !quorum.is_clustered() {
             return Ok(of(vec![me]));
         } else if !quorum.voters.is_empty() {
-            match founding::find_or_found(self.shard).await? {
+            match founding::find_or_found(&self.shard.node.config, &self.peers, &self.registration)
+                .await?
+            {
                 Beginning::Join(formed) => formed,
                 Beginning::Found(voters) => return Ok(of(voters)),
             }
         } else if !quorum.standalone {
-            self.shard.registration().find_first_voters().await?
-        } else if let Some(formed) = self.shard.registration().find_formed_cluster().await? {
+            self.registration.find_first_voters().await?
+        } else if let Some(formed) = self.registration.find_formed_cluster().await? {
             // A node that lost its directory must not form a second cluster.
             formed
         } else {
@@ -73,9 +133,16 @@ impl ClusterFormation<'_> {
         Ok(of(formed))
     }
 
-    /// Handles `BuiltInMethod::FindLeader`.
-    pub(crate) fn cluster_view(self) -> ClusterView {
-        let image = self.shard.metadata_writer().latest();
+    fn metadata_log(&self) -> MetadataLog {
+        match metadata_voters(&self.raft) {
+            Some(voters) => MetadataLog::Voters(voters),
+            None if self.group_host.has_recovered(METADATA_GROUP) => MetadataLog::Recovering,
+            None => MetadataLog::Absent,
+        }
+    }
+
+    fn cluster_view(&self) -> ClusterView {
+        let image = self.writer.latest();
         let first = image.groups.get(&METADATA_GROUP).filter(|_| !image.cluster_id.is_empty());
         let mut nodes: BTreeMap<NodeId, (String, u16)> = BTreeMap::new();
         for voter in &self.shard.node.config.quorum.voters {
@@ -89,13 +156,13 @@ impl ClusterFormation<'_> {
         }
         for (id, (host, port)) in &mut nodes {
             // Prefer the last known address: it may have changed since the metadata was written.
-            let state = self.shard.cluster().and_then(|cluster| cluster.peers.node_state(id.0));
+            let state = self.peers.connections().and_then(|it| it.node_state(id.0));
             if let Some(NodeAddress { host: at, port: on, .. }) = state.map(|state| state.address) {
                 (*host, *port) = (at, on);
             }
         }
         ClusterView {
-            leader: self.shard.leases().metadata_leader(),
+            leader: self.writer.metadata_leader(),
             first_voters: first.map(|group| group.voters.to_vec()).unwrap_or_default(),
             nodes: nodes.into_iter().map(|(id, (host, port))| (id, host, port)).collect(),
         }
@@ -103,15 +170,15 @@ impl ClusterFormation<'_> {
 
     /// Commits the cluster id and the metadata group, if missing; a new metadata leader's first
     /// step.
-    async fn begin_cluster(self) {
-        let members = self.shard.raft.status(METADATA_GROUP).map(|status| status.membership.voters);
+    pub(crate) async fn begin_cluster(self: Rc<Self>) {
+        let members = self.raft.status(METADATA_GROUP).map(|status| status.membership.voters);
         let voters: Vec<NodeId> = members.into_iter().flatten().filter_map(node_of).collect();
         let own = self.shard.node.identity.get().map(|identity| identity.cluster_id.clone());
         let random = || URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes());
         let new_id = move || own.filter(|id| !id.is_empty()).unwrap_or_else(random);
         let begin = move |image: &Image| form_cluster(image, voters, new_id);
-        while let Err(error) = self.shard.controller().change_metadata(begin.clone()).await {
-            if !self.shard.controller().leads_metadata() {
+        while let Err(error) = self.writer.change_metadata(begin.clone()).await {
+            if !self.writer.leads_metadata() {
                 tracing::info!(%error, "another leader will form the cluster");
                 return;
             }
@@ -121,10 +188,9 @@ impl ClusterFormation<'_> {
 
     /// Handles a join request: adds the node to the metadata group as a learner unless it is a
     /// member.
-    pub(crate) fn handle_join(self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
+    fn handle_join(&self, Extended(join, supported): JoinRequest) -> Result<(), CallFailure> {
         let rejected = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
-        let (join, supported): (Join, _) = decode_extended(body)?;
-        let image = self.shard.metadata_writer().latest();
+        let image = self.writer.latest();
         join.check(&image, supported).map_err(|reason| CallFailure::new(JOIN_REJECTED, reason))?;
         let replica = replica_of(join.node);
         let address = NodeAddress {
@@ -132,26 +198,21 @@ impl ClusterFormation<'_> {
             port: join.peer.1,
             directory: Some(join.directory.0),
         };
-        if let Some(cluster) = self.shard.cluster() {
+        if let Some(connections) = self.peers.connections() {
             // The node's address may have changed since its last run.
-            cluster.peers.set_node(join.node.0, address);
+            connections.set_node(join.node.0, address);
         }
-        let status = self.shard.raft.status(METADATA_GROUP);
-        let status = status.filter(|_| self.shard.controller().leads_metadata());
+        let status = self.raft.status(METADATA_GROUP);
+        let status = status.filter(|_| self.writer.leads_metadata());
         let status =
             status.ok_or_else(|| rejected("this node is not the metadata leader".into()))?;
-        let admit = |joiners: &mut Joiners| {
-            joiners.admit(&join, &image, &status.membership, Instant::now())
-        };
-        let step = match self.shard.cluster() {
-            Some(cluster) => admit(&mut cluster.joining.borrow_mut()),
-            None => admit(&mut Joiners::default()),
-        };
+        let step =
+            self.joiners.borrow_mut().admit(&join, &image, &status.membership, Instant::now());
         match step {
-            JoinStep::Accept => return Ok(Vec::new()),
+            JoinStep::Accept => return Ok(()),
             JoinStep::RemoveLearner => {
                 let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
-                let _ = self.shard.raft.propose_conf_change(METADATA_GROUP, &change);
+                let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
                 return Err(rejected(
                     "removing the learner of this node's previous directory".into(),
                 ));
@@ -159,8 +220,8 @@ impl ClusterFormation<'_> {
             JoinStep::AddLearner => {}
         }
         let change = ConfChange { changes: vec![MemberChange::AddLearner(replica)] };
-        match self.shard.raft.propose_conf_change(METADATA_GROUP, &change) {
-            Ok(_) => Ok(Vec::new()),
+        match self.raft.propose_conf_change(METADATA_GROUP, &change) {
+            Ok(_) => Ok(()),
             Err(ProposeError::TooManyMembers { count, .. }) => {
                 let reason = format!(
                     "the cluster has {count} nodes, which is the maximum; remove one with \
@@ -173,22 +234,15 @@ impl ClusterFormation<'_> {
     }
 }
 
-impl Cluster {
-    /// Called on the metadata shard when this node becomes the leader of the metadata group.
-    pub(crate) fn on_metadata_leadership(self: &Rc<Self>, shard: &Rc<ClusterShard>) {
-        assert_eq!(shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
-        self.heard.take();
-        shard.spawn(Class::Latency, |shard| async move { shard.formation().begin_cluster().await });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use raft_group::{MEMBERS_MAX, Membership};
 
     use crate::ClusterShard;
 
-    use crate::messages::{JOIN_REJECTED, Join, encode};
+    use crate::messages::JOIN_REJECTED;
+    use crate::peers::Extended;
+    use controller::Join;
     use metadata::{FormatVersion, MetadataRecord};
     use metadata::{METADATA_GROUP, NodeId, TopicId};
     use replica::fixture::on_a_shard;
@@ -199,13 +253,13 @@ mod tests {
         on_a_shard(|bench| async move {
             let shard = &ClusterShard::new(&bench.shard);
             let finalize = MetadataRecord::FinalizeFormat { version: FormatVersion::V2 };
-            shard.metadata_writer().annotate(|image| image.apply(&finalize).is_ok());
+            shard.metadata_writer.annotate(|image| image.apply(&finalize).is_ok());
             let (node, directory) = (NodeId(2), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let rejected = shard.formation().handle_join(&encode(&join)).unwrap_err();
+            let rejected = shard.formation.handle_join(Extended(join.clone(), None)).unwrap_err();
             assert_eq!(rejected.code, JOIN_REJECTED);
             assert!(rejected.reason.ends_with("only supports version 1; upgrade it"));
-            let current = shard.formation().handle_join(&encode(&(join, FormatVersion::V2)));
+            let current = shard.formation.handle_join(Extended(join, Some(FormatVersion::V2)));
             assert_ne!(current.unwrap_err().code, JOIN_REJECTED);
         });
     }
@@ -218,11 +272,11 @@ mod tests {
             let learners = (2..=nodes).map(|node| replica_of(NodeId(node))).collect();
             let first = Membership::of_voters([replica_of(NodeId(1))]);
             let members = Membership { learners, ..first };
-            shard.raft.create_group(METADATA_GROUP, members).unwrap();
-            bench.run_until(|| shard.controller().leads_metadata()).await;
+            bench.shard.raft.create_group(METADATA_GROUP, members).unwrap();
+            bench.run_until(|| shard.metadata_writer.leads_metadata()).await;
             let (node, directory) = (NodeId(nodes + 1), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let rejected = shard.formation().handle_join(&encode(&join)).unwrap_err();
+            let rejected = shard.formation.handle_join(Extended(join, None)).unwrap_err();
             assert_eq!(rejected.code, JOIN_REJECTED);
             let reason = rejected.reason;
             assert!(

@@ -5,53 +5,22 @@
 //! missing may hold a cluster. The log begins only once every voter has confirmed that it has no
 //! log, or one that began with the same voters. Afterwards a majority is enough, as always.
 
-use std::rc::Rc;
 use std::time::Duration;
 
-use config::Voter;
+use config::{NodeConfig, Voter};
 use futures_util::future::join_all;
-use metadata::{METADATA_GROUP, NodeId};
-use replica::node_of;
+use metadata::NodeId;
 use rpc::{CallError, Rejection};
 use runtime::time::{Instant, sleep};
-use serde::{Deserialize, Serialize};
 
-use crate::messages::{ClusterView, decode_extended};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
-use crate::startup::StartError;
+use crate::discovery::{ClusterView, FindLeader, MetadataLog};
+use crate::peers::{Extended, Peers};
+use crate::registration::{Registration, StartError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The state of a node's metadata log; extends the response to [`BuiltInMethod::FindLeader`].
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum MetadataLog {
-    Absent,
-    /// Found in the WAL and not running yet.
-    Recovering,
-    /// Running with these voters, in ascending order.
-    Voters(Vec<NodeId>),
-}
-
-impl MetadataLog {
-    pub fn of(shard: &Rc<ClusterShard>) -> MetadataLog {
-        match shard.raft.status(METADATA_GROUP) {
-            Some(status) => {
-                let mut voters: Vec<_> =
-                    status.membership.voters.into_iter().filter_map(node_of).collect();
-                voters.sort_unstable();
-                MetadataLog::Voters(voters)
-            }
-            None if shard.replicas.group_host().has_recovered(METADATA_GROUP) => {
-                MetadataLog::Recovering
-            }
-            None => MetadataLog::Absent,
-        }
-    }
-}
 
 /// How an empty node begins its metadata log.
 pub(crate) enum Beginning {
@@ -70,17 +39,20 @@ enum Poll {
 }
 
 /// Waits until the cluster is found or may be founded.
-pub(crate) async fn find_or_found(shard: &Rc<ClusterShard>) -> Result<Beginning, StartError> {
-    let config = &shard.node.config;
+pub(crate) async fn find_or_found(
+    config: &NodeConfig,
+    peers: &Peers,
+    registration: &Registration,
+) -> Result<Beginning, StartError> {
     let voters: Vec<NodeId> = config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
     let others: Vec<&Voter> =
         config.quorum.voters.iter().filter(|voter| voter.node_id != config.node_id).collect();
     let mut warn_at = Instant::now() + FIRST_WARNING_AFTER;
     loop {
-        if let Some(first_voters) = shard.registration().find_formed_cluster().await? {
+        if let Some(first_voters) = registration.find_formed_cluster().await? {
             return Ok(Beginning::Join(first_voters));
         }
-        let polls = join_all(others.iter().map(|voter| poll(shard, voter, &voters))).await;
+        let polls = join_all(others.iter().map(|voter| poll(peers, voter, &voters))).await;
         let with = |outcome: Poll| -> Vec<String> {
             let matching = others.iter().zip(&polls).filter(|(_, poll)| **poll == outcome);
             matching.map(|(voter, _)| format!("{}@{}", voter.node_id, voter.address)).collect()
@@ -113,18 +85,14 @@ pub(crate) async fn find_or_found(shard: &Rc<ClusterShard>) -> Result<Beginning,
     }
 }
 
-async fn poll(shard: &Rc<ClusterShard>, voter: &Voter, voters: &[NodeId]) -> Poll {
-    let Some(cluster) = shard.cluster() else { return Poll::Pending };
+async fn poll(peers: &Peers, voter: &Voter, voters: &[NodeId]) -> Poll {
     let (host, port) = (voter.address.host.as_str(), voter.address.port);
-    match cluster
-        .peers
-        .call_address(host, port, BuiltInMethod::FindLeader.number(), Vec::new(), POLL_TIMEOUT)
-        .await
-    {
-        Ok((peer, response)) if peer.node == voter.node_id => match decode_extended(&response) {
-            Ok((known, log)) if agrees(&known, log.as_ref(), voters) => Poll::Agrees,
-            _ => Poll::Pending,
-        },
+    match peers.call_address(host, port, FindLeader, POLL_TIMEOUT).await {
+        Ok((peer, Extended(known, log)))
+            if peer.node == voter.node_id && agrees(&known, log.as_ref(), voters) =>
+        {
+            Poll::Agrees
+        }
         Err(CallError::Rejected(Rejection::ForeignCluster)) => Poll::OtherCluster,
         _ => Poll::Pending,
     }

@@ -2,15 +2,16 @@
 
 use std::fmt::Debug;
 
-use controller::{FormatSupport, VoterChange, VoterChangeError};
+use controller::{FormatSupport, Join, VoterChange, VoterChangeError};
 use metadata::{Extensions, LeaderAnnouncement, PartitionId, TopicId};
 use replica::DiskReport;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::catch_up::{GroupState, MetadataSnapshot};
-use crate::founding::MetadataLog;
+use crate::discovery::{ClusterView, MetadataLog};
 use crate::leadership_transfers::TransferLeadership;
+use crate::liveness::Heartbeat;
 use crate::messages::*;
 use crate::metadata_writer::under_lease::{Commit, Lease};
 use crate::methods::Method;

@@ -7,18 +7,19 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::Problem;
+use context::{Images, Problem, ShardContext};
 use controller::QuorumSize;
 use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, staleness};
+use replica::Raft;
 use rpc::PeerId;
 use serde::{Deserialize, Serialize};
 
+use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
-use crate::peers::PeerCall;
+use crate::peers::{PeerCall, Peers};
 use crate::redundancy::quorum_size;
-use crate::shard::ClusterShard;
-use crate::upgrade::supports;
+use crate::upgrade::FormatUpgrades;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Topics that a message names; the problem lists all partitions.
@@ -37,10 +38,10 @@ pub struct HealthReport {
 
 /// Asks a node for its own state.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct NodeHealth;
+struct NodeHealth;
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct NodeReport {
+struct NodeReport {
     problems: Vec<Problem>,
     may_be_stale: bool,
     is_controller: bool,
@@ -52,39 +53,73 @@ impl PeerCall for NodeHealth {
     type Response = Option<NodeReport>;
 }
 
-impl NodeHealth {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Option<NodeReport> {
-        (shard.id == METADATA_SHARD).then(|| NodeReport {
-            problems: shard.node.problems.list(),
-            may_be_stale: staleness::may_be_stale(&shard.image()),
-            is_controller: shard.node.config.quorum.is_controller,
-            voters_intended: quorum_size(&shard).intended,
-        })
-    }
+/// Reports the problems of this node, and collects those of all.
+pub struct Health {
+    shard: ShardContext,
+    images: Images,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    upgrades: Rc<FormatUpgrades>,
 }
 
-/// The problems of the cluster; on the metadata shard. Without a metadata leader it asks no other
-/// node, and it leaves out those whose build is older than the call.
-pub async fn collect_health(shard: Rc<ClusterShard>) -> HealthReport {
-    let image = shard.image();
-    let asks_others = !staleness::lacks_metadata_leader(&image);
-    let is_asked = |node: &NodeId| *node == image.node || asks_others && image.is_live(*node);
-    let calls = image.nodes.keys().copied().filter(is_asked).map(async |node| {
-        let knows_call = match image.format_version() >= FormatVersion::V7 {
-            true => Some(true),
-            false => supports(&shard, node, FormatVersion::V7).await,
-        };
-        let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        match knows_call {
-            Some(true) => {
-                Some((node, shard.peers.call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
+impl Health {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        upgrades: &Rc<FormatUpgrades>,
+    ) -> Rc<Health> {
+        let part = Rc::new(Health {
+            shard: shard.clone(),
+            images: images.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            upgrades: upgrades.clone(),
+        });
+        peers.register(&part, async |_: NodeHealth, it: Rc<Self>| it.report());
+        part
+    }
+
+    fn report(&self) -> Option<NodeReport> {
+        (self.shard.id == METADATA_SHARD).then(|| NodeReport {
+            problems: self.shard.node.problems.list(),
+            may_be_stale: staleness::may_be_stale(&self.images.current()),
+            is_controller: self.shard.node.config.quorum.is_controller,
+            voters_intended: self.quorum_size().intended,
+        })
+    }
+
+    fn quorum_size(&self) -> QuorumSize {
+        quorum_size(&self.shard, &self.raft, &self.writer)
+    }
+
+    /// The problems of the cluster; on the metadata shard. Without a metadata leader it asks no other
+    /// node, and it leaves out those whose build is older than the call.
+    pub async fn collect(&self) -> HealthReport {
+        let image = self.images.current();
+        let asks_others = !staleness::lacks_metadata_leader(&image);
+        let is_asked = |node: &NodeId| *node == image.node || asks_others && image.is_live(*node);
+        let calls = image.nodes.keys().copied().filter(is_asked).map(async |node| {
+            let knows_call = match image.format_version() >= FormatVersion::V7 {
+                true => Some(true),
+                false => self.upgrades.supports(node, FormatVersion::V7).await,
+            };
+            let peer = PeerId { node: node.0, shard: METADATA_SHARD };
+            match knows_call {
+                Some(true) => {
+                    Some((node, self.peers.call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
+                }
+                Some(false) => None,
+                None => Some((node, None)),
             }
-            Some(false) => None,
-            None => Some((node, None)),
-        }
-    });
-    let reports = join_all(calls).await.into_iter().flatten().collect();
-    combine(&shard.image(), quorum_size(&shard), reports)
+        });
+        let reports = join_all(calls).await.into_iter().flatten().collect();
+        combine(&self.images.current(), self.quorum_size(), reports)
+    }
 }
 
 fn combine(

@@ -9,27 +9,27 @@ use controller::{GroupRetirement, retire_groups};
 use metadata::Image;
 use runtime::time::sleep;
 
-use crate::shard::ClusterShard;
+use crate::metadata_writer::MetadataWriter;
 
 /// The time between two checks.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Retires unused groups; runs as long as the metadata shard.
-pub(crate) async fn run_group_retirement_loop(shard: &Rc<ClusterShard>) {
+pub(crate) async fn run_group_retirement_loop(writer: Rc<MetadataWriter>) {
     let mut retirement = GroupRetirement::default();
     loop {
         sleep(ROUND_INTERVAL).await;
-        if !shard.controller().leads_metadata() {
+        if !writer.leads_metadata() {
             retirement = GroupRetirement::default();
             continue;
         }
-        let due = retirement.check(&shard.metadata_writer().latest());
+        let due = retirement.check(&writer.latest());
         if due.is_empty() {
             continue;
         }
         tracing::info!(groups = due.len(), "retiring raft groups without partitions");
         let end = move |image: &Image| retire_groups(image, &due);
-        if let Err(error) = shard.controller().change_metadata(end).await {
+        if let Err(error) = writer.change_metadata(end).await {
             tracing::debug!(%error, "failed to retire unused raft groups");
         }
     }

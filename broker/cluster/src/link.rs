@@ -18,17 +18,14 @@ use crate::cluster_id::run_publish_loop;
 use crate::cluster_state::Cluster;
 use crate::compaction_peers::{handle_cleaned_offset, handle_copy_batches};
 use crate::corrupt_source::find_resume_point;
-use crate::founding::MetadataLog;
 use crate::left_over_groups::run_group_retirement_loop;
-use crate::liveness::run_heartbeat_loop;
-use crate::messages::{HEARTBEAT, Heartbeat, RAFT, decode, encode};
+use crate::messages::RAFT;
 use crate::methods::BuiltInMethod;
 use crate::paged_calls::handle_paged;
 use crate::peers::address_of;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
-use crate::upgrade::own_support;
 use crate::{offline_announcer, offline_peers};
 
 /// Dispatches the messages and calls that this shard receives from peers.
@@ -41,15 +38,6 @@ impl Handler for Receiver {
         let Some(shard) = self.shard.upgrade() else { return Ok(()) };
         match kind {
             RAFT => shard.raft_receiver.handle_raft_messages(from, body, sum),
-            HEARTBEAT if shard.id == METADATA_SHARD => {
-                let beat: Heartbeat = decode(&body)?;
-                if beat.node.0 == from.node
-                    && let Some(cluster) = shard.cluster()
-                {
-                    cluster.record_heartbeat(beat.node);
-                }
-                Ok(())
-            }
             other => shard.peers.receive(other, from, &body),
         }
     }
@@ -90,15 +78,9 @@ impl Handler for Receiver {
                 _ if shard.id != METADATA_SHARD => Err(unknown()),
                 BuiltInMethod::MetadataSnapshot => Ok(shard.copier().snapshot_metadata()),
                 BuiltInMethod::OfflineReplicas => offline_announcer::receive(&shard, from, &body),
-                BuiltInMethod::FindLeader => {
-                    Ok(vec![encode(&(shard.formation().cluster_view(), MetadataLog::of(&shard)))])
-                }
-                BuiltInMethod::FormatSupport => Ok(vec![encode(&own_support(&shard))]),
-                BuiltInMethod::ChangeVoters => shard.voters().handle_voter_change(body).await,
                 BuiltInMethod::DiskReport => {
                     shard.disks().handle_disk_report(NodeId(from.node), body).await
                 }
-                BuiltInMethod::Join => shard.formation().handle_join(&body),
                 _ => Err(unknown()),
             }
         })
@@ -151,18 +133,27 @@ impl<'a> PeerLink<'a> {
                     (self.shard.metadata_writer.clone(), self.shard.peers.clone());
                 let publish = run_publish_loop(self.shard.node.clone(), writer, peers);
                 task::spawn(Class::Latency, publish).detach();
-                self.shard
-                    .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
+                task::spawn(Class::Control, self.shard.liveness.clone().run_heartbeat_loop())
+                    .detach();
                 task::spawn(Class::Control, self.shard.relay.clone().run_relay_loop()).detach();
-                task::spawn(Class::Background, run_redundancy_loop(self.shard.clone())).detach();
+                let replicas = &self.shard.replicas;
+                let redundancy = run_redundancy_loop(
+                    replicas.shard.clone(),
+                    replicas.images.clone(),
+                    replicas.raft.clone(),
+                    self.shard.metadata_writer.clone(),
+                );
+                task::spawn(Class::Background, redundancy).detach();
                 let announce = offline_announcer::run_announcer_loop(self.shard.clone());
                 task::spawn(Class::Latency, announce).detach();
                 self.shard.spawn(Class::Latency, |shard| async move {
                     shard.reassignment_driver().run_reassignment_driver_loop().await
                 });
-                self.shard.spawn(Class::Background, |shard| async move {
-                    run_group_retirement_loop(&shard).await
-                });
+                task::spawn(
+                    Class::Background,
+                    run_group_retirement_loop(self.shard.metadata_writer.clone()),
+                )
+                .detach();
             }
             Ok(())
         })

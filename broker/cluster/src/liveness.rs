@@ -2,74 +2,125 @@
 //!
 //! Every node's metadata shard sends it a heartbeat twice a second. `controller::Sessions` has the rules.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use controller::HEARTBEAT_INTERVAL_MAX;
-use metadata::{Image, METADATA_SHARD, NodeId};
+use context::ShardContext;
+use controller::{HEARTBEAT_INTERVAL_MAX, Sessions};
+use metadata::{Image, NodeId};
+use replica::Raft;
 use rpc::PeerId;
 use runtime::time::{Instant, sleep};
+use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::Cluster;
-use crate::founding::MetadataLog;
-use crate::messages::{HEARTBEAT, Heartbeat, encode};
-use crate::shard::ClusterShard;
+use crate::discovery::metadata_voters;
+use crate::messages::HEARTBEAT;
+use crate::metadata_writer::MetadataWriter;
+use crate::peers::{PeerMessage, Peers};
+use crate::voters::Voters;
 
-/// Sends heartbeats or, on the metadata leader, checks them; runs as long as the metadata
-/// shard.
-pub(crate) async fn run_heartbeat_loop(shard: &Rc<ClusterShard>) {
-    let Some(cluster) = shard.cluster().cloned() else { return };
-    let config = &shard.node.config;
-    let every = config.heartbeat_interval.clamp(Duration::from_millis(50), HEARTBEAT_INTERVAL_MAX);
-    loop {
-        if shard.controller().leads_metadata() {
-            check_sessions(shard, &cluster).await;
-        } else {
-            let beat = encode(&Heartbeat { node: shard.node.node_id() });
-            // A lost heartbeat is not retried; the next one replaces it.
-            for node in heartbeat_targets(shard) {
-                let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-                let _ = cluster.peers.send(peer, HEARTBEAT, vec![beat.clone()]);
+/// Shows that a node is alive.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    /// The sender.
+    pub node: NodeId,
+}
+
+impl PeerMessage for Heartbeat {
+    const KIND: u16 = HEARTBEAT;
+}
+
+/// Sends and checks heartbeats.
+pub(crate) struct Liveness {
+    shard: ShardContext,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    voters: Rc<Voters>,
+    /// The last heartbeat of each node; used while this node leads the metadata group.
+    sessions: RefCell<Sessions>,
+}
+
+impl Liveness {
+    pub fn new(
+        shard: &ShardContext,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        voters: &Rc<Voters>,
+    ) -> Rc<Liveness> {
+        let part = Rc::new(Liveness {
+            shard: shard.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            voters: voters.clone(),
+            sessions: RefCell::default(),
+        });
+        peers.register_message(&part, |beat: Heartbeat, it: Rc<Self>, from: PeerId| {
+            if beat.node.0 == from.node {
+                it.record_heartbeat(beat.node);
             }
+        });
+        part
+    }
+
+    /// Gives every node a full session; called when this node becomes the metadata leader.
+    pub fn restart_sessions(&self) {
+        self.sessions.take();
+    }
+
+    fn record_heartbeat(&self, node: NodeId) {
+        self.sessions.borrow_mut().record_heartbeat(node, Instant::now());
+    }
+
+    /// Sends heartbeats or, on the metadata leader, checks them; runs as long as the metadata
+    /// shard.
+    pub async fn run_heartbeat_loop(self: Rc<Self>) {
+        let config = &self.shard.node.config;
+        let every =
+            config.heartbeat_interval.clamp(Duration::from_millis(50), HEARTBEAT_INTERVAL_MAX);
+        loop {
+            if self.writer.leads_metadata() {
+                self.check_sessions().await;
+            } else {
+                // A lost heartbeat is not retried; the next one replaces it.
+                self.peers
+                    .send(self.heartbeat_targets(), &Heartbeat { node: self.shard.node.node_id() });
+            }
+            sleep(every).await;
         }
-        sleep(every).await;
     }
-}
 
-/// The metadata leader. Without one, the voters: one of them may have come back with an empty
-/// directory, and learns of its old cluster only by being dialled (`predecessor.rs`).
-fn heartbeat_targets(shard: &Rc<ClusterShard>) -> Vec<NodeId> {
-    match (shard.leases().metadata_leader(), MetadataLog::of(shard)) {
-        (Some(leader), _) => vec![leader],
-        (None, MetadataLog::Voters(mut voters)) => {
-            voters.retain(|voter| *voter != shard.node.node_id());
-            voters
+    /// The metadata leader. Without one, the voters: one of them may have come back with an empty
+    /// directory, and learns of its old cluster only by being dialled (`predecessor.rs`).
+    fn heartbeat_targets(&self) -> Vec<NodeId> {
+        match (self.writer.metadata_leader(), metadata_voters(&self.raft)) {
+            (Some(leader), _) => vec![leader],
+            (None, Some(mut voters)) => {
+                voters.retain(|voter| *voter != self.shard.node.node_id());
+                voters
+            }
+            (None, None) => Vec::new(),
         }
-        (None, _) => Vec::new(),
     }
-}
 
-async fn check_sessions(shard: &Rc<ClusterShard>, cluster: &Rc<Cluster>) {
-    cluster.record_heartbeat(shard.node.node_id());
-    let time_limit = shard.node.config.session_timeout;
-    let image = shard.metadata_writer().latest();
-    shard.voters().remove_obsolete_learners(&image);
-    let fencing = cluster.heard.borrow_mut().check(&image, time_limit, Instant::now());
-    if fencing.is_empty() {
-        return;
-    }
-    for (node, silent) in &fencing.fence {
-        tracing::warn!(node = node.0, since_heartbeat = ?silent, "node session timed out; fencing it");
-    }
-    let change = move |image: &Image| fencing.change(image);
-    if let Err(error) = shard.controller().change_metadata(change).await {
-        tracing::debug!(%error, "failed to commit fencing changes");
-    }
-}
-
-impl Cluster {
-    /// Records a heartbeat from `node`.
-    pub(crate) fn record_heartbeat(&self, node: NodeId) {
-        self.heard.borrow_mut().record_heartbeat(node, Instant::now());
+    async fn check_sessions(&self) {
+        self.record_heartbeat(self.shard.node.node_id());
+        let time_limit = self.shard.node.config.session_timeout;
+        let image = self.writer.latest();
+        self.voters.remove_obsolete_learners(&image);
+        let fencing = self.sessions.borrow_mut().check(&image, time_limit, Instant::now());
+        if fencing.is_empty() {
+            return;
+        }
+        for (node, silent) in &fencing.fence {
+            tracing::warn!(node = node.0, since_heartbeat = ?silent, "node session timed out; fencing it");
+        }
+        let change = move |image: &Image| fencing.change(image);
+        if let Err(error) = self.writer.change_metadata(change).await {
+            tracing::debug!(%error, "failed to commit fencing changes");
+        }
     }
 }

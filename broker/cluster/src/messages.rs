@@ -1,4 +1,4 @@
-//! The peer protocol, apart from the content of Raft messages.
+//! The kinds of messages, the failure codes and the encoding of the peer protocol.
 //!
 //! One-way messages have kinds and calls have methods (`methods.rs`). Bodies are postcard, except
 //! Raft's. A message that cannot be decoded comes from another version or from something that is
@@ -6,15 +6,13 @@
 //! body, so a body gains fields by appending them (`metadata::Extensions`); a new kind of call is
 //! safe, because older nodes respond that they do not know it.
 
-pub use controller::Join;
-use metadata::NodeId;
 use rpc::{BadMessage, CallFailure};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 /// Raft messages of any groups, as `raft_group` encodes them.
 pub const RAFT: u16 = 1;
-/// [`Heartbeat`], to the leader of the metadata group.
+/// A heartbeat, to the leader of the metadata group.
 pub const HEARTBEAT: u16 = 2;
 /// A list of [`metadata::LeaderAnnouncement`], to all nodes or to the one that relays them.
 pub const LEADERS: u16 = 3;
@@ -33,24 +31,6 @@ pub const THROTTLED: u16 = 7;
 pub const CORRUPT: u16 = 8;
 /// A response could not be decoded. Only the caller produces this code; it is never sent.
 pub const INVALID_RESPONSE: u16 = 21;
-
-/// Shows that a node is alive.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Heartbeat {
-    /// The sender.
-    pub node: NodeId,
-}
-
-/// A node's view of the metadata group.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ClusterView {
-    /// The group's leader, if known.
-    pub leader: Option<NodeId>,
-    /// The voters with which the group's log begins; empty until the cluster has formed.
-    pub first_voters: Vec<NodeId>,
-    /// The peer addresses of the configured voters and the registered nodes.
-    pub nodes: Vec<(NodeId, String, u16)>,
-}
 
 /// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> bytes::Bytes {

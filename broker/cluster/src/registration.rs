@@ -10,21 +10,23 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use context::{Sharded, host_name};
-use controller::Trigger;
+use context::{ShardContext, host_name};
+use controller::{Join, Trigger};
 use futures_util::future::join_all;
-use metadata::{BrokerRecord, FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, NodeId};
-use replica::node_of;
+use metadata::{
+    BrokerRecord, FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, NodeId, node_of,
+};
+use raft_group::GroupError;
+use replica::Raft;
 use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
-use runtime::task::Class;
+use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
-use crate::messages::{ClusterView, JOIN_REJECTED, Join, decode_call, encode};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
-use crate::startup::StartError;
-use crate::upgrade;
+use crate::discovery::{ClusterView, FindLeader, JoinRequest};
+use crate::messages::JOIN_REJECTED;
+use crate::metadata_writer::MetadataWriter;
+use crate::peers::{Extended, PeerCall, Peers};
+use crate::upgrade::FormatUpgrades;
 
 /// Delay between attempts to find the cluster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -32,6 +34,17 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a call to another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a node could not take its place in the cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A Raft group failed to start.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// The cluster rejected the node, or its registration failed.
+    #[error("{0}")]
+    Metadata(String),
+}
 
 /// Why another node rejects this one, with a message for the operator.
 enum JoinRejection {
@@ -50,31 +63,48 @@ impl JoinRejection {
 }
 
 /// Finds the cluster and registers this node.
-#[derive(Clone, Copy)]
-pub struct Registration<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+pub(crate) struct Registration {
+    shard: ShardContext,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    upgrades: Rc<FormatUpgrades>,
 }
 
-impl Registration<'_> {
+impl Registration {
+    pub fn new(
+        shard: &ShardContext,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        upgrades: &Rc<FormatUpgrades>,
+    ) -> Rc<Registration> {
+        Rc::new(Registration {
+            shard: shard.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            upgrades: upgrades.clone(),
+        })
+    }
+
     /// Joins the cluster; returns when the node is registered and has applied all earlier metadata.
-    pub(crate) async fn join_cluster(
-        self,
+    pub async fn join_cluster(
+        self: &Rc<Self>,
         endpoints: Vec<(String, String, String, u16)>,
     ) -> Result<(), StartError> {
         let record = self.broker_record(endpoints).await;
         self.check_for_foreign_servers().await?;
-        self.shard.spawn(Class::Latency, |shard| async move {
-            shard.registration().announce_address().await
-        });
+        let registration = self.clone();
+        task::spawn(Class::Latency, async move { registration.announce_address().await }).detach();
         let is_broker = self.shard.node.config.is_broker;
         let (mut warned_at, mut blocked_by) = (Instant::now(), None);
         loop {
-            if self.shard.leases().metadata_leader().is_none() {
+            if self.writer.metadata_leader().is_none() {
                 self.discover_leader().await?;
             } else if !is_broker
                 && let Err(error) =
-                    upgrade::finalize(self.shard.clone(), FormatVersion::V2, Trigger::Registration)
-                        .await
+                    self.upgrades.finalize(FormatVersion::V2, Trigger::Registration).await
             {
                 if blocked_by.replace(error.clone()).as_ref() != Some(&error) {
                     tracing::warn!(%error, "process.roles=controller needs format version 2; waiting");
@@ -83,7 +113,7 @@ impl Registration<'_> {
             } else {
                 let record = record.clone();
                 let register = move |image: &Image| controller::register(image, record, is_broker);
-                match self.shard.controller().change_metadata(register).await {
+                match self.writer.change_metadata(register).await {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(rejected)) => return Err(StartError::Metadata(rejected)),
                     Err(error) => {
@@ -100,7 +130,7 @@ impl Registration<'_> {
                 let mut voters: Vec<String> =
                     voters.map(|voter| format!("{}@{}", voter.node_id, voter.address)).collect();
                 if voters.is_empty() {
-                    let status = self.shard.raft.status(METADATA_GROUP);
+                    let status = self.raft.status(METADATA_GROUP);
                     let known = status.into_iter().flat_map(|status| status.membership.voters);
                     voters.extend(known.filter_map(node_of).map(|node| format!("node {}", node.0)));
                 }
@@ -114,7 +144,7 @@ impl Registration<'_> {
         }
     }
 
-    async fn broker_record(self, endpoints: Vec<(String, String, String, u16)>) -> BrokerRecord {
+    async fn broker_record(&self, endpoints: Vec<(String, String, String, u16)>) -> BrokerRecord {
         let config = &self.shard.node.config;
         let identity = self.shard.node.identity.get().expect("the data directory is open");
         BrokerRecord {
@@ -130,7 +160,7 @@ impl Registration<'_> {
     }
 
     /// The advertised peer address; for a wildcard address, the host name, as for clients.
-    async fn peer_address(self) -> (String, u16) {
+    async fn peer_address(&self) -> (String, u16) {
         match &self.shard.node.config.quorum.peer_advertised {
             Some(address) if address.is_wildcard() => (host_name().await, address.port),
             Some(address) => (address.host.clone(), address.port),
@@ -140,40 +170,36 @@ impl Registration<'_> {
 
     /// Sends this node's address to the others: it may have changed, and a node that becomes leader
     /// at once sends no other join request.
-    async fn announce_address(self) {
+    async fn announce_address(&self) {
         let join = self.join_request().await;
-        let sent = self
-            .contacts()
-            .into_iter()
-            .map(|contact| self.ask(contact, BuiltInMethod::Join, join.clone()));
+        let sent = self.contacts().into_iter().map(|contact| self.ask(contact, join.clone()));
         join_all(sent).await;
     }
 
-    async fn join_request(self) -> Bytes {
+    async fn join_request(&self) -> JoinRequest {
         let directory =
             self.shard.node.identity.get().expect("the data directory is open").directory;
         let (peer, shards) = (self.peer_address().await, self.shard.count as u16);
-        encode(&(
+        Extended(
             Join { node: self.shard.node.node_id(), directory, peer, shards },
-            FormatVersion::LATEST,
-        ))
+            Some(FormatVersion::LATEST),
+        )
     }
 
     /// Asks the other nodes for the leader, and asks the leader to replicate the metadata here.
     /// Fails if the others belong to another cluster or know this node id with another directory.
-    async fn discover_leader(self) -> Result<(), StartError> {
+    async fn discover_leader(&self) -> Result<(), StartError> {
         let contacts = self.contacts();
         let (mut responded, mut foreign, mut permanent, mut last) = (0, 0, 0, None);
         for contact in &contacts {
-            match self.ask(*contact, BuiltInMethod::FindLeader, Bytes::new()).await {
-                Ok(Some(response)) => {
+            match self.ask(*contact, FindLeader).await {
+                Ok(Some(Extended(known, _))) => {
                     responded += 1;
-                    if self.follow_hint(&response).await? {
+                    if self.join_leader(&known).await? {
                         return Ok(());
                     }
                     // There is no leader: the peer needs this node's address to send its votes.
-                    let _ =
-                        self.ask(*contact, BuiltInMethod::Join, self.join_request().await).await;
+                    let _ = self.ask(*contact, self.join_request().await).await;
                 }
                 Ok(None) => {}
                 Err(rejection) => {
@@ -202,58 +228,43 @@ impl Registration<'_> {
     }
 
     /// Whether the local metadata has this node registered with its current data directory.
-    fn knows_its_directory(self) -> bool {
-        let image = self.shard.metadata_writer().latest();
+    fn knows_its_directory(&self) -> bool {
+        let image = self.writer.latest();
         let link = image.nodes.get(&image.node).and_then(|node| node.link.as_ref());
         let identity = self.shard.node.identity.get().expect("the data directory is open");
         link.is_some_and(|link| link.directory == identity.directory)
     }
 
-    async fn follow_hint(self, response: &Bytes) -> Result<bool, StartError> {
-        match decode_call::<ClusterView>(response) {
-            Ok(known) => self.join_leader(&known).await,
-            Err(_) => Ok(false),
-        }
-    }
-
     /// Asks the leader, if known, to replicate the metadata here. Voters receive it in any case.
-    async fn join_leader(self, known: &ClusterView) -> Result<bool, StartError> {
+    async fn join_leader(&self, known: &ClusterView) -> Result<bool, StartError> {
         self.record_addresses(known);
         let me = self.shard.node.node_id();
         let Some(leader) = known.leader.filter(|leader| *leader != me) else { return Ok(false) };
-        match self.ask(leader, BuiltInMethod::Join, self.join_request().await).await {
+        match self.ask(leader, self.join_request().await).await {
             Ok(joined) => Ok(joined.is_some()),
             Err(rejection) => Err(StartError::Metadata(rejection.into_message())),
         }
     }
 
     /// Asks every configured voter and bootstrap server for its view of the metadata group.
-    async fn ask_all_servers(self) -> Vec<Result<Option<ClusterView>, JoinRejection>> {
-        let Some(cluster) = self.shard.cluster() else { return Vec::new() };
+    async fn ask_all_servers(&self) -> Vec<Result<Option<ClusterView>, JoinRejection>> {
         let quorum = &self.shard.node.config.quorum;
         let voters = quorum.voters.iter().map(|voter| &voter.address);
         let own = quorum.peer_advertised.as_ref();
         let servers = voters.chain(&quorum.bootstrap).filter(|server| Some(*server) != own);
         let asked = servers.map(|server| async move {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked = cluster.peers.call_address(
-                host,
-                port,
-                BuiltInMethod::FindLeader.number(),
-                Vec::new(),
-                CALL_TIMEOUT,
-            );
-            let response = asked.await.map(|(_, response)| response);
-            let response = self.check_response(&format!("the node at {server}"), response)?;
-            Ok(response.and_then(|response| decode_call::<ClusterView>(&response).ok()))
+            let asked = self.peers.call_address(host, port, FindLeader, CALL_TIMEOUT);
+            let response = asked.await.map(|(_, Extended(known, _))| known);
+            self.check_response(&format!("the node at {server}"), response)
         });
         join_all(asked).await
     }
 
     /// Fails if the configured servers belong to another cluster. A node that leads the metadata
     /// group on its own would otherwise never contact them.
-    async fn check_for_foreign_servers(self) -> Result<(), StartError> {
-        if self.shard.cluster().is_none() || !self.shard.controller().leads_metadata() {
+    async fn check_for_foreign_servers(&self) -> Result<(), StartError> {
+        if !self.peers.is_clustered() || !self.writer.leads_metadata() {
             return Ok(()); // Any other node contacts them while it looks for the leader.
         }
         let mut foreign = None;
@@ -268,7 +279,7 @@ impl Registration<'_> {
     }
 
     /// The initial voters of an existing cluster, for a voter with an empty directory.
-    pub(crate) async fn find_formed_cluster(self) -> Result<Option<Vec<NodeId>>, StartError> {
+    pub async fn find_formed_cluster(&self) -> Result<Option<Vec<NodeId>>, StartError> {
         let mut permanent = None;
         for response in self.ask_all_servers().await {
             match response {
@@ -284,15 +295,15 @@ impl Registration<'_> {
     }
 
     /// The other nodes that this node knows. Also sets their peer addresses where missing.
-    fn contacts(self) -> BTreeSet<NodeId> {
-        let Some(cluster) = self.shard.cluster() else { return BTreeSet::new() };
-        let image = self.shard.metadata_writer().latest();
+    fn contacts(&self) -> BTreeSet<NodeId> {
+        let Some(connections) = self.peers.connections() else { return BTreeSet::new() };
+        let image = self.writer.latest();
         for (id, node) in &image.nodes {
             if let Some(link) = &node.link
-                && cluster.peers.node_state(id.0).is_none()
+                && connections.node_state(id.0).is_none()
                 && *id != image.node
             {
-                cluster.peers.set_node(id.0, crate::peers::address_of(link));
+                connections.set_node(id.0, crate::peers::address_of(link));
             }
         }
         let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));
@@ -301,11 +312,11 @@ impl Registration<'_> {
     }
 
     /// Records the node addresses that a peer reported.
-    fn record_addresses(self, known: &ClusterView) {
-        let Some(cluster) = self.shard.cluster() else { return };
+    fn record_addresses(&self, known: &ClusterView) {
+        let Some(connections) = self.peers.connections() else { return };
         let voters = &self.shard.node.config.quorum.voters;
         for (id, host, port) in &known.nodes {
-            let state = cluster.peers.node_state(id.0);
+            let state = connections.node_state(id.0);
             // An unreachable node may have a new address, but voters keep their configured ones.
             let may_have_moved = |state: &rpc::NodeState| {
                 state.connected.is_empty() && voters.iter().all(|voter| voter.node_id != id.0)
@@ -313,7 +324,7 @@ impl Registration<'_> {
             if *id != self.shard.node.node_id() && state.as_ref().is_none_or(may_have_moved) {
                 let directory = state.and_then(|state| state.address.directory);
                 let address = NodeAddress { host: host.clone(), port: *port, directory };
-                cluster.peers.set_node(id.0, address);
+                connections.set_node(id.0, address);
             }
         }
     }
@@ -321,41 +332,26 @@ impl Registration<'_> {
     /// The view of the first of `controller.quorum.bootstrap.servers` that responds. A server that
     /// rejects this node may itself be wrong, so a rejection counts only if no server responds and
     /// the local metadata does not confirm this node's directory.
-    async fn ask_bootstrap_servers(self) -> Result<Option<ClusterView>, StartError> {
-        let Some(cluster) = self.shard.cluster() else { return Ok(None) };
+    async fn ask_bootstrap_servers(&self) -> Result<Option<ClusterView>, StartError> {
+        let Some(connections) = self.peers.connections() else { return Ok(None) };
         let mut rejection = None;
         for server in &self.shard.node.config.quorum.bootstrap {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked = cluster.peers.call_address(
-                host,
-                port,
-                BuiltInMethod::FindLeader.number(),
-                Vec::new(),
-                CALL_TIMEOUT,
-            );
-            let response = asked.await.map(|(peer, response)| {
-                cluster.peers.prefer_address(peer.node, host, port);
-                response
+            let asked = self.peers.call_address(host, port, FindLeader, CALL_TIMEOUT);
+            let response = asked.await.map(|(peer, Extended(known, _))| {
+                connections.prefer_address(peer.node, host, port);
+                known
             });
             match self.check_response(&server.to_string(), response) {
-                Ok(Some(response)) => {
-                    if let Ok(known) = decode_call::<ClusterView>(&response) {
-                        self.record_addresses(&known);
-                        if known.leader.is_none() {
-                            // Both addresses may have changed: the peer needs this node's to send
-                            // its votes.
-                            let join = vec![self.join_request().await];
-                            let sent = cluster.peers.call_address(
-                                host,
-                                port,
-                                BuiltInMethod::Join.number(),
-                                join,
-                                CALL_TIMEOUT,
-                            );
-                            let _ = sent.await;
-                        }
-                        return Ok(Some(known));
+                Ok(Some(known)) => {
+                    self.record_addresses(&known);
+                    if known.leader.is_none() {
+                        // Both addresses may have changed: the peer needs this node's to send its
+                        // votes.
+                        let join = self.join_request().await;
+                        let _ = self.peers.call_address(host, port, join, CALL_TIMEOUT).await;
                     }
+                    return Ok(Some(known));
                 }
                 Ok(None) => {}
                 Err(reason) => rejection = Some(reason),
@@ -368,7 +364,7 @@ impl Registration<'_> {
     }
 
     /// Finds the cluster by its bootstrap servers; returns the voters with which its log begins.
-    pub(crate) async fn find_first_voters(self) -> Result<Vec<NodeId>, StartError> {
+    pub async fn find_first_voters(&self) -> Result<Vec<NodeId>, StartError> {
         let mut warned_at = Instant::now();
         loop {
             if let Some(known) = self.ask_bootstrap_servers().await?
@@ -392,23 +388,21 @@ impl Registration<'_> {
     }
 
     /// Calls a node. Returns `None` for a transient failure and an error for a permanent rejection.
-    async fn ask(
-        self,
+    async fn ask<C: PeerCall>(
+        &self,
         node: NodeId,
-        method: BuiltInMethod,
-        body: Bytes,
-    ) -> Result<Option<Bytes>, JoinRejection> {
-        let Some(cluster) = self.shard.cluster() else { return Ok(None) };
+        call: C,
+    ) -> Result<Option<C::Response>, JoinRejection> {
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        let response = cluster.peers.call(peer, method.number(), vec![body], CALL_TIMEOUT).await;
+        let response = self.peers.call_remote(peer, call, CALL_TIMEOUT).await;
         self.check_response(&format!("node {}", node.0), response)
     }
 
-    fn check_response(
-        self,
+    fn check_response<T>(
+        &self,
         who: &str,
-        response: Result<Bytes, CallError>,
-    ) -> Result<Option<Bytes>, JoinRejection> {
+        response: Result<T, CallError>,
+    ) -> Result<Option<T>, JoinRejection> {
         let rejected = match response {
             Ok(response) => return Ok(Some(response)),
             Err(CallError::Rejected(rejected)) => rejected,

@@ -51,9 +51,9 @@ impl ClusterEvents for ClusterShard {
                 leader.and_then(node_of)
             }
         };
-        let Some(cluster) = self.cluster() else {
+        if !self.peers.is_clustered() {
             return;
-        };
+        }
         let note = |image: &mut Image| {
             let changed = image.controller != controller;
             image.controller = controller;
@@ -65,7 +65,8 @@ impl ClusterEvents for ClusterShard {
         if change.leadership == Leadership::Ready {
             self.metrics.elections.add(1);
             self.quorum.forget_responses();
-            cluster.on_metadata_leadership(&self);
+            self.liveness.restart_sessions();
+            runtime::task::spawn(Class::Latency, self.formation.clone().begin_cluster()).detach();
         }
     }
 

@@ -3,9 +3,8 @@
 use std::rc::Rc;
 
 use crate::{
-    ClusterFormation, ClusterShard, DiskReports, MetadataWriter, PeerLink, ReassignmentCalls,
-    ReassignmentCopier, ReassignmentDriver, Registration, Repairer, ReplicaCopier, ReplicaReader,
-    Startup, Voters,
+    ClusterShard, DiskReports, MetadataWriter, PeerLink, ReassignmentCalls, ReassignmentCopier,
+    ReassignmentDriver, Repairer, ReplicaCopier, ReplicaReader,
 };
 
 impl ClusterShard {
@@ -22,16 +21,6 @@ impl ClusterShard {
     /// Exchanges reports on full disks.
     pub fn disks(self: &Rc<Self>) -> DiskReports<'_> {
         DiskReports { shard: self }
-    }
-
-    /// Forms the cluster and admits nodes to it.
-    pub fn formation(self: &Rc<Self>) -> ClusterFormation<'_> {
-        ClusterFormation { shard: self }
-    }
-
-    /// Use the field `metadata_writer`.
-    pub fn leases(&self) -> &Rc<MetadataWriter> {
-        &self.metadata_writer
     }
 
     /// Connects this shard to other nodes.
@@ -54,11 +43,6 @@ impl ClusterShard {
         ReassignmentDriver { shard: self }
     }
 
-    /// Finds the cluster and registers this node.
-    pub fn registration(self: &Rc<Self>) -> Registration<'_> {
-        Registration { shard: self }
-    }
-
     /// Rewrites corrupt segments from other replicas.
     pub fn repairer(self: &Rc<Self>) -> Repairer<'_> {
         Repairer { shard: self }
@@ -67,15 +51,5 @@ impl ClusterShard {
     /// Reads batches from and for other replicas.
     pub fn replica_reader(self: &Rc<Self>) -> ReplicaReader<'_> {
         ReplicaReader { shard: self }
-    }
-
-    /// Starts the metadata group and registers this node.
-    pub fn startup(self: &Rc<Self>) -> Startup<'_> {
-        Startup { shard: self }
-    }
-
-    /// Adds and removes the voters of the metadata group.
-    pub fn voters(self: &Rc<Self>) -> Voters<'_> {
-        Voters { shard: self }
     }
 }

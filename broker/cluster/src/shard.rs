@@ -8,23 +8,31 @@ use context::{NodeContext, Router, ShardMetrics, Sharded};
 use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
+use runtime::task::{self, Class};
 
 use crate::applied_metadata::AppliedMetadata;
 use crate::balancing::{Balancer, LoadMeter};
 use crate::cluster_state::Cluster;
 use crate::entry_admission::EntryAdmission;
+use crate::formation::ClusterFormation;
+use crate::health::Health;
 use crate::isr_monitor::IsrTracker;
 use crate::leader_announcer::LeaderAnnouncer;
 use crate::leader_relay::LeaderRelay;
 use crate::leaders::GroupLeaders;
 use crate::leadership_transfers::LeadershipTransfers;
 use crate::leases::Leases;
+use crate::liveness::Liveness;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
+use crate::registration::Registration;
+use crate::startup::Startup;
+use crate::upgrade::FormatUpgrades;
+use crate::voters::Voters;
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -56,6 +64,17 @@ pub struct ClusterShard {
     pub quorum: Rc<QuorumMonitor>,
     /// Evens out the load of the nodes and shards.
     pub balancer: Rc<Balancer>,
+    /// Starts the metadata group, and admits nodes to it.
+    pub formation: Rc<ClusterFormation>,
+    /// Registers this node.
+    pub startup: Rc<Startup>,
+    /// Adds and removes the voters of the metadata group.
+    pub voters: Rc<Voters>,
+    /// Finalizes format versions.
+    pub upgrades: Rc<FormatUpgrades>,
+    /// Collects the problems of the nodes.
+    pub health: Rc<Health>,
+    pub(crate) liveness: Rc<Liveness>,
     pub(crate) isr: Rc<IsrTracker>,
     pub(crate) raft_receiver: Rc<RaftReceiver>,
     pub(crate) peer_failures: Rc<PeerFailures>,
@@ -79,6 +98,17 @@ impl ClusterShard {
         let quorum = QuorumMonitor::new(shard, raft, &peers, &writer);
         let admission = EntryAdmission::new(images, disk, &replicas.backlog);
         let meter = LoadMeter::new(shard, images, partitions, &peers);
+        let upgrades = FormatUpgrades::new(shard, raft, &peers, &writer);
+        let registration = Registration::new(shard, raft, &peers, &writer, &upgrades);
+        let formation = ClusterFormation::new(
+            shard,
+            raft,
+            &peers,
+            &writer,
+            &replicas.group_host,
+            &registration,
+        );
+        let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
         let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
@@ -90,6 +120,12 @@ impl ClusterShard {
             balancer: Balancer::new(shard, images, &peers, &writer, &meter),
             raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
+            liveness: Liveness::new(shard, raft, &peers, &writer, &voters),
+            health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
+            startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
+            upgrades,
+            formation,
+            voters,
             peers,
             metadata_writer: writer,
             relay,
@@ -101,10 +137,21 @@ impl ClusterShard {
             offline_reports: OfflineReports::default(),
             cluster: OnceCell::new(),
         });
-        shard.peers.register(&shard, crate::health::NodeHealth::serve);
         shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
         shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
         shard
+    }
+
+    /// Starts the tasks that plan and drive reassignments; on the metadata shard, before the node
+    /// registers.
+    pub fn start_balancing(self: &Rc<Self>) {
+        task::spawn(Class::Background, self.balancer.clone().run_balancer_loop()).detach();
+        if !self.peers.is_clustered() {
+            // For moves between shards. In a cluster the driver runs from the start.
+            self.spawn(Class::Latency, |shard| async move {
+                shard.reassignment_driver().run_reassignment_driver_loop().await
+            });
+        }
     }
 
     /// The image currently installed on this shard.

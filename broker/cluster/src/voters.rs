@@ -7,19 +7,22 @@ use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use context::{Images, ShardContext};
 use controller::{
-    Change, Joiners, PendingVoterChange, VOTER_CHANGE_MAX, VoterChange, VoterChangeError,
-    VoterStep, intent_record, reason_to_stay_learner,
+    Change, ChangeError, PendingVoterChange, UnregisterError, VOTER_CHANGE_MAX, VoterChange,
+    VoterChangeError, VoterStep, intent_record, reason_to_stay_learner,
 };
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, replica_of};
 use raft_group::{ConfChange, GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
-use rpc::{CallFailure, PeerId};
+use replica::Raft;
+use rpc::PeerId;
+use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep, timeout};
 
-use crate::messages::{decode_call, encode};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
+use crate::formation::ClusterFormation;
+use crate::metadata_writer::MetadataWriter;
+use crate::methods::Method;
+use crate::peers::{PeerCall, Peers};
 
 /// Interval for polling the progress of a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -30,35 +33,66 @@ const JOIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval at which a node checks whether it should become a voter.
 const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Adds and removes the voters of the metadata group.
-#[derive(Clone, Copy)]
-pub struct Voters<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+impl PeerCall for VoterChange {
+    const METHOD: Method = Method::ChangeVoters;
+    type Response = Result<(), VoterChangeError>;
 }
 
-impl Voters<'_> {
+/// Adds and removes the voters of the metadata group.
+pub struct Voters {
+    shard: ShardContext,
+    images: Images,
+    raft: Rc<Raft>,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
+    formation: Rc<ClusterFormation>,
+    /// One change of voters at a time.
+    changing: Semaphore,
+}
+
+impl Voters {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        raft: &Rc<Raft>,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+        formation: &Rc<ClusterFormation>,
+    ) -> Rc<Voters> {
+        let part = Rc::new(Voters {
+            shard: shard.clone(),
+            images: images.clone(),
+            raft: raft.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+            formation: formation.clone(),
+            changing: Semaphore::new(1),
+        });
+        if shard.id == METADATA_SHARD {
+            peers.register(&part, async |call: VoterChange, it: Rc<Self>| {
+                it.change_voters_here(call).await
+            });
+        }
+        part
+    }
+
     /// Changes the voters, forwarding to the metadata leader if necessary; on the metadata shard.
-    pub async fn change_voters(self, change: VoterChange) -> Result<(), VoterChangeError> {
-        let Some(cluster) = self.shard.cluster().filter(|_| !self.is_single_node()).cloned() else {
+    pub async fn change_voters(&self, change: VoterChange) -> Result<(), VoterChangeError> {
+        if !self.peers.is_clustered() || self.is_single_node() {
             return Err(VoterChangeError::Alone);
-        };
+        }
         let limit = change.timeout();
         let deadline = Instant::now() + limit;
         loop {
-            let leader = self.shard.leases().metadata_leader();
+            let leader = self.writer.metadata_leader();
             let outcome = match leader {
                 Some(leader) if leader == self.shard.node.node_id() => {
                     self.change_voters_here(change.clone()).await
                 }
                 Some(leader) => {
                     let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-                    let body = vec![encode(&change)];
-                    let response = cluster
-                        .peers
-                        .call(peer, BuiltInMethod::ChangeVoters.number(), body, limit)
-                        .await;
-                    let decode = |response: Bytes| decode_call(&response).ok();
-                    response.ok().and_then(decode).unwrap_or(Err(VoterChangeError::NotLeader))
+                    let response = self.peers.call_remote(peer, change.clone(), limit).await;
+                    response.unwrap_or(Err(VoterChangeError::NotLeader))
                 }
                 None => Err(VoterChangeError::NotLeader),
             };
@@ -77,21 +111,21 @@ impl Voters<'_> {
 
     /// Whether this node is the only entry of `controller.quorum.voters` and no other node has
     /// joined it. To clients it is then a standalone node.
-    fn is_single_node(self) -> bool {
+    fn is_single_node(&self) -> bool {
         let me = self.shard.node.node_id();
         let named = self.shard.node.config.quorum.voters.iter().map(|voter| voter.node_id);
         named.eq([me.0])
-            && self.shard.metadata_writer().latest().nodes.keys().all(|node| *node == me)
-            && self.shard.cluster().is_none_or(|cluster| cluster.joining.borrow().is_empty())
+            && self.writer.latest().nodes.keys().all(|node| *node == me)
+            && self.formation.joiners.borrow().is_empty()
     }
 
     /// Adds this node to the voters, retrying until it succeeds. Runs once, so that a later removal
     /// is not undone.
-    pub(crate) async fn join_voters(self) {
+    pub(crate) async fn join_voters(&self) {
         let Some(identity) = self.shard.node.identity.get().cloned() else { return };
         let me = self.shard.node.node_id();
         let votes = || {
-            let status = self.shard.raft.status(METADATA_GROUP);
+            let status = self.raft.status(METADATA_GROUP);
             status.is_some_and(|status| status.membership.has_voter(replica_of(me)))
         };
         let mut logged = "";
@@ -118,26 +152,16 @@ impl Voters<'_> {
     }
 
     /// The reason why this node should not become a voter yet, if any.
-    fn reason_to_stay_learner(self) -> Option<&'static str> {
-        let voters = self.shard.raft.status(METADATA_GROUP)?.membership.voters.len();
-        reason_to_stay_learner(&self.shard.image(), voters)
+    fn reason_to_stay_learner(&self) -> Option<&'static str> {
+        let voters = self.raft.status(METADATA_GROUP)?.membership.voters.len();
+        reason_to_stay_learner(&self.images.current(), voters)
     }
 
-    /// Handles [`BuiltInMethod::ChangeVoters`].
-    pub(crate) async fn handle_voter_change(self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
-        let change: VoterChange = decode_call(&body)?;
-        let outcome = self.change_voters_here(change).await;
-        Ok(vec![encode(&outcome)])
-    }
-
-    async fn change_voters_here(self, change: VoterChange) -> Result<(), VoterChangeError> {
-        let Some(cluster) = self.shard.cluster().cloned() else {
-            return Err(VoterChangeError::Alone);
-        };
+    async fn change_voters_here(&self, change: VoterChange) -> Result<(), VoterChangeError> {
         let limit = change.timeout();
         let late = || VoterChangeError::TimedOut("another voter change is in progress".to_owned());
         let changed = async {
-            let _permit = cluster.changing_voters.acquire(1).await;
+            let _permit = self.changing.acquire(1).await;
             self.apply(&change).await
         };
         timeout(limit, changed).await.unwrap_or_else(|_| Err(late()))?;
@@ -146,9 +170,9 @@ impl Voters<'_> {
         Ok(())
     }
 
-    async fn apply(self, change: &VoterChange) -> Result<(), VoterChangeError> {
-        let latest = || self.shard.metadata_writer().latest();
-        let progress = || self.shard.raft.progress(METADATA_GROUP);
+    async fn apply(&self, change: &VoterChange) -> Result<(), VoterChangeError> {
+        let latest = || self.writer.latest();
+        let progress = || self.raft.progress(METADATA_GROUP);
         let (members, now) = (self.led_metadata()?.membership, Instant::now());
         let pending = PendingVoterChange::begin(
             change.clone(),
@@ -159,13 +183,12 @@ impl Voters<'_> {
         )?;
         let proposal = loop {
             self.led_metadata()?;
-            let poll = |joiners: &Joiners| {
-                pending.poll(&latest(), joiners, progress().as_ref(), Instant::now())
-            };
-            let step = match self.shard.cluster() {
-                Some(cluster) => poll(&cluster.joining.borrow()),
-                None => poll(&Joiners::default()),
-            };
+            let step = pending.poll(
+                &latest(),
+                &self.formation.joiners.borrow(),
+                progress().as_ref(),
+                Instant::now(),
+            );
             match step? {
                 VoterStep::Wait => sleep(POLL_INTERVAL).await,
                 VoterStep::TransferLeadership(to) => {
@@ -180,29 +203,29 @@ impl Voters<'_> {
     }
 
     /// Records how many voters the quorum is meant to have, before one is added or removed.
-    async fn record_intent(self, add: bool) -> Result<(), VoterChangeError> {
+    async fn record_intent(&self, add: bool) -> Result<(), VoterChangeError> {
         let voters = self.led_metadata()?.membership.voters.len();
-        if intent_record(&self.shard.metadata_writer().latest(), voters, add).is_none() {
+        if intent_record(&self.writer.latest(), voters, add).is_none() {
             return Ok(());
         }
         let change = move |image: &Image| Change {
             records: Vec::from_iter(intent_record(image, voters, add)),
             response: (),
         };
-        self.shard.controller().change_here(change).await.map_err(|_| VoterChangeError::NotLeader)
+        self.writer.change_here(change).await.map_err(|_| VoterChangeError::NotLeader)
     }
 
-    async fn transfer_metadata_leadership(self, to: ReplicaId) {
-        let _ = self.shard.raft.transfer_leadership(METADATA_GROUP, to);
+    async fn transfer_metadata_leadership(&self, to: ReplicaId) {
+        let _ = self.raft.transfer_leadership(METADATA_GROUP, to);
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
-        while self.shard.controller().leads_metadata() && Instant::now() < deadline {
+        while self.writer.leads_metadata() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Proposes one membership change and waits until it has taken effect.
     async fn change_members(
-        self,
+        &self,
         change: MemberChange,
         is_done: impl Fn(&Membership) -> bool,
     ) -> Result<(), VoterChangeError> {
@@ -212,7 +235,7 @@ impl Voters<'_> {
                 return Ok(());
             }
             let change = ConfChange { changes: vec![change] };
-            match self.shard.raft.propose_conf_change(METADATA_GROUP, &change) {
+            match self.raft.propose_conf_change(METADATA_GROUP, &change) {
                 Ok(_) | Err(ProposeError::ChangePending(_) | ProposeError::Transferring(_)) => {}
                 Err(ProposeError::NotLeader { .. } | ProposeError::NotReady(_)) => {
                     return Err(VoterChangeError::NotLeader);
@@ -223,38 +246,44 @@ impl Voters<'_> {
         }
     }
 
-    fn led_metadata(self) -> Result<GroupStatus, VoterChangeError> {
-        let status = self
-            .shard
-            .raft
-            .status(METADATA_GROUP)
-            .filter(|_| self.shard.controller().leads_metadata());
+    fn led_metadata(&self) -> Result<GroupStatus, VoterChangeError> {
+        let status = self.raft.status(METADATA_GROUP).filter(|_| self.writer.leads_metadata());
         status.ok_or(VoterChangeError::NotLeader)
     }
 
     /// Removes a learner whose node is no longer in the cluster; the leader calls this
     /// periodically.
-    pub(crate) fn remove_obsolete_learners(self, image: &Image) {
-        let Some(cluster) = self.shard.cluster() else { return };
+    pub(crate) fn remove_obsolete_learners(&self, image: &Image) {
         let Ok(status) = self.led_metadata() else { return };
-        if status.last_index.0 != self.shard.metadata_writer().applied_index() {
+        if status.last_index.0 != self.writer.applied_index() {
             return; // A pending entry may register one of them.
         }
-        let left = cluster.joining.borrow_mut().obsolete_learner(
+        let left = self.formation.joiners.borrow_mut().obsolete_learner(
             image,
             &status.membership,
             Instant::now(),
         );
         if let Some(left) = left {
             let change = ConfChange { changes: vec![MemberChange::Remove(left)] };
-            let _ = self.shard.raft.propose_conf_change(METADATA_GROUP, &change);
+            let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
         }
     }
 
-    /// Whether a node is a metadata voter, as far as this node knows; on the metadata shard.
-    pub(crate) fn is_metadata_voter(self, node: NodeId) -> bool {
-        let status = self.shard.raft.status(METADATA_GROUP);
-        status.is_some_and(|status| status.membership.has_voter(replica_of(node)))
+    /// Unregisters a node, unless it is a voter as far as this node knows; on the metadata shard.
+    ///
+    /// # Errors
+    /// [`ChangeError`]; the change may still take effect.
+    pub async fn unregister(
+        &self,
+        node: NodeId,
+    ) -> Result<Result<(), UnregisterError>, ChangeError> {
+        let raft = self.raft.clone();
+        let unregister = move |image: &Image| {
+            let status = raft.status(METADATA_GROUP);
+            let is_voter = status.is_some_and(|it| it.membership.has_voter(replica_of(node)));
+            controller::unregister(image, node, is_voter)
+        };
+        self.writer.change_here(unregister).await
     }
 }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const JOINING_MAX: Duration = Duration::from_secs(30);
 
 /// A node's request to replicate the metadata.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Join {
     /// The joining node.
     pub node: NodeId,

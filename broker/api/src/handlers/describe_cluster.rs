@@ -1,7 +1,6 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
 //! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`].
 
-use cluster::collect_health;
 use context::Sharded;
 use metadata::{Broker, METADATA_SHARD};
 use protocol::health::{Query, set_result};
@@ -39,7 +38,11 @@ pub async fn handle(
         Some(Query::Freshness) => Some(Vec::new()),
         Some(Query::Report) => match ctx.cluster(Operation::Describe) {
             Ok(cluster) => {
-                let report = cluster.shard().cluster.on(METADATA_SHARD, collect_health).await;
+                let report = cluster
+                    .shard()
+                    .cluster
+                    .on(METADATA_SHARD, |there| async move { there.health.collect().await })
+                    .await;
                 Some(compute(move || serde_json::to_vec(&report).expect("it has only lists")).await)
             }
             Err(denied) => return reject(denied.code(), denied.message().to_owned()),

@@ -4,7 +4,6 @@
 //! cases: a live node, which would keep serving its data, and a metadata voter, whose vote a new
 //! directory with the same id must not inherit (RemoveRaftVoter must come first).
 
-use cluster::unregister;
 use context::Sharded;
 use metadata::{METADATA_SHARD, NodeId, shard_with_id};
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -38,7 +37,7 @@ pub async fn handle(
     let outcome = cluster
         .shard()
         .cluster
-        .on(METADATA_SHARD, move |there| async move { unregister(&there, node).await })
+        .on(METADATA_SHARD, move |there| async move { there.voters.unregister(node).await })
         .await;
     let rejected = match outcome {
         Ok(Ok(())) => None,

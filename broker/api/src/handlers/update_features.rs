@@ -4,7 +4,9 @@
 //! level that is already finalized. The order of the checks is that of Kafka's
 //! `FeatureControlManager.updateFeature`.
 
-use cluster::{Trigger, UpgradeError, upgrade};
+use std::rc::Rc;
+
+use cluster::{ClusterShard, Trigger, UpgradeError};
 use context::Sharded;
 use metadata::{FormatVersion, METADATA_SHARD};
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -38,7 +40,9 @@ pub async fn handle(ctx: RequestContext, request: UpdateFeaturesRequest) -> Upda
     let level = formats.filter_map(|update| u8::try_from(update.max_version_level).ok()).max();
     let Some(level) = level.filter(|_| response.error_code == 0) else { return response };
     let trigger = Trigger::Request { validate_only: request.validate_only };
-    let finalize = move |shard| upgrade::finalize(shard, FormatVersion(level), trigger);
+    let finalize = move |there: Rc<ClusterShard>| async move {
+        there.upgrades.finalize(FormatVersion(level), trigger).await
+    };
     match cluster.shard().cluster.on(METADATA_SHARD, finalize).await {
         Ok(()) => response,
         Err(UpgradeError::Commit(error)) => failure(ErrorCode::NotController, &error.to_string()),

@@ -10,6 +10,7 @@ use raft_group::{RaftOptions, decode_messages};
 use replica::fixture::{Bench, on_a_shard};
 
 use super::*;
+use crate::ClusterShard;
 
 /// Message types in the wire format of `raft_group`.
 const APPEND_RESPONSE: u8 = 2;
@@ -41,19 +42,19 @@ impl Leader {
             epoch: 1,
             fenced: false,
         });
-        leader.shard.metadata_writer().annotate(|image| image.apply(&register).is_ok());
+        leader.shard.metadata_writer.annotate(|image| image.apply(&register).is_ok());
         let voters = Membership::of_voters([1, 2, 3].map(|node| replica_of(NodeId(node))));
         let members = Membership { learners: vec![replica_of(NodeId(4))], ..voters };
-        leader.shard.raft.create_group(METADATA_GROUP, members).unwrap();
+        leader.bench.shard.raft.create_group(METADATA_GROUP, members).unwrap();
         leader.write().await;
         let term = leader.status().term.0 + 1;
-        leader.shard.raft.campaign(METADATA_GROUP).unwrap();
+        leader.bench.shard.raft.campaign(METADATA_GROUP).unwrap();
         for response in [PRE_VOTE_RESPONSE, VOTE_RESPONSE] {
             leader.receive(response, 2, term, 0);
             leader.write().await;
         }
         leader.respond(&[2]).await;
-        leader.bench.run_until(|| leader.shard.controller().leads_metadata()).await;
+        leader.bench.run_until(|| leader.shard.metadata_writer.leads_metadata()).await;
         leader
     }
 
@@ -63,13 +64,13 @@ impl Leader {
         let leader = Leader::elected(bench).await;
         for _ in 0..RaftOptions::new(ReplicaId(1), 0).election_ticks {
             leader.respond(&[2, 3, 4]).await;
-            leader.shard.raft.tick();
+            leader.bench.shard.raft.tick();
         }
         leader
     }
 
     fn status(&self) -> GroupStatus {
-        self.shard.raft.status(METADATA_GROUP).unwrap()
+        self.bench.shard.raft.status(METADATA_GROUP).unwrap()
     }
 
     fn voters(&self) -> Vec<i32> {
@@ -78,7 +79,7 @@ impl Leader {
     }
 
     async fn write(&self) {
-        self.bench.run_with(self.shard.raft.all_durable()).await.unwrap();
+        self.bench.run_with(self.bench.shard.raft.all_durable()).await.unwrap();
     }
 
     fn receive(&self, message_type: u8, from: i32, term: u64, index: u64) {
@@ -88,7 +89,7 @@ impl Leader {
         let numbers = [METADATA_GROUP.0, from, to, term].into_iter();
         body.extend(numbers.chain((index > 0).then_some(index)).flat_map(u64::to_le_bytes));
         for (group, message) in decode_messages(body.into(), 0).unwrap() {
-            self.shard.raft.step(group, message).unwrap();
+            self.bench.shard.raft.step(group, message).unwrap();
         }
     }
 
@@ -106,7 +107,7 @@ impl Leader {
     }
 
     async fn tick(&self, responding: &[i32]) {
-        self.shard.raft.tick();
+        self.bench.shard.raft.tick();
         self.respond(responding).await;
     }
 
@@ -125,7 +126,7 @@ impl Leader {
     }
 
     async fn remove(&self, node: i32, responding: &[i32]) -> Outcome {
-        self.run(self.shard.voters().apply(&change(false, node)), responding).await
+        self.run(self.shard.voters.apply(&change(false, node)), responding).await
     }
 }
 
@@ -194,7 +195,7 @@ fn a_leader_that_is_to_be_removed_right_after_a_quorum_check_transfers_leadershi
     on_a_shard(|bench| async move {
         let leader = Leader::at_a_quorum_check(bench).await;
         let own = change(false, 1);
-        let mut removal = pin!(leader.shard.voters().apply(&own));
+        let mut removal = pin!(leader.shard.voters.apply(&own));
         let until_transfer = poll_fn(|cx| match removal.as_mut().poll(cx) {
             Poll::Pending if leader.status().is_transferring => Poll::Ready(Ok(())),
             outcome => outcome,
@@ -210,7 +211,7 @@ fn a_learner_that_has_caught_up_becomes_a_voter_only_once_it_responds_again() {
         let leader = Leader::elected(bench).await;
         leader.tick(&[2, 3, 4]).await;
         let (before, learner) = (leader.status().last_index, change(true, 4));
-        let mut addition = pin!(leader.shard.voters().apply(&learner));
+        let mut addition = pin!(leader.shard.voters.apply(&learner));
         assert!(poll_once(addition.as_mut()).await.is_pending());
         assert_eq!(leader.status().last_index, before, "nothing is proposed yet");
         leader.run(addition, &[2, 3, 4]).await.unwrap();

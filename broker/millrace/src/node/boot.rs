@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::{StartError, configured_voters, predecessor, upgrade};
+use cluster::{StartError, configured_voters, predecessor};
 use context::{DataDirError, Message, NodeContext, Router, Sharded};
 use coordinator_runtime::run_topic_replication_loop;
 use futures_util::future::{Either, join_all, select};
@@ -333,11 +333,12 @@ async fn coordinate_boot(
         let share_state = shard.api.share.coordinators.clone();
         task::spawn(Class::Background, run_topic_replication_loop(share_state)).detach();
     }
-    let is_new = shard.cluster.startup().bring_up_metadata().await?;
+    let is_new = shard.cluster.formation.bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;
     let configured = bound.iter().take(shard.node.config.listeners.len());
     let _ = shard.node.bound.set(configured.map(|it| (it.name.clone(), it.address)).collect());
-    shard.cluster.startup().register_node(&bound).await?;
+    shard.cluster.start_balancing();
+    shard.cluster.startup.register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
     let image = shard.cluster.metadata_writer().latest();
     drives.iter().try_for_each(|drives| drives::check_history(drives, &image))?;
@@ -363,7 +364,7 @@ async fn coordinate_boot(
     let ready = shard.shards().map(|to| {
         shard.on(to, |there| async move {
             there.replicas.extent_replay().wait_loaded().await?;
-            there.cluster.startup().groups_ready().await?;
+            there.cluster.startup.groups_ready().await?;
             there.replicas.extent_replay().finish().await.map_err(BootError::from)
         })
     });
@@ -399,11 +400,27 @@ async fn coordinate_boot(
     }
     shard.replicas.strays().delete_reassigned_dirs(moved_away);
     if shard.node.config.quorum.is_clustered() {
-        task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.cluster.clone()))
+        task::spawn(Class::Background, shard.cluster.upgrades.clone().run_auto_finalize_loop())
             .detach();
-        task::spawn(Class::Background, configured_voters::reconcile(shard.cluster.clone()))
-            .detach();
-        task::spawn(Class::Background, predecessor::watch(shard.cluster.clone(), is_new)).detach();
+        task::spawn(
+            Class::Background,
+            configured_voters::reconcile(
+                shard.node.clone(),
+                shard.replicas.raft.clone(),
+                shard.cluster.voters.clone(),
+            ),
+        )
+        .detach();
+        task::spawn(
+            Class::Background,
+            predecessor::watch(
+                shard.node.clone(),
+                shard.replicas.images.clone(),
+                shard.cluster.peers.clone(),
+                is_new,
+            ),
+        )
+        .detach();
     }
     start_disk_monitor(&shard.replicas);
     super::memory_monitor::start(shard);

@@ -244,9 +244,9 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     let changed = shard.cluster.controller().change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
-    let ready = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.cluster.startup().groups_ready().await })
-    });
+    let ready = shard
+        .shards()
+        .map(|to| shard.on(to, |there| async move { there.cluster.startup.groups_ready().await }));
     for result in join_all(ready).await {
         result?;
     }

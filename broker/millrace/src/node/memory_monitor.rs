@@ -68,7 +68,12 @@ pub(super) fn start(shard: &Rc<Shard>) {
     }
     shard.spawn(Class::Latency, run_memory_loop);
     if shard.node.config.quorum.is_clustered() {
-        shard.spawn(Class::Background, |shard| cluster::capacity::publish(shard.cluster.clone()));
+        shard.spawn(Class::Background, |shard| {
+            cluster::capacity::publish(
+                shard.replicas.images.clone(),
+                shard.cluster.metadata_writer.clone(),
+            )
+        });
     }
 }
 
