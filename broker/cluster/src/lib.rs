@@ -5,19 +5,21 @@
 //! metadata shard represents its node.
 //!
 //! - `formation.rs`: the voters create the metadata group; its first leader assigns the cluster id,
-//!   each node stores it, and a node of another cluster exits;
+//!   each node stores it (`cluster_id.rs`), and a node of another cluster exits;
 //! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first
 //!   start, and later;
 //! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
-//! - `registration.rs`, `unregistration.rs`: a node registers its identity and addresses, and is
+//! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and is
 //!   rejected if its id belongs to another directory;
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
 //! - `redundancy.rs`: the intended numbers of voters and replicas; `health.rs`: the nodes' problems;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
 //!   and unfenced when it returns;
-//! - `change.rs`: how a node that does not lead the metadata group changes metadata;
-//! - `leaders.rs`: periodic leadership announcements, and leadership transfers;
+//! - `metadata_writer.rs`, `applied_metadata.rs`: changing the metadata, and its newest image;
+//! - `leases.rs`: how a node that does not lead the metadata group changes metadata;
+//! - `leaders.rs`, `leader_announcer.rs`, `leader_relay.rs`: leadership announcements;
+//! - `leadership_transfers.rs`: who should lead a group;
 //! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
 //!   stopped announcing;
 //! - `catch_up.rs`: a replica that cannot catch up from the Raft log copies its
@@ -31,9 +33,9 @@
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
-//! - `link.rs`: the Raft transport between shards, and the peer listener;
-//! - `messages.rs`, `methods.rs`: the peer protocol's messages, and the numbers of its calls;
-//! - `peer_calls.rs`: the calls of the layers above.
+//! - `raft_transport.rs`: Raft messages between shards;
+//! - `messages.rs`, `methods.rs`: the numbers of the peer protocol;
+//! - `peers`: typed calls and messages, also for the layers above.
 #![forbid(unsafe_code)]
 
 mod applied_metadata;

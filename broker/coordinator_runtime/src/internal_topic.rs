@@ -47,7 +47,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
         let missing = self
             .cluster
-            .controller()
+            .metadata_writer
             .change_metadata(move |image| {
                 if image.topic(S::TOPIC).is_some() {
                     return Change { records: Vec::new(), response: None };

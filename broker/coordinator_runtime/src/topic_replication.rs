@@ -63,7 +63,7 @@ pub async fn run_topic_replication_loop<S: Coordinator>(shard: Rc<CoordinatorRun
         }
         let is_short = !short_partitions(&image, name, wanted).is_empty();
         let remedy = match watch.observe(is_short, !is_short || can_place(&image, wanted)) {
-            _ if !shard.cluster.controller().leads_metadata() => continue,
+            _ if !shard.cluster.metadata_writer.leads_metadata() => continue,
             Finding::Complete => continue,
             Finding::CanRaise => {
                 raise(&shard, wanted).await;
@@ -84,7 +84,7 @@ async fn raise<S: Coordinator>(shard: &Rc<CoordinatorRuntime<S>>, wanted: usize)
         let records = reassignments(image, name, wanted).unwrap_or_default();
         Change { response: !records.is_empty(), records }
     };
-    match shard.cluster.controller().change_metadata(change).await {
+    match shard.cluster.metadata_writer.change_metadata(change).await {
         Ok(true) => tracing::info!("raising the replication factor of {name} to {wanted}"),
         Ok(false) => {}
         Err(error) => tracing::debug!(%error, "failed to reassign {name}; will retry"),

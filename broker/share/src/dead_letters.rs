@@ -155,7 +155,7 @@ async fn create_topic(shard: &ShareShard, name: String) {
         records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
         Change { records, response: () }
     };
-    if let Err(error) = shard.groups.cluster.controller().change_metadata(create).await {
+    if let Err(error) = shard.groups.cluster.metadata_writer.change_metadata(create).await {
         tracing::debug!(%error, "failed to create a dead-letter topic; will retry");
     }
 }

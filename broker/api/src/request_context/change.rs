@@ -61,7 +61,7 @@ impl RequestContext {
             Change { records, response: (response, mutations, changes, access) }
         };
         let (response, mutations, changes, access) =
-            self.shard.cluster.controller().change_metadata_off_shard(observed).await?;
+            self.shard.cluster.metadata_writer.change_metadata_off_shard(observed).await?;
         self.debt(QuotaKind::ControllerMutationRate, mutations as f64);
         for change in &changes {
             self.audit().changed(change);

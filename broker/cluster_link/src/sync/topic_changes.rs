@@ -37,7 +37,7 @@ pub(super) async fn commit<T: Send + 'static>(
     decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
 ) -> Result<T, ChangeError> {
     let cluster = cluster.clone();
-    run_to_completion(async move { cluster.controller().change_metadata(decide).await }).await
+    run_to_completion(async move { cluster.metadata_writer.change_metadata(decide).await }).await
 }
 
 /// The topic and its mirror, if it is being mirrored.

@@ -194,7 +194,7 @@ async fn without_deleted(
         existing.retain(|partition| placement_of(image, partition).is_some());
         Change { records: Vec::new(), response: existing }
     };
-    shard.controller().change_metadata(check).await.unwrap_or(partitions)
+    shard.metadata_writer.change_metadata(check).await.unwrap_or(partitions)
 }
 
 /// A read-only topic joins no transaction, so it has taken the name of a deleted one.

@@ -159,7 +159,7 @@ async fn run_shard(
     shard.replicas.logs().keep_recovered_logs(hosted.logs);
     shard.replicas.checkpointer().carry(start.carried);
     if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {
-        shard.cluster.metadata_writer().restore(&stored).map_err(BootError::Metadata)?;
+        shard.cluster.metadata_writer.applied().restore(&stored).map_err(BootError::Metadata)?;
     }
     shard.start_tasks();
     if id == METADATA_SHARD {
@@ -340,14 +340,14 @@ async fn coordinate_boot(
     shard.cluster.start_balancing();
     shard.cluster.startup.register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
-    let image = shard.cluster.metadata_writer().latest();
+    let image = shard.cluster.metadata_writer.latest();
     drives.iter().try_for_each(|drives| drives::check_history(drives, &image))?;
     let mut moved_away = match is_new || Mutant::StraysStay.is_on() {
         true => ReassignedDirs::default(),
         false => shard.replicas.strays().rename_strays(&image).await,
     };
     replica::keep_unreplayed_batches(&shard.replicas, &image).await?;
-    shard.cluster.controller().publish_metadata().await;
+    shard.cluster.metadata_writer.publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();
         shard
@@ -375,7 +375,7 @@ async fn coordinate_boot(
     let known = shard
         .shards()
         .map(|to| shard.on(to, |there| async move { there.cluster.leaders.leaders_in_logs() }));
-    shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
+    shard.cluster.metadata_writer.note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
     shard.replicas.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;

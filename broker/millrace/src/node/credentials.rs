@@ -62,7 +62,7 @@ async fn create_bootstrap_users(shard: &Shard) {
             Change { records: if is_first { records } else { Vec::new() }, response: is_first }
         };
         if shard.image().format_version() >= FormatVersion::V3
-            && let Ok(created) = shard.cluster.controller().change_metadata(create).await
+            && let Ok(created) = shard.cluster.metadata_writer.change_metadata(create).await
         {
             if created {
                 tracing::info!("created the users of millrace.bootstrap.scram.users");
@@ -84,7 +84,7 @@ async fn run_token_expiry_loop(shard: Rc<Shard>) {
     loop {
         sleep(shard.node.config.access.token_sweep_interval).await;
         if expired(&shard.image()).response > 0
-            && let Ok(count @ 1..) = shard.cluster.controller().change_metadata(expired).await
+            && let Ok(count @ 1..) = shard.cluster.metadata_writer.change_metadata(expired).await
         {
             tracing::info!(count, "removed expired delegation tokens");
         }

@@ -241,7 +241,7 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
         let records = [records(image, &copied), factor_records(image, auto_finalize)].concat();
         Change { records, response: () }
     };
-    let changed = shard.cluster.controller().change_metadata(change);
+    let changed = shard.cluster.metadata_writer.change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
     let ready = shard

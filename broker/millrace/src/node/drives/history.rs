@@ -56,7 +56,7 @@ async fn run_report_loop(shard: Rc<Shard>, counts: Rc<RefCell<Vec<(TopicId, u32)
         if !unreported(&shard.image(), &counts).is_empty() {
             let change =
                 move |it: &Image| Change { records: unreported(it, &counts), response: () };
-            if let Err(error) = shard.cluster.controller().change_metadata(change).await {
+            if let Err(error) = shard.cluster.metadata_writer.change_metadata(change).await {
                 tracing::debug!(%error, "failed to report a drive failure; will retry");
             }
         }
