@@ -1,0 +1,57 @@
+//! The operator's commands for the object store (`millrace store`). Any shard may call them.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use context::Sharded;
+use futures_util::future::join_all;
+use metadata::METADATA_SHARD;
+
+use super::error::CustodyError;
+use super::writer::CatalogWriter;
+
+/// Accepts the store in its present state. With `force`, the cluster also takes its directory from
+/// another history.
+///
+/// # Errors
+/// [`CustodyError`]; a retry is safe.
+pub async fn confirm_store(shard: &Rc<CatalogWriter>, force: bool) -> Result<(), CustodyError> {
+    let confirm = move |there: Rc<CatalogWriter>| async move {
+        there.custody.confirm(&there.bucket().ok_or(CustodyError::Unused)?, force).await
+    };
+    shard.on(METADATA_SHARD, confirm).await
+}
+
+/// The directories of the segments and topics that this node reports as unknown.
+pub async fn unknown_objects(shard: &Rc<CatalogWriter>) -> Vec<String> {
+    let list = |there: Rc<CatalogWriter>| async move {
+        let topics = there.bucket().map(|it| there.topics.unknown(&it)).unwrap_or_default();
+        let segments = there.collector.unknown_segments();
+        Vec::from_iter(topics.into_iter().map(|(_, dir)| dir).chain(segments))
+    };
+    join_all(shard.shards().map(|to| shard.on(to, list))).await.concat()
+}
+
+/// Deletes those of [`unknown_objects`] that are in `dirs`.
+///
+/// # Errors
+/// [`CustodyError`]; some may have been deleted.
+pub async fn remove_unknown_objects(
+    shard: &Rc<CatalogWriter>,
+    dirs: BTreeSet<String>,
+) -> Result<(), CustodyError> {
+    let remove = move |there: Rc<CatalogWriter>| async move {
+        let bucket = there.bucket().ok_or(CustodyError::Unused)?;
+        let mut topics = there.topics.unknown(&bucket);
+        topics.retain(|(_, dir)| dirs.contains(dir));
+        // A node that is cut off would take a new topic for an unknown one.
+        if !topics.is_empty() && !there.steward.catch_up().await {
+            return Err(CustodyError::Metadata);
+        }
+        for (topic, _) in topics {
+            there.topics.remove(&bucket, topic).await?;
+        }
+        Ok(there.collector.remove_unknown(&dirs).await?)
+    };
+    join_all(shard.shards().map(|to| shard.on(to, remove.clone()))).await.into_iter().collect()
+}

@@ -1,0 +1,126 @@
+//! Finds the traces that another history of the cluster has left in its directory, and preserves
+//! them.
+//!
+//! Lives on: the metadata shard, which asks the others for their partitions' ends. It has no state.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::MetadataWriter;
+use context::{Router, ShardContext, Sharded};
+use futures_util::future::{join_all, try_join_all};
+use metadata::TopicId;
+use remote_log::{CatalogTopic, Layout, OffsetCatalog, TopicCatalog, decode_object, encode_object};
+use replica::Partitions;
+
+use super::deleted_topics::{Absent, DeletedTopics};
+use super::error::CustodyError;
+use crate::bucket::Bucket;
+
+/// Requests that are sent at a time.
+const REQUESTS_MAX: usize = 32;
+
+pub(crate) struct OtherHistory {
+    pub shard: ShardContext,
+    pub partitions: Partitions,
+    pub writer: Rc<MetadataWriter>,
+    pub topics: Rc<DeletedTopics>,
+}
+
+impl Sharded for OtherHistory {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+impl OtherHistory {
+    /// Whether the catalog names a topic that has segments and no marker, and of which the metadata
+    /// knows nothing. Below format version 7, that includes one that was deleted before a restart.
+    pub async fn has_unknown_topic(&self, bucket: &Bucket) -> Result<bool, CustodyError> {
+        Ok(!self.catalog_entries(bucket, |it| !it.is_deleted && !it.is_kept).await?.is_empty())
+    }
+
+    /// Whether the catalogs report records that a replica on this node lacks. A replica that only
+    /// lags counts too, until it has caught up.
+    pub async fn has_newer_records(self: &Rc<Self>, bucket: &Bucket) -> Result<bool, CustodyError> {
+        let (dir, mut ends) = (bucket.layout().offset_catalogs(), BTreeMap::new());
+        for names in bucket.list(&dir).await?.chunks(REQUESTS_MAX) {
+            let keys = Vec::from_iter(names.iter().map(|name| format!("{dir}/{name}")));
+            let decode = |bytes: Bytes| OffsetCatalog::decode(&bytes).ok();
+            let reads = keys.iter().map(|key| bucket.read_valid(key, None, decode));
+            for (catalog, _) in try_join_all(reads).await?.into_iter().flatten() {
+                for it in catalog.partitions {
+                    let end: &mut i64 = ends.entry((it.topic, it.index)).or_default();
+                    *end = it.end_offset.max(*end);
+                }
+            }
+        }
+        let ends = Arc::new(ends);
+        let lacks_records = move |there: Rc<OtherHistory>| async move {
+            there.partitions.owned().iter().filter(|it| !it.is_offline()).any(|partition| {
+                let reported = ends.get(&(partition.id.topic.0, partition.id.index));
+                reported.is_some_and(|end| *end > partition.state.borrow().high_watermark())
+            })
+        };
+        let checks = self.shards().map(|to| self.on(to, lacks_records.clone()));
+        Ok(join_all(checks).await.contains(&true))
+    }
+
+    /// Marks everything that may hold the other history's records. What this one has deleted since
+    /// the fork, be it a topic or a range of offsets, proves nothing about those.
+    pub async fn keep(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let layout = bucket.layout();
+        for Absent { topic, .. } in self.topics.absent(bucket).await? {
+            bucket.keep(&layout.topic(topic.0)).await?;
+        }
+        let names = bucket.list(&layout.topics()).await?;
+        let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
+        topics.retain(|id| {
+            self.writer.latest().topic_by_id(TopicId(*id)).is_some()
+        });
+        let mut unlisted = Vec::new();
+        for topics in topics.chunks(REQUESTS_MAX) {
+            let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
+            let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
+            for (id, names) in topics.iter().zip(listings) {
+                for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
+                    unlisted.push(Layout::unlisted(&layout.partition(*id, index)));
+                }
+            }
+        }
+        for dirs in unlisted.chunks(REQUESTS_MAX) {
+            try_join_all(dirs.iter().map(|dir| bucket.keep(dir))).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies the entries that the next catalog of topics would drop, and whose segments stay, into
+    /// their topics' directories. A restore finds them there.
+    pub async fn save_entries(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        for topic in self.catalog_entries(bucket, |it| !it.is_deleted || it.is_kept).await? {
+            bucket.put(&bucket.layout().saved_topic(topic.id), vec![encode_object(&topic)]).await?;
+        }
+        Ok(())
+    }
+
+    /// What the store's catalog has on the selected topics among those that the metadata lacks.
+    async fn catalog_entries(
+        &self,
+        bucket: &Bucket,
+        select: fn(&Absent) -> bool,
+    ) -> Result<Vec<CatalogTopic>, CustodyError> {
+        let mut absent = self.topics.absent(bucket).await?;
+        absent.retain(select);
+        if absent.is_empty() {
+            return Ok(Vec::new());
+        }
+        let key = bucket.layout().topic_catalog();
+        let decode = |bytes: Bytes| decode_object::<TopicCatalog>(&bytes).ok();
+        let catalog = bucket.read_valid(&key, None, decode).await?;
+        let mut topics = catalog.map(|it| it.topics).unwrap_or_default();
+        topics.retain(|topic| absent.iter().any(|it| it.topic.0 == topic.id));
+        Ok(topics)
+    }
+}

@@ -1,0 +1,306 @@
+//! Writes the catalog objects that a shard is responsible for, whenever their content changes.
+//!
+//! Lives on: every shard. The steward writes the topics, the leader of a Raft group its
+//! offsets, and a group coordinator its committed offsets. A late write of a deposed leader can
+//! replace newer content with older, so unchanged objects are written again from time to time.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::{Change, MetadataWriter};
+use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
+use coordinator_runtime::GroupShard;
+use futures_util::future::join_all;
+use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
+use remote_log::{Layout, encode_object};
+use replica::{Checkpointer, Partitions};
+use runtime::sync::Semaphore;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
+
+use super::contents;
+use super::custody::Custody;
+use super::deleted_topics::DeletedTopics;
+use super::other_history::OtherHistory;
+use super::steward::Steward;
+use crate::bucket::Bucket;
+use crate::collect::Collector;
+use crate::schedule::Schedule;
+use crate::store::Store;
+
+/// An unchanged object is written again after this long.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause between two rounds is at least this many times as long as building the objects took.
+const PAUSE_FACTOR: u32 = 20;
+/// Objects that a shard writes at a time.
+const WRITES_MAX: usize = 8;
+/// How long a shutdown waits for the store.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two attempts to name the directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The size and checksum of an object.
+type Digest = (usize, u32);
+
+/// The catalog tasks of one shard.
+pub struct CatalogWriter {
+    groups: Rc<GroupShard>,
+    shard: ShardContext,
+images: Images,
+partitions: Partitions,
+checkpointer: Rc<Checkpointer>,
+writer: Rc<MetadataWriter>,
+store: Rc<Store>,
+schedule: Rc<Schedule>,
+pub(super) collector: Rc<Collector>,
+pub(super) steward: Rc<Steward>,
+    /// The digest of each object that this shard wrote last, and when it did.
+    written: RefCell<BTreeMap<String, (Digest, Instant)>>,
+    one_round: Semaphore,
+    /// The confirmations of the store at the last round. Each may have cost the objects.
+    confirmations: Cell<u64>,
+    is_reported_as_storeless: Cell<bool>,
+    pub(super) topics: Rc<DeletedTopics>,
+    pub(super) custody: Custody,
+}
+
+/// An object whose content has changed.
+struct Update {
+    key: String,
+    digest: Digest,
+    bytes: Bytes,
+}
+
+impl CatalogWriter {
+    /// The caller subscribes it to images.
+    pub(crate) fn new(groups: &Rc<GroupShard>, checkpointer: &Rc<Checkpointer>, writer: &Rc<MetadataWriter>, collector: &Rc<Collector>) -> Rc<CatalogWriter> {
+        let Collector { shard, images, partitions, raft, store, schedule, .. } = &**collector;
+        let steward = Rc::new(Steward { shard: shard.clone(), raft: raft.clone(), writer: writer.clone() });
+        let topics = Rc::new(DeletedTopics::new(store, &steward));
+        let other = shard.router.register(OtherHistory { shard: shard.clone(), partitions: partitions.clone(), writer: writer.clone(), topics: topics.clone() });
+        shard.router.register(CatalogWriter {
+            groups: groups.clone(),
+            shard: shard.clone(),
+            images: images.clone(),
+            partitions: partitions.clone(),
+            checkpointer: checkpointer.clone(),
+            writer: writer.clone(),
+            store: store.clone(),
+            schedule: schedule.clone(),
+            collector: collector.clone(),
+            written: RefCell::default(),
+            one_round: Semaphore::new(1),
+            confirmations: Cell::new(0),
+            is_reported_as_storeless: Cell::new(false),
+            custody: Custody::new(checkpointer, store, &steward, &topics, other),
+steward,
+            topics,
+        })
+    }
+
+    /// Starts the background tasks. The shard is on probation until its node is admitted.
+    pub fn start(self: &Rc<Self>) {
+        
+        if self.store.client.is_some() {
+            self.store.begin_probation();
+            self.spawn(Class::Background, CatalogWriter::run_write_loop);
+        }
+    }
+
+    /// The cluster's directory, if it is named and this node has a store.
+    pub(super) fn bucket(&self) -> Option<Bucket> {
+        
+        self.store.client.as_ref().and(self.store.bucket())
+    }
+
+    /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
+    pub async fn flush(&self) {
+        let is_admitted = !self.store.is_on_probation();
+        if let Some(bucket) = self.bucket().filter(|_| is_admitted) {
+            let finish = async {
+                self.write_round(&bucket).await;
+                if self.steward.is_here() {
+                    // A backup that was taken since the last renewal lacks the latest uploads.
+                    let _ = self.custody.supersede_backups(&bucket).await;
+                }
+            };
+            let _ = timeout(STOP_TIMEOUT, finish).await;
+        }
+    }
+
+    async fn run_write_loop(self: Rc<Self>) {
+        let bucket = self.wait_for_directory().await;
+        
+        if self.shard.id == METADATA_SHARD {
+            let (one, other) = (bucket.clone(), bucket.clone());
+            self.spawn(
+                Class::Background,
+                |it| async move { it.custody.run_check_loop(&one).await },
+            );
+            self.spawn(
+                Class::Background,
+                |it| async move { it.topics.run_deletion_loop(&other).await },
+            );
+        }
+        while self.store.is_on_probation() {
+            sleep(POLL_INTERVAL / 5).await;
+        }
+        let config = &self.shard.node.config.remote;
+        let interval = config.catalog_interval.min(config.task_interval).max(POLL_INTERVAL / 5);
+        loop {
+            let took = match self.checkpointer.is_settled() {
+                true => self.write_round(&bucket).await,
+                false => Duration::ZERO,
+            };
+            sleep(interval.max(took * PAUSE_FACTOR)).await;
+        }
+    }
+
+    /// The first shard that has a tiered partition names the cluster's directory. It writes the
+    /// identity object first, so only an operator ever has to write it again.
+    async fn wait_for_directory(&self) -> Bucket {
+        
+        let mut candidate: Option<String> = None;
+        loop {
+            if let Some(bucket) = self.store.bucket() {
+                if let Some(unused) = candidate.filter(|it| it != bucket.layout().0) {
+                    // Another shard was first. A leftover is harmless.
+                    let _ = self.store.candidate_bucket(&unused).abandon().await;
+                }
+                return bucket;
+            }
+            if !self.schedule.is_running.get() {
+                self.images.next().await;
+                continue;
+            }
+            let new =
+                || Layout::new_directory(&self.images.current().cluster_id, runtime::random::u64());
+            let directory = candidate.get_or_insert_with(new).clone();
+            if self.store.candidate_bucket(&directory).write_identity().await.is_err() {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            let name = self.writer.change_metadata(move |image| {
+                let directory = RemoteRecord::Directory(directory.clone());
+                let is_unnamed = image.remote_directory.is_none();
+                let records =
+                    Vec::from_iter(is_unnamed.then_some(MetadataRecord::Remote(directory)));
+                Change { records, response: () }
+            });
+            if !self.checkpointer.is_settled()
+                || name.await.is_err()
+                || self.store.bucket().is_none()
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Returns how long it took to build the objects.
+    async fn write_round(&self, bucket: &Bucket) -> Duration {
+        let _lock = self.one_round.acquire(1).await;
+        let (began, layout) = (Instant::now(), bucket.layout());
+        let image = self.images.current();
+        let confirmations = image.remote_ownership.as_ref().map_or(0, |it| it.confirmations);
+        if self.confirmations.replace(confirmations) != confirmations {
+            self.written.borrow_mut().clear();
+        }
+        let (mut keys, mut updates) = (BTreeSet::new(), Vec::new());
+        // `encode` stamps the object with a time; the digest is that of the time zero.
+        let mut offer = |key: String, encode: &mut dyn FnMut(i64) -> Bytes| {
+            let unstamped = encode(0);
+            let digest = (unstamped.len(), record::crc32c(&unstamped));
+            let known = self.written.borrow().get(&key).copied();
+            if known.is_none_or(|(known, at)| known != digest || at.elapsed() >= REFRESH_INTERVAL) {
+                updates.push(Update { key: key.clone(), digest, bytes: encode(wall_clock_ms()) });
+            }
+            keys.insert(key);
+        };
+        if self.steward.is_here() {
+            let mut topics = contents::topics(&self.writer.latest()).await;
+            offer(layout.topic_catalog(), &mut |now_ms| {
+                topics.written_ms = now_ms;
+                encode_object(&topics)
+            });
+        }
+        for (group, (mut offsets, uploaded_ends)) in contents::offsets(&self.images.current(), &self.partitions).await
+        {
+            offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
+                offsets.written_ms = now_ms;
+                match image.format_version() >= FormatVersion::V7 {
+                    true => encode_object(&(&offsets, &uploaded_ends)),
+                    false => encode_object(&offsets),
+                }
+            });
+            task::yield_if_needed().await;
+        }
+        for coordinator in self.groups.partitions() {
+            let current = self.images.current();
+let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await else {
+                continue;
+            };
+            offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
+                groups.written_ms = now_ms;
+                encode_object(&groups)
+            });
+        }
+        // Another node writes the rest now.
+        self.written.borrow_mut().retain(|key, _| keys.contains(key));
+        let took = began.elapsed();
+        for updates in updates.chunks(WRITES_MAX) {
+            if join_all(updates.iter().map(|it| self.write(bucket, it))).await.contains(&false) {
+                break;
+            }
+        }
+        took
+    }
+
+    async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
+        // A backup that lacks a topic of the catalog must not own the directory.
+        let is_of_topics = update.key == bucket.layout().topic_catalog();
+        if is_of_topics
+            && (self.custody.supersede_backups(bucket).await.is_err()
+                || self.custody.other.save_entries(bucket).await.is_err())
+        {
+            return false;
+        }
+        // A failed write may have replaced the object.
+        self.written.borrow_mut().remove(&update.key);
+        let is_written = bucket.put(&update.key, vec![update.bytes.clone()]).await.is_ok();
+        if is_written {
+            self.written.borrow_mut().insert(update.key.clone(), (update.digest, Instant::now()));
+        }
+        is_written
+    }
+}
+
+impl Sharded for CatalogWriter {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+impl ImageSubscriber for CatalogWriter {
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        
+        if self.shard.id != METADATA_SHARD {
+            return;
+        }
+        delta.deleted_topics().for_each(|topic| self.topics.note_deletion(topic.id));
+        let image = self.images.current();
+        if image.remote_directory.is_some()
+            && self.store.client.is_none()
+            && image.nodes.get(&image.node).is_some_and(|node| node.is_broker)
+            && !self.is_reported_as_storeless.replace(true)
+        {
+            let message = "the cluster uses tiered storage and this broker has no object store, so \
+                           it uploads nothing and may keep the catalog from being written; set \
+                           remote.log.storage.system.enable=true and the millrace.remote.* keys";
+            tracing::error!("{message}");
+            self.shard.node.problems.report("store-not-configured", "object store", message);
+        }
+    }
+}

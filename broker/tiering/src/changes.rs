@@ -1,0 +1,137 @@
+//! Proposes changes of a partition's remote log on its leader, and applies them on every replica.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::FormatVersion;
+use remote_log::RemoteChange;
+use runtime::time::sleep;
+use context::Images;
+use partition::PartitionState;
+use replica::{ItemKind, LogStartProposer, Observers, Partition, Partitions};
+
+use crate::state::RemoteState;
+
+/// How often a leader checks whether its proposal is decided.
+const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 } else { 2 });
+
+/// The way of changes through the Raft log.
+pub(crate) struct Changes {
+    pub images: Images,
+    pub partitions: Partitions,
+    pub observers: Observers,
+    pub log_start: Rc<LogStartProposer>,
+}
+
+impl Changes {
+    /// Applies the body of a committed item.
+    pub fn apply(&self, partition: &Rc<Partition>, body: &[u8]) {
+        let change = postcard::from_bytes(body)
+            .unwrap_or_else(|e| panic!("remote change of {:?}: {e}", partition.id));
+        let released = partition.state.borrow_mut().remote_mut().apply(change);
+        if let Some(offset) = released {
+            self.release_local(partition, offset);
+        }
+        
+    }
+
+    /// Gives up the local records before `offset`; the retention task deletes their segments.
+    pub fn release_local(&self, partition: &Partition, offset: i64) {
+        let mut state = partition.state.borrow_mut();
+        if state.advance_log_start(offset) {
+            partition.log.delete_before(state.log_start_offset());
+            drop(state);
+            self.observers.notify(|it| it.log_start_moved(partition.id));
+        }
+    }
+
+    /// Appends a change to the Raft log. Returns false if that is not possible now.
+    fn propose(&self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
+        let body = postcard::to_allocvec(&change).expect("a change has serializable types");
+        self.partitions.still_has(partition)
+            && self.log_start.propose_item(partition, ItemKind::ColdLog, &body) == Ok(true)
+    }
+
+    /// Proposes the change that `make` builds from the next version and the log start offset, and
+    /// returns whether it was committed. The result is false if the leader epoch has ended, even
+    /// though the next leader may commit the change.
+    ///
+    /// There is no timeout: until the proposal is decided, its objects must not be collected.
+    pub async fn commit(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        make: impl Fn(u64, i64) -> RemoteChange,
+    ) -> bool {
+        let mut proposed = None;
+        while self.leads_in(partition, leader_epoch) {
+            let (version, log_start) = {
+                let state = partition.state.borrow();
+                // A deletion that is ahead of this change in the Raft log is not applied yet.
+                (state.remote_version(), state.earliest_offset().max(state.proposed_log_start()))
+            };
+            match proposed {
+                Some(proposed) if version >= proposed => return true,
+                Some(_) => {}
+                None if self.propose(partition, make(version + 1, log_start)) => {
+                    proposed = Some(version + 1);
+                }
+                None => {}
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Gives up the local records before `offset` on every replica. Returns once that is applied
+    /// here, or the leader epoch has ended.
+    pub async fn commit_local_start(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        offset: i64,
+    ) {
+        let is_applied = |state: &PartitionState| state.log_start_offset() >= offset;
+        let change = RemoteChange::LocalStart(offset);
+        self.commit_unversioned(partition, leader_epoch, change, is_applied).await;
+    }
+
+    /// Permits uploads up to `end`. The caller has marked the segments of other histories. Returns
+    /// false if the leader epoch has ended.
+    pub async fn commit_begin(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        end: i64,
+    ) -> bool {
+        // One entry covers a whole backlog.
+        let change = RemoteChange::Begin(partition.state.borrow().high_watermark().max(end));
+        let is_applied = |state: &PartitionState| state.begun_end() >= Some(end);
+        self.images.current().format_version() < FormatVersion::V7
+            || self.commit_unversioned(partition, leader_epoch, change, is_applied).await
+    }
+
+    async fn commit_unversioned(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        change: RemoteChange,
+        is_applied: impl Fn(&PartitionState) -> bool,
+    ) -> bool {
+        let mut is_proposed = false;
+        while self.leads_in(partition, leader_epoch) {
+            if is_applied(&partition.state.borrow()) {
+                return true;
+            }
+            is_proposed = is_proposed || self.propose(partition, change);
+            sleep(POLL_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Whether this shard still leads the partition in that epoch.
+    pub fn leads_in(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
+        let state = partition.state.borrow();
+        state.leads() && state.leader_epoch() == leader_epoch && self.partitions.still_has(partition)
+    }
+}

@@ -1,0 +1,252 @@
+//! Compares a partition's directory in the bucket with its committed state, and deletes the segments
+//! that are provably obsolete.
+//!
+//! An unlisted segment may come from a history that this cluster has forgotten, after a restore from
+//! a backup or a recovery without a majority, and its offsets may have been used again for other
+//! records. It is deleted only if this history has begun uploads up to its end, and
+//! - the log start offset has passed it, or tiering was turned off with its remote records;
+//! - or the partition has the same batches (`duplicate.rs`).
+//!
+//! Every other one is reported, and gets a marker. A leader begins no upload before it has written
+//! these markers, so a segment without one that ends within the begun uploads has this history's
+//! records. Two histories that ran at once break that rule, so after a takeover every unlisted
+//! segment gets a marker.
+//!
+//! Deleting needs no confirmation of leadership. A leader has applied everything that earlier epochs
+//! will ever commit, and none of its own uploads is undecided while it collects. It never deletes
+//! the objects of later epochs.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use metadata::FormatVersion;
+use partition::PartitionState;
+use remote_log::{Layout, SegmentName, StoreError};
+use runtime::{Mutant, task};
+use context::{Images, ShardContext};
+use replica::{Partition, PartitionReader, Partitions, Raft};
+
+use crate::bucket::Bucket;
+use crate::changes::Changes;
+use crate::duplicate::OwnRecords;
+use crate::findings::{Finding, Findings};
+use crate::reindex::Reindexer;
+use crate::release::Releaser;
+use crate::schedule::Schedule;
+use crate::state::RemoteState;
+use crate::store::Store;
+
+/// What the name of a segment in the bucket tells a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Listed,
+    /// Of a later leader, or of another history.
+    Later,
+    /// It ends after every upload that this history has begun.
+    Foreign,
+    Obsolete,
+    /// Its objects decide.
+    Unlisted,
+}
+
+/// The offset up to which uploads may be this history's. Those from before format version 7 have no
+/// recorded bound.
+fn own_end(state: &PartitionState, format: FormatVersion) -> i64 {
+    let is_unrecorded = format < FormatVersion::V7 || state.remote_version() > 0;
+    state.begun_end().unwrap_or(if is_unrecorded { i64::MAX } else { 0 })
+}
+
+fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> Kind {
+    let tiering = state.config().tiering;
+    let is_given_up = !tiering.is_enabled && tiering.deletes_on_disable;
+    let obsolete_end = if is_given_up { state.high_watermark() } else { state.earliest_offset() };
+    if state.remote().is_some_and(|remote| remote.contains(name)) {
+        Kind::Listed
+    } else if name.leader_epoch > state.leader_epoch() {
+        Kind::Later
+    } else if Mutant::UnknownSegmentsDeleted.is_on() {
+        Kind::Obsolete
+    } else if name.end_offset > own_end(state, format).min(state.high_watermark()) {
+        Kind::Foreign
+    } else if name.end_offset <= obsolete_end {
+        Kind::Obsolete
+    } else {
+        Kind::Unlisted
+    }
+}
+
+/// Collects the garbage of a shard's partitions.
+pub(crate) struct Collector {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub raft: Rc<Raft>,
+    pub reader: Rc<PartitionReader>,
+    pub store: Rc<Store>,
+    pub changes: Rc<Changes>,
+    pub reindexer: Rc<Reindexer>,
+    pub releaser: Rc<Releaser>,
+    pub schedule: Rc<Schedule>,
+    pub findings: Rc<Findings>,
+}
+
+impl Collector {
+    /// Returns whether deletions were deferred. Fails if a segment was not examined or deleted.
+    pub async fn collect(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        bucket: &Bucket,
+        dir: &str,
+    ) -> Result<bool, StoreError> {
+        bucket.confirm().await?;
+        let names = bucket.list(dir).await?;
+        let present: BTreeSet<_> = names.iter().filter_map(|it| SegmentName::parse(it)).collect();
+        let marked = names.iter().filter_map(|it| SegmentName::parse(Layout::kept_by(it)?));
+        let mut marked: BTreeSet<_> = marked.collect();
+        let (mut garbage, mut unknown, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
+        let (mut is_sole_leader, mut are_others_marked) = (None, true);
+        let format = self.images.current().format_version();
+        let rewound = self.schedule.rewound(partition);
+        let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
+        for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
+            task::yield_if_needed().await;
+            if !self.changes.leads_in(partition, leader_epoch) {
+                return Ok(false);
+            }
+            let kind = kind_of(name, &partition.state.borrow(), format);
+            if kind == Kind::Later && is_sole_leader.is_none() {
+                is_sole_leader = Some(self.is_sole_leader(partition, leader_epoch).await);
+            }
+            let is_obsolete = match kind {
+                Kind::Listed => continue,
+                _ if marked.remove(&name) => {
+                    unknown.push(name);
+                    continue;
+                }
+                _ if is_taken_over => Ok(false),
+                Kind::Later if is_sole_leader == Some(false) => {
+                    are_others_marked = false;
+                    continue;
+                }
+                Kind::Later => Ok(false),
+                Kind::Foreign => bucket.list(&name.dir(dir)).await.map(|it| it.is_empty()),
+                Kind::Obsolete => Ok(true),
+                Kind::Unlisted if rewound.contains(&name) => continue,
+                Kind::Unlisted => self.is_redundant(partition, bucket, dir, name).await,
+            };
+            let handled = match is_obsolete {
+                Ok(true) => {
+                    garbage.push(name.dir(dir));
+                    Ok(())
+                }
+                Ok(false) => {
+                    unknown.push(name);
+                    bucket.keep(&name.dir(dir)).await
+                }
+                Err(error) => Err(error),
+            };
+            are_others_marked &= handled.is_ok() || !matches!(kind, Kind::Later | Kind::Foreign);
+            outcome = outcome.and(handled);
+        }
+        if !self.changes.leads_in(partition, leader_epoch) {
+            return Ok(false);
+        }
+        if are_others_marked {
+            self.schedule.note_others_marked(partition.id, leader_epoch);
+            if partition.state.borrow().remote_version() > 0 {
+                // Records a bound for the uploads from before format version 7.
+                self.changes.commit_begin(partition, leader_epoch, 0).await;
+            }
+        }
+        let missing = self.rewind_absent(partition, leader_epoch, &present).await;
+        let finding = Finding { name: partition.name(), unknown, missing };
+        self.findings.set(partition.id, finding, &self.shard.node.problems);
+        let is_deferred = !garbage.is_empty() && bucket.defers_deletions();
+        if is_deferred {
+            garbage.clear();
+        }
+        bucket.delete_dirs(&garbage).await?;
+        self.shard.metrics.remote_deleted_segments.add(garbage.len() as u64);
+        let mut needless = Vec::from_iter(marked.iter().map(|name| Layout::marker(&name.dir(dir))));
+        if is_taken_over && outcome.is_ok() {
+            needless.push(Layout::marker(&Layout::unlisted(dir)));
+        }
+        bucket.delete_dirs(&needless).await.and(outcome).map(|()| is_deferred)
+    }
+
+    /// Whether an unlisted segment holds no record that the partition lacks.
+    async fn is_redundant(
+        &self,
+        partition: &Rc<Partition>,
+        bucket: &Bucket,
+        dir: &str,
+        name: SegmentName,
+    ) -> Result<bool, StoreError> {
+        let mut own = OwnRecords::new(&self.reader, &self.reindexer, partition, bucket, dir);
+        match bucket.read_index(dir, name).await? {
+            Some(index) => own.include(&index).await,
+            None => own.include_parts(name).await,
+        }
+    }
+
+    /// Uploads the listed segments that are not `present` again, as far as they are still local.
+    /// Returns the others.
+    async fn rewind_absent(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        present: &BTreeSet<SegmentName>,
+    ) -> Vec<SegmentName> {
+        let mut absent: Vec<_> = {
+            let state = partition.state.borrow();
+            let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
+            listed.map(|it| it.name).filter(|name| !present.contains(name)).collect()
+        };
+        if let Some(first) = absent.iter().position(|name| self.releaser.can_rewind(partition, *name))
+            && self.releaser.rewind(partition, leader_epoch, absent[first]).await
+        {
+            absent.truncate(first);
+        }
+        absent
+    }
+
+    /// Whether no later leader of the partition existed when the call began.
+    async fn is_sole_leader(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
+        let group = partition.state.borrow().group();
+        self.raft.confirm_leadership(group).await
+            && self.images.current().reassignment_of(partition.id).is_none()
+            && self.changes.leads_in(partition, leader_epoch)
+    }
+
+    /// The directories of the unknown segments of the partitions that this shard leads.
+    pub fn unknown_segments(&self) -> Vec<String> {
+        let unknown = self.findings.unknown().into_iter();
+        unknown.filter_map(|(id, name)| Some(name.dir(&self.store.locate(id)?.1))).collect()
+    }
+
+    /// Deletes those of [`Collector::unknown_segments`] that are in `dirs`, at an operator's request.
+    ///
+    /// # Errors
+    /// The store failed, or belongs to another history.
+    pub async fn remove_unknown(&self, dirs: &BTreeSet<String>) -> Result<(), StoreError> {
+        let findings = &self.findings;
+        for (id, name) in findings.unknown() {
+            task::yield_if_needed().await;
+            let (Some(partition), Some((bucket, dir))) =
+                (self.partitions.get(id), self.store.locate(id))
+            else {
+                continue;
+            };
+            let dir = name.dir(&dir);
+            let is_listed = partition.state.borrow().remote().is_some_and(|it| it.contains(name));
+            if dirs.contains(&dir) && !is_listed {
+                bucket.delete_kept(&dir).await?;
+                self.shard.metrics.remote_deleted_segments.add(1);
+                let forget = |it: &mut Finding| it.unknown.retain(|other| *other != name);
+                findings.change(id, partition.name(), &self.shard.node.problems, forget);
+            }
+        }
+        Ok(())
+    }
+}

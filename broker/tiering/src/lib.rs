@@ -1,0 +1,67 @@
+//! Tiered storage (KIP-405): leaders upload closed segments, and every replica reads them back.
+//!
+//! Lives on: the shard that owns the partition. `PartitionState::log_start_offset` remains the
+//! start of the *local* log, so recovery, catch-up and repair see an uploaded prefix as they see a
+//! deleted one. Clients see `PartitionState::earliest_offset`.
+//!
+//! Invariants:
+//! - Only committed entries change the list of remote segments and move the local start, so
+//!   `earliest <= local start <= end of the remote segments` holds on every replica.
+//! - A segment is proposed only after all its objects are in the bucket, and the bucket still has
+//!   the cluster's identity object.
+//! - Only the history that owns the cluster's directory writes or deletes there.
+//! - A leader marks the segments of other histories, and commits `RemoteChange::Begin`, before it
+//!   uploads. No segment that ends after the begun uploads is deleted unless it is empty.
+//! - A local copy is given up only after its objects were read back.
+//! - Only records below the last stable offset are uploaded.
+//! - No lock that a request or a checkpoint needs is held while the store is awaited.
+//!
+//! | file | job |
+//! |---|---|
+//! | `shard.rs` | builds the parts of a shard, and wires them to the data path |
+//! | `state.rs`, `changes.rs` | the list of remote segments; proposes and applies changes of it |
+//! | `peer_copy.rs` | gives that list to a replica that catches up |
+//! | `scheduler.rs`, `schedule.rs` | checks the tiered partitions and runs their jobs |
+//! | `retention.rs` | local and overall retention |
+//! | `upload.rs`, `object_writer.rs` | upload one segment, and retry its parts |
+//! | `salvage.rs` | reads local records from any replica, and finds those that are lost |
+//! | `limits.rs`, `window.rs` | memory and rates; adapts the bytes in flight to the store's speed |
+//! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
+//! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
+//! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
+//! | `findings.rs` | reports unknown and missing segments |
+//! | `store.rs`, `bucket.rs` | requests to the store, with their metrics and log lines |
+//! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
+//! | `read.rs`, `lookup.rs` | Fetch and ListOffsets |
+//! | `catalog/` | owns the cluster's directory, and writes the catalogs for a restore |
+#![forbid(unsafe_code)]
+
+mod bucket;
+mod cache;
+mod catalog;
+mod changes;
+mod collect;
+mod duplicate;
+mod findings;
+mod limits;
+mod loader;
+mod lookup;
+mod object_writer;
+mod peer_copy;
+mod read;
+mod reindex;
+mod release;
+mod retention;
+mod salvage;
+mod schedule;
+mod scheduler;
+mod shard;
+mod state;
+mod store;
+mod upload;
+mod window;
+
+pub use catalog::{CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
+pub use shard::TieringShard;
+pub use state::decode_remote_log;
+pub use store::attach_store;

@@ -1,0 +1,122 @@
+//! What a shard remembers of its tiered partitions between their checks and jobs.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use metadata::{FormatVersion, Image, PartitionId};
+use remote_log::{RemoteLog, SegmentName};
+use replica::Partition;
+use runtime::time::Instant;
+
+use crate::state::{RemoteState, upload_start};
+
+/// The delay after a failed job doubles from the first value to the second.
+pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(500);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(8);
+
+/// The tiered partitions of a shard.
+#[derive(Default)]
+pub(crate) struct Schedule {
+    pub partitions: RefCell<BTreeMap<PartitionId, Progress>>,
+    pub queue: RefCell<VecDeque<PartitionId>>,
+    pub jobs: Cell<usize>,
+    /// Whether this shard has had a tiered partition since the node started.
+    pub is_running: Cell<bool>,
+}
+
+impl Schedule {
+    /// Changes a partition's progress, unless the partition has left the shard.
+    pub fn update<T>(&self, id: PartitionId, change: impl FnOnce(&mut Progress) -> T) -> Option<T> {
+        self.partitions.borrow_mut().get_mut(&id).map(change)
+    }
+
+    /// Permits uploads in this leader epoch.
+    pub fn note_others_marked(&self, id: PartitionId, leader_epoch: i32) {
+        self.update(id, |progress| progress.others_marked_in = Some(leader_epoch));
+    }
+
+    /// Notes the segments that a rewind has dropped from the list.
+    pub fn note_rewound(&self, id: PartitionId, names: Vec<SegmentName>) {
+        self.update(id, |progress| progress.rewound.extend(names));
+    }
+
+    /// Those of them whose offsets are not uploaded again yet. A restore may still need them.
+    pub fn rewound(&self, partition: &Partition) -> BTreeSet<SegmentName> {
+        let uploaded_end = upload_start(partition);
+        let awaited = self.update(partition.id, |progress| {
+            progress.rewound.retain(|name| name.end_offset > uploaded_end);
+            progress.rewound.clone()
+        });
+        awaited.unwrap_or_default()
+    }
+}
+
+/// What a leader remembers between the checks of one partition.
+pub(crate) struct Progress {
+    /// It is queued, or its job is running.
+    pub has_job: bool,
+    pub retry_at: Instant,
+    pub backoff: Duration,
+    /// The local start that retention called for at the last check.
+    pub release_to: Option<i64>,
+    /// The mark of the last collection.
+    pub collected: Option<Mark>,
+    pub collect_at: Instant,
+    /// The leader epoch in which a collection has marked all segments of other histories.
+    pub others_marked_in: Option<i32>,
+    /// Objects of a failed upload or of an earlier leader may still be on their way.
+    pub expects_late_objects: bool,
+    /// The segments that a rewind has dropped, until their offsets are uploaded again.
+    pub rewound: BTreeSet<SegmentName>,
+    /// The high watermark, and when it was first seen.
+    pub idle: (i64, Instant),
+}
+
+impl Progress {
+    pub fn new() -> Progress {
+        let now = Instant::now();
+        Progress {
+            has_job: false,
+            retry_at: now,
+            backoff: BACKOFF_MIN,
+            release_to: None,
+            collected: None,
+            collect_at: now,
+            others_marked_in: None,
+            expects_late_objects: false,
+            rewound: BTreeSet::new(),
+            idle: (-1, now),
+        }
+    }
+
+    /// A partition without records has no directory, unless another history has used the store.
+    pub fn is_collection_due(&self, partition: &Partition, mark: Mark) -> bool {
+        match partition.state.borrow().is_untouched() {
+            true => self.collected != Some(mark) && mark.confirmations > 0,
+            false => self.collected != Some(mark) || self.collect_at <= Instant::now(),
+        }
+    }
+}
+
+/// A collection is due when one of these changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub leader_epoch: i32,
+    dropped_segments: u64,
+    confirmations: u64,
+    format: FormatVersion,
+}
+
+impl Mark {
+    pub fn of(partition: &Partition, image: &Image) -> Mark {
+        let state = partition.state.borrow();
+        Mark {
+            leader_epoch: state.leader_epoch(),
+            dropped_segments: state.remote().map_or(0, RemoteLog::dropped),
+            confirmations: image.remote_ownership.as_ref().map_or(0, |it| it.confirmations),
+            format: image.format_version(),
+        }
+    }
+}
+

@@ -1,0 +1,294 @@
+//! Checks a shard's tiered partitions, and runs the jobs that need the store.
+//!
+//! A check never waits for the store, so the overall retention goes on while it is down. A partition
+//! has at most one job at a time: its orphans are never collected during one of its uploads.
+
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::{Images, ShardContext};
+use local_store::log::Backlog;
+use metadata::{Extensions, FormatError, PartitionId};
+
+use remote_log::RemoteChange;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep};
+use partition::{ColdLog, PartitionState};
+use replica::{Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, Partition, Partitions, ReplicaObserver, pause_between_passes};
+
+use crate::changes::Changes;
+use crate::collect::Collector;
+use crate::findings::Findings;
+use crate::loader::Loader;
+use crate::release::Releaser;
+use crate::retention::{apply_retention, is_roll_due};
+use crate::schedule::{BACKOFF_MAX, BACKOFF_MIN, Mark, Progress, Schedule};
+use crate::state::{RemoteState, decode_remote_log, is_uploaded, upload_start};
+use crate::store::Store;
+use crate::upload::Uploader;
+
+/// The bounds of the pause between two checks.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Jobs in progress on a shard.
+const JOBS_MAX: usize = 4;
+/// A partition's directory is listed every so many task intervals even if nothing was dropped.
+const INTERVALS_PER_LISTING: u32 = if cfg!(simulation) { 5 } else { 120 };
+
+/// Whether tiering was turned off and the remote segments are still listed.
+fn is_clear_due(partition: &Partition) -> bool {
+    let state = partition.state.borrow();
+    let tiering = state.config().tiering;
+    !tiering.is_enabled && tiering.deletes_on_disable && state.cold_end().is_some()
+}
+
+/// Runs nothing until the shard has a tiered partition.
+pub(crate) struct Scheduler {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub observers: Observers,
+    pub flush_backlog: Rc<FlushBacklog>,
+    pub checkpointer: Rc<Checkpointer>,
+    pub log_start: Rc<LogStartProposer>,
+    pub store: Rc<Store>,
+    pub changes: Rc<Changes>,
+    pub loader: Rc<Loader>,
+    pub collector: Rc<Collector>,
+    pub releaser: Rc<Releaser>,
+    pub schedule: Rc<Schedule>,
+    pub findings: Rc<Findings>,
+    pub uploader: Uploader,
+}
+
+impl Scheduler {
+    /// Includes a partition in the checks if it is or was tiered.
+    pub fn track(self: &Rc<Self>, state: &PartitionState) {
+        if !state.config().tiering.is_enabled && state.remote().is_none() {
+            return;
+        }
+        let schedule = &self.schedule;
+        schedule.partitions.borrow_mut().entry(state.id()).or_insert_with(Progress::new);
+        if !schedule.is_running.replace(true) {
+            let scheduler = self.clone();
+task::spawn(Class::Background, async move { scheduler.run_check_loop().await }).detach();
+        }
+    }
+
+    fn check_interval(&self) -> Duration {
+        let config = &self.shard.node.config;
+        let interval = config.remote.task_interval.min(config.retention_check_interval);
+        interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
+    async fn run_check_loop(self: &Rc<Self>) {
+        let (schedule, metrics) = (&self.schedule, &self.shard.metrics);
+        loop {
+            sleep(pause_between_passes(&self.partitions, self.check_interval())).await;
+            self.loader.expire_cached();
+            let ids: Vec<_> = schedule.partitions.borrow().keys().copied().collect();
+            let (mut segments, mut bytes, mut lag_bytes) = (0, 0, 0);
+            for id in ids {
+                task::yield_if_needed().await;
+                let Some(partition) = self.partitions.get(id) else {
+                    if self.schedule.update(id, |progress| progress.has_job) == Some(false) {
+                        schedule.partitions.borrow_mut().remove(&id);
+                    }
+                    continue;
+                };
+                if partition.state.borrow().leads() && self.checkpointer.is_settled() {
+                    lag_bytes += self.check(&partition).await.unwrap_or(0);
+                    if let Some(remote) = partition.state.borrow().remote() {
+                        segments += remote.segments().len() as u64;
+                        bytes += remote.bytes();
+                    }
+                }
+            }
+            metrics.remote_segments.set(segments);
+            metrics.remote_bytes.set(bytes);
+            metrics.remote_upload_lag_bytes.set(lag_bytes);
+            let leads = |id| self.partitions.get(id).is_some_and(|it| it.state.borrow().leads());
+            self.findings.publish(leads, &self.shard.node.problems, metrics);
+        }
+    }
+
+    /// Checks a partition that this shard leads. Returns the bytes that await their upload.
+    async fn check(self: &Rc<Self>, partition: &Rc<Partition>) -> Option<u64> {
+        let backlog = self.backlog(partition).await?;
+        let release_to = apply_retention(&self.log_start, &self.store, partition, &backlog);
+        let mark = Mark::of(partition, &self.images.current());
+        let may_run = !self.store.is_on_probation();
+        let uploads = is_uploaded(partition, &self.images.current());
+        let (config, end) = {
+            let state = partition.state.borrow();
+            (state.config().clone(), state.high_watermark())
+        };
+        let (idle, needs_job) = self.schedule.update(partition.id, |progress| {
+            progress.release_to = release_to;
+            let is_due = (uploads && backlog.segment_end.is_some())
+                || release_to.is_some()
+                || is_clear_due(partition)
+                || progress.is_collection_due(partition, mark);
+            let needs_job =
+                is_due && may_run && !progress.has_job && progress.retry_at <= Instant::now();
+            progress.has_job |= needs_job;
+            if progress.idle.0 == end {
+                return (progress.idle.1.elapsed(), needs_job);
+            }
+            progress.idle = (end, Instant::now());
+            (Duration::ZERO, needs_job)
+        })?;
+        if needs_job {
+            self.enqueue(partition.id);
+        }
+        let check_interval = self.shard.node.config.retention_check_interval;
+        if uploads
+            && partition.log.end_offset() == end
+            && upload_start(partition) < end
+            && is_roll_due(&config, &backlog.active, idle, check_interval, runtime::time::wall_clock_ms())
+        {
+            match partition.log.roll().await {
+                Ok(()) => self.flush_backlog.schedule_checkpoint(),
+                Err(error) => self.observers.notify(|it| it.file_error(partition, &error)),
+            }
+        }
+        uploads.then_some(backlog.closed_bytes)
+    }
+
+    /// The local segments that are not uploaded; `None` if they cannot be used now.
+    async fn backlog(&self, partition: &Rc<Partition>) -> Option<Backlog> {
+        if !partition.files.are_usable() {
+            return None;
+        }
+        let start = upload_start(partition);
+        let backlog = partition.log.backlog(start).await;
+        let backlog =
+            backlog.inspect_err(|e| self.observers.notify(|it| it.file_error(partition, e)));
+        backlog.ok().filter(|_| upload_start(partition) == start && !partition.is_offline())
+    }
+
+    fn enqueue(self: &Rc<Self>, id: PartitionId) {
+        let schedule = &self.schedule;
+        schedule.queue.borrow_mut().push_back(id);
+        if schedule.jobs.get() < JOBS_MAX {
+            schedule.jobs.set(schedule.jobs.get() + 1);
+            let scheduler = self.clone();
+task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach();
+        }
+    }
+
+    /// Runs jobs until the queue is empty. A partition with a backlog queues again after each
+    /// segment, so that it does not starve the others.
+    async fn run_jobs(&self) {
+        let schedule = &self.schedule;
+        let next = || schedule.queue.borrow_mut().pop_front();
+        while let Some(id) = next() {
+            let outcome = match self.partitions.get(id) {
+                Some(partition) => self.run_job(&partition).await,
+                None => Outcome::Idle,
+            };
+            self.schedule.update(id, |progress| {
+                progress.has_job = outcome == Outcome::Advanced;
+                if outcome == Outcome::Failed {
+                    progress.retry_at = Instant::now() + progress.backoff;
+                    progress.backoff = BACKOFF_MAX.min(progress.backoff * 2);
+                } else {
+                    progress.backoff = BACKOFF_MIN;
+                }
+            });
+            if outcome == Outcome::Advanced {
+                schedule.queue.borrow_mut().push_back(id);
+            }
+        }
+        schedule.jobs.set(schedule.jobs.get() - 1);
+    }
+
+    async fn run_job(&self, partition: &Rc<Partition>) -> Outcome {
+        let (id, epoch) = (partition.id, partition.state.borrow().leader_epoch());
+        let Some((bucket, dir)) = self.store.locate(id).filter(|_| self.changes.leads_in(partition, epoch))
+        else {
+            return Outcome::Idle;
+        };
+        if is_clear_due(partition) {
+            self.changes.commit(partition, epoch, |version, _| RemoteChange::Clear { version }).await;
+        }
+        let mut outcome = Outcome::Idle;
+        if let Some(Some(to)) = self.schedule.update(id, |progress| progress.release_to.take())
+            && self.releaser.release(partition, epoch, (&bucket, &dir), to).await.is_err()
+        {
+            outcome = Outcome::Failed;
+        }
+        let mark = Mark::of(partition, &self.images.current());
+        if self.schedule.update(id, |progress| progress.is_collection_due(partition, mark)) == Some(true) {
+            match self.collector.collect(partition, epoch, &bucket, &dir).await {
+                Ok(is_deferred) => self.collected(id, mark, is_deferred),
+                // Uploads go on without the permission to delete.
+                Err(_) => outcome = Outcome::Failed,
+            }
+        }
+        let Some(backlog) = self.backlog(partition).await else { return outcome };
+        let is_stable = |end: &i64| *end <= partition.state.borrow().last_stable_offset();
+        let Some(end) = backlog.segment_end.filter(|end| is_stable(end) && is_uploaded(partition, &self.images.current()))
+        else {
+            return outcome;
+        };
+        let is_lagging = backlog.closed_segments > 1;
+        let offsets = upload_start(partition)..end;
+        if self.schedule.update(id, |progress| progress.others_marked_in) == Some(Some(epoch))
+            && self.changes.commit_begin(partition, epoch, end).await
+            && self.uploader.upload(partition, epoch, offsets, is_lagging).await
+        {
+            return Outcome::Advanced;
+        }
+        self.schedule.update(id, |progress| {
+            (progress.collect_at, progress.expects_late_objects) = (Instant::now(), true);
+        });
+        Outcome::Failed
+    }
+
+    fn collected(&self, id: PartitionId, mark: Mark, is_deferred: bool) {
+        let interval = self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX);
+        self.schedule.update(id, |progress| {
+            let last = progress.collected.replace(mark);
+            let is_new_leader = last.is_none_or(|it| it.leader_epoch != mark.leader_epoch);
+            let soon = std::mem::take(&mut progress.expects_late_objects)
+                || is_deferred
+                || is_new_leader
+                || !progress.rewound.is_empty()
+                || self.findings.has(id);
+            let intervals = if soon { 1 } else { INTERVALS_PER_LISTING };
+            progress.collect_at = Instant::now() + interval.saturating_mul(intervals);
+        });
+    }
+}
+
+impl ReplicaObserver for Scheduler {
+    fn partition_created(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.track(&partition.state.borrow());
+    }
+
+    fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.track(&partition.state.borrow());
+    }
+}
+
+impl ColdLogs for Scheduler {
+    fn decode(&self, fields: &mut Extensions) -> Result<Option<Box<dyn ColdLog>>, FormatError> {
+        decode_remote_log(fields)
+    }
+
+    fn apply(self: Rc<Self>, partition: &Rc<Partition>, change: &[u8]) {
+        self.changes.apply(partition, change);
+        self.track(&partition.state.borrow());
+    }
+}
+
+/// How a job ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Idle,
+    /// A segment was uploaded, and more may follow.
+    Advanced,
+    Failed,
+}

@@ -1,0 +1,92 @@
+//! Builds the parts of tiered storage on one shard, and wires them to the layers below.
+
+use std::rc::Rc;
+
+use cluster::ClusterShard;
+use context::LogRateLimiter;
+use coordinator_runtime::GroupShard;
+use recovery::RemoteLogSource;
+use replica::{Hook, ReplicaShard};
+use runtime::sync::Semaphore;
+
+use crate::catalog::CatalogWriter;
+use crate::changes::Changes;
+use crate::collect::Collector;
+use crate::limits::{MemoryPlan, Throttle};
+use crate::loader::{Caches, Loader};
+use crate::lookup::TimestampSearch;
+use crate::peer_copy::RemoteLogCopier;
+use crate::read::RemoteReader;
+use crate::reindex::Reindexer;
+use crate::release::Releaser;
+use crate::salvage::Salvage;
+use crate::scheduler::Scheduler;
+use crate::store::Store;
+use crate::upload::Uploader;
+use crate::window::Window;
+
+/// Builds a part from clones of the variables that have the names of its fields, and other fields.
+macro_rules! part {
+    ($part:ident: $($used:ident),+ $(; $($field:ident: $value:expr),+)?) => {
+        $part { $($used: $used.clone(),)+ $($($field: $value,)+)? }
+    };
+}
+
+/// Tiered storage on one shard. It keeps alive the parts that the layers below refer to weakly.
+pub struct TieringShard {
+    /// The caller subscribes it to images, and starts it.
+    pub catalog: Rc<CatalogWriter>,
+    _reader: Rc<RemoteReader>,
+    _copier: Rc<RemoteLogCopier>,
+}
+
+impl TieringShard {
+    /// Fills the hooks. Call it before the shard opens a partition.
+    pub fn new(
+        cluster: &ClusterShard,
+        groups: &Rc<GroupShard>,
+        remote_logs: &Hook<dyn RemoteLogSource>,
+    ) -> TieringShard {
+        let replicas = &*cluster.replicas;
+        let ReplicaShard { shard, images, partitions, observers, checkpointer, .. } = replicas;
+        let scheduler = scheduler(replicas);
+        let Scheduler { store, loader, collector, .. } = &*scheduler;
+        let search = part!(TimestampSearch: images, store, loader);
+        let reader = Rc::new(part!(RemoteReader: shard, partitions, loader; search: search));
+        let peers = &cluster.peers;
+        let copier = Rc::new(part!(RemoteLogCopier: images, partitions, peers, scheduler));
+        copier.register_calls();
+        observers.add(&scheduler);
+        replicas.cold_logs.set(Rc::downgrade(&scheduler) as _);
+        replicas.cold_reader.set(Rc::downgrade(&reader) as _);
+        remote_logs.set(Rc::downgrade(&copier) as _);
+        let catalog = CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, collector);
+        TieringShard { catalog, _reader: reader, _copier: copier }
+    }
+}
+
+/// The scheduler and the parts below it, lowest first.
+fn scheduler(replicas: &ReplicaShard) -> Rc<Scheduler> {
+    let ReplicaShard { shard, images, partitions, raft, observers, log_start, .. } = replicas;
+    let ReplicaShard { reader, aborts, read_fallback, checkpointer, backlog, .. } = replicas;
+    let MemoryPlan { parts, part_bytes, cache_bytes } = MemoryPlan::of(&shard.node);
+    let timeout = shard.node.config.remote.request_timeout;
+    let store = Store::new(shard, images);
+    let (schedule, findings, read_throttle): (Rc<_>, Rc<_>, Rc<_>) = Default::default();
+    let changes = Rc::new(part!(Changes: images, partitions, observers, log_start));
+    let salvage = Rc::new(part!(Salvage: reader, read_fallback));
+    let reindexer = Rc::new(part!(Reindexer: shard, images, salvage, read_throttle;
+        part_bytes: part_bytes, rebuilding: Semaphore::new(1)));
+    let loader = Rc::new(part!(Loader: shard, images, partitions, store, reindexer, read_throttle;
+        downloads: Window::new(timeout), caches: Caches::new(cache_bytes)));
+    let uploader = part!(Uploader: shard, images, aborts, read_fallback, store, changes, salvage;
+        window: Window::new(timeout), throttle: Throttle::default(), parts: Semaphore::new(parts),
+        part_bytes: part_bytes, failure_log: LogRateLimiter::default());
+    let releaser =
+        Rc::new(part!(Releaser: shard, images, changes, salvage, reindexer, schedule, findings));
+    let collector = Rc::new(part!(Collector: shard, images, partitions, raft, reader, store,
+        changes, reindexer, releaser, schedule, findings));
+    Rc::new(part!(Scheduler: shard, images, partitions, observers, checkpointer, log_start, store,
+        changes, loader, collector, releaser, schedule, findings;
+        flush_backlog: backlog.clone(), uploader: uploader))
+}

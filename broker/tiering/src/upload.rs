@@ -1,0 +1,342 @@
+//! Uploads one segment: its parts, then its index, then the entry that commits it.
+//!
+//! An upload is a range of offsets, not a file, because replicas roll their segments at different
+//! offsets. A new leader first uploads the rest of the segment in which its predecessor stopped.
+//!
+//! Records that no replica can read (`salvage.rs`) become lost blocks of the index, so that they do
+//! not keep all later segments on the drive. The local copy may be deleted afterwards, so they must
+//! be unreadable when they are found, after a delay, and again before the index is written.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::{Images, LogRateLimiter, MemoryShare, ShardContext};
+use local_store::log::AbortedTransaction;
+use metadata::FormatVersion;
+use remote_log::{
+    Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
+    encode_object,
+};
+use runtime::Mutant;
+use runtime::task::{self, Class, Task};
+use runtime::time::{Instant, sleep};
+use replica::{AbortLookup, AbortQuery, Hook, Partition, ReadError, ReadFallback};
+use runtime::sync::Semaphore;
+
+use crate::changes::Changes;
+use crate::limits::{BLOCK_BYTES, Throttle};
+use crate::object_writer::ObjectWriter;
+use crate::salvage::{Salvage, Salvaged};
+use crate::store::Store;
+use crate::window::Window;
+
+/// Unless uploads lag, each read is followed by a pause of this many times its duration.
+const PAUSE_FACTOR: u32 = 2;
+/// How long an upload waits for the first corruption that it meets to go away.
+const LOSS_DELAY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+enum UploadError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+/// One attempt.
+struct Upload<'a> {
+    uploader: &'a Uploader,
+    partition: &'a Rc<Partition>,
+    writer: Rc<ObjectWriter>,
+    dir: String,
+    is_lagging: bool,
+    index: SegmentIndex,
+    /// The next offset to read.
+    offset: i64,
+    /// The number of the next part.
+    part: u32,
+    has_transactions: bool,
+    /// [`LOSS_DELAY`] has passed.
+    accepts_loss: bool,
+    /// The parts on their way to the store, oldest first.
+    writes: VecDeque<Task<Result<(), StoreError>>>,
+}
+
+/// Uploads the segments of a shard.
+pub(crate) struct Uploader {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub aborts: Rc<AbortLookup>,
+    pub read_fallback: Hook<dyn ReadFallback>,
+    pub store: Rc<Store>,
+    pub changes: Rc<Changes>,
+    pub salvage: Rc<Salvage>,
+    pub window: Rc<Window>,
+    pub throttle: Throttle,
+    /// One permit per part in memory.
+    pub parts: Semaphore,
+    pub part_bytes: usize,
+    pub failure_log: LogRateLimiter,
+}
+
+impl Uploader {
+    /// Uploads `offsets`, which are stable and end at a batch boundary. Returns whether the
+    /// segment was committed.
+    pub async fn upload(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        offsets: Range<i64>,
+        is_lagging: bool,
+    ) -> bool {
+        let Some((bucket, dir)) = self.store.locate(partition.id) else { return false };
+        let (base_offset, end_offset, id) = (offsets.start, offsets.end, runtime::random::u64());
+        let name = SegmentName { base_offset, end_offset, leader_epoch, id };
+        let (changes, uploaded) = (self.changes.clone(), partition.clone());
+        let is_wanted = move || {
+            let state = uploaded.state.borrow();
+            let tiering = state.config().tiering;
+            changes.leads_in(&uploaded, leader_epoch)
+                && tiering.is_enabled
+                && !tiering.is_copy_disabled
+                && state.earliest_offset() < end_offset
+        };
+        let mut upload = Upload {
+            uploader: self,
+            partition,
+            writer: ObjectWriter::new(bucket, self.window.clone(), is_wanted),
+            dir,
+            is_lagging,
+            index: SegmentIndex::new(name),
+            offset: base_offset,
+            part: 0,
+            has_transactions: false,
+            accepts_loss: false,
+            writes: VecDeque::new(),
+        };
+        let written = upload.write_objects().await;
+        upload.writer.abandon();
+        // The collection that follows a failure must see these parts.
+        while let Some(write) = upload.writes.pop_front() {
+            let _ = write.await;
+        }
+        if Mutant::DeleteBeforeUploadCommits.is_on() {
+            self.changes.release_local(partition, end_offset);
+        }
+        let segment = match written {
+            Ok(segment) => segment,
+            Err(UploadError::Read(error @ (ReadError::Corrupt | ReadError::Storage))) => {
+                if self.failure_log.is_due(LOG_INTERVAL) {
+                    let partition = partition.name();
+                    tracing::warn!(partition, ?offsets, %error, "failed to upload a segment; will retry");
+                }
+                return false;
+            }
+            // The bucket has reported it, or the records or the leadership are gone.
+            Err(_) => return false,
+        };
+        let add = |version, log_start| RemoteChange::Add { version, log_start, segment };
+        let is_committed = self.changes.commit(partition, leader_epoch, add).await;
+        if is_committed {
+            self.shard.metrics.remote_uploaded_segments.add(1);
+            self.shard.metrics.remote_uploaded_bytes.add(segment.bytes.into());
+            tracing::debug!(partition = partition.name(), %name, "uploaded a segment");
+            upload.report_losses();
+        }
+        is_committed
+    }
+}
+
+impl Upload<'_> {
+    async fn write_objects(&mut self) -> Result<RemoteSegment, UploadError> {
+        let name = self.index.name;
+        while self.offset < name.end_offset {
+            if let Some(lost_until) = self.start_part().await?
+                && self.may_accept_loss().await?
+            {
+                self.index.push_lost(lost_until);
+                self.offset = lost_until;
+            }
+        }
+        while let Some(write) = self.writes.pop_front() {
+            write.await?;
+        }
+        if self.has_transactions && !Mutant::AbortsNotUploaded.is_on() {
+            self.index.aborted = self.aborted().await?;
+        }
+        for lost in self.index.lost() {
+            if let Salvaged::Batches(_) = self.read(lost.start).await? {
+                return Err(ReadError::Storage.into());
+            }
+        }
+        let index = encode_object(&self.index);
+        let index_bytes = u32::try_from(index.len()).unwrap_or(u32::MAX);
+        self.writer.put_index(&self.dir, &self.index, index).await?;
+        let blocks = self.index.blocks.iter();
+        let bytes = blocks.clone().fold(0, |sum: u32, block| sum.saturating_add(block.bytes));
+        let max_timestamp = blocks.map(|block| block.max_timestamp).fold(-1, i64::max);
+        let now_ms = runtime::time::wall_clock_ms();
+        let largest_ms = match max_timestamp {
+            ..0 => now_ms,
+            // Older nodes count overall retention from it too.
+            _ if !self.has_format_7() || Mutant::FutureTimestampPinsDisk.is_on() => max_timestamp,
+            _ => max_timestamp.min(now_ms),
+        };
+        Ok(RemoteSegment { name, bytes, index_bytes, max_timestamp, largest_ms })
+    }
+
+    fn has_format_7(&self) -> bool {
+        self.uploader.images.current().format_version() >= FormatVersion::V7
+    }
+
+    /// False the first time, after the delay: the caller reads again.
+    async fn may_accept_loss(&mut self) -> Result<bool, ReadError> {
+        if !self.has_format_7() || Mutant::CorruptBatchStopsUploads.is_on() {
+            return Err(ReadError::Corrupt);
+        }
+        if !self.accepts_loss {
+            sleep(LOSS_DELAY).await;
+        }
+        Ok(std::mem::replace(&mut self.accepts_loss, true))
+    }
+
+    /// Reads the next part and starts writing it. If lost records end the part, or there is none
+    /// before them, returns the offset after them.
+    async fn start_part(&mut self) -> Result<Option<i64>, UploadError> {
+        const WRITES_MAX: usize = 4;
+        if self.writes.len() >= WRITES_MAX
+            && let Some(oldest) = self.writes.pop_front()
+        {
+            oldest.await?;
+        }
+        let (uploader, shard) = (self.uploader, &self.uploader.shard);
+        let permit = uploader.parts.acquire(1).await;
+        let bytes_min = uploader.window.wait_for_room().await.min(uploader.part_bytes);
+        let planned = uploader.window.begin(bytes_min);
+        let memory = shard.node.memory.reserve(MemoryShare::Remote, uploader.part_bytes);
+        let (mut chunks, mut bytes, mut lost_until) = (Vec::new(), 0, None);
+        while bytes < bytes_min && self.offset < self.index.name.end_offset && lost_until.is_none()
+        {
+            let mut block = Block::at(self.part, bytes as u32);
+            lost_until = self.fill_block(&mut block, &mut chunks).await?;
+            bytes += block.bytes as usize;
+            self.index.blocks.extend(Some(block).filter(|block| block.bytes > 0));
+        }
+        if bytes == 0 {
+            return Ok(lost_until);
+        }
+        drop(planned);
+        let transfer = uploader.window.begin(bytes);
+        let rate = || uploader.images.settings().remote.copy_bytes_per_second / shard.count as u64;
+        uploader.throttle.admit(bytes, rate).await;
+        let (writer, key) = (self.writer.clone(), self.index.name.part_key(&self.dir, self.part));
+        self.part += 1;
+        self.writes.push_back(task::spawn(Class::Background, async move {
+            let _held = (permit, memory);
+            writer.put_part(&key, chunks, transfer).await
+        }));
+        Ok(lost_until)
+    }
+
+    /// Adds the next batches to `block` and `chunks`. If it stops at lost records, returns the
+    /// offset after them.
+    async fn fill_block(
+        &mut self,
+        block: &mut Block,
+        chunks: &mut Vec<Bytes>,
+    ) -> Result<Option<i64>, ReadError> {
+        let end = self.index.name.end_offset;
+        while (block.bytes as usize) < BLOCK_BYTES && self.offset < end {
+            let began = Instant::now();
+            let read = match self.read(self.offset).await? {
+                Salvaged::Batches(read) => read,
+                Salvaged::LostUntil(lost_until) => return Ok(Some(lost_until)),
+            };
+            for header in record::batches(&read.bytes).map_while(Result::ok).map(|it| it.header) {
+                block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
+                self.has_transactions |= header.is_transactional();
+                self.index.note_epoch(&header, self.offset);
+            }
+            block.crc = record::crc32c_append(block.crc, &read.bytes);
+            block.bytes += read.bytes.len() as u32;
+            self.offset = read.next_offset.min(end);
+            block.end_offset = self.offset;
+            chunks.push(read.bytes);
+            match self.is_lagging {
+                true => task::yield_now().await,
+                false => sleep(began.elapsed() * PAUSE_FACTOR).await,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read(&self, offset: i64) -> Result<Salvaged, ReadError> {
+        let name = self.index.name;
+        if !self.uploader.changes.leads_in(self.partition, name.leader_epoch) {
+            return Err(ReadError::NotLeader);
+        }
+        self.uploader.salvage.read( self.partition, offset..name.end_offset).await
+    }
+
+    /// The transactions that were not committed: from the transaction indexes, or from the batches
+    /// if no replica has valid ones.
+    async fn aborted(&mut self) -> Result<Vec<Aborted>, ReadError> {
+        let name = self.index.name;
+        loop {
+            match self.indexed_aborts().await {
+                Err(ReadError::Corrupt) if self.may_accept_loss().await? => break,
+                Err(ReadError::Corrupt) => {}
+                found => return found,
+            }
+        }
+        let mut outcomes = Outcomes::until(name.end_offset);
+        self.uploader.salvage.scan( self.partition, name.base_offset, &mut outcomes).await?;
+        let mut aborted = outcomes.finish();
+        aborted.retain(|it| !(it.is_undecided() && Mutant::UndecidedCountsAsCommitted.is_on()));
+        Ok(aborted)
+    }
+
+    async fn indexed_aborts(&self) -> Result<Vec<Aborted>, ReadError> {
+        let (uploader, id, name) = (self.uploader, self.partition.id, self.index.name);
+        let query = AbortQuery { offsets: name.base_offset..name.end_offset, must_be_stable: true };
+        let found = match uploader.aborts.for_peer(id, &query).await {
+            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+                uploader.read_fallback.aborted(id, query, failed).await?
+            }
+            found => found?,
+        };
+        let convert = |it: AbortedTransaction| Aborted {
+            producer_id: it.producer_id,
+            first_offset: it.first_offset,
+            last_offset: it.last_offset,
+            last_stable_offset: it.last_stable_offset,
+        };
+        Ok(found.into_iter().map(convert).collect())
+    }
+
+    fn report_losses(&self) {
+        for lost in self.index.lost() {
+            self.uploader.shard.metrics.remote_lost_offsets.add((lost.end - lost.start) as u64);
+            tracing::error!(
+                partition = self.partition.name(),
+                first_offset = lost.start,
+                last_offset = lost.end - 1,
+                "uploaded a segment without records that no replica can read; consumers get an \
+                 error for them and must seek past them"
+            );
+        }
+        for undecided in self.index.aborted.iter().filter(|it| it.is_undecided()) {
+            tracing::error!(
+                partition = self.partition.name(),
+                producer_id = undecided.producer_id,
+                first_offset = undecided.first_offset,
+                "the marker of a transaction may be lost; read_committed consumers get an error \
+                 for its records and must seek past them"
+            );
+        }
+    }
+}
