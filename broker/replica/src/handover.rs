@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
+use local_store::log::Proof;
 use metadata::{ImageDelta, PartitionId, PartitionPlacement, Topic};
 use runtime::Mutant;
 use runtime::shards::ShardId;
@@ -142,7 +143,7 @@ impl Handover {
         self.advance();
         self.applier.apply_held();
         self.reassigned.delete_removed_replicas(left);
-        self.logs.delete_logs(&deleted).await;
+        self.logs.delete_logs(&deleted, Proof::TopicDeleted).await;
         pause_in_simulation().await;
         if !Mutant::HandOverNotCheckpointed.is_on() {
             drop(self.checkpoint().await);

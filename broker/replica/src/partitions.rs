@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use config::{Durability, NodeConfig, TopicConfig};
 use context::{Images, ShardContext};
+use local_store::log::Proof;
 use metadata::{Image, ImageDelta, METADATA_SHARD, PartitionId, RaftGroupId, Topic};
 use runtime::Mutant;
 
@@ -73,7 +74,7 @@ impl ImageInstaller {
         self.images.wake_waiters();
         self.reassigned.delete_removed_replicas(left);
         if !Mutant::DeletedTopicKeepsFiles.is_on() {
-            self.logs.delete_logs(&gone).await;
+            self.logs.delete_logs(&gone, Proof::TopicDeleted).await;
         }
     }
 
@@ -143,7 +144,7 @@ impl ImageInstaller {
             self.group_host.host_groups(&newest, newest.groups.keys().copied());
             self.images.notify_subscribers(&delta);
             self.reassigned.delete_removed_replicas(left);
-            self.logs.delete_logs(&gone).await;
+            self.logs.delete_logs(&gone, Proof::TopicDeleted).await;
         }
         self.group_host.remove_deleted_groups().await;
         self.flush_task.clone().spawn();

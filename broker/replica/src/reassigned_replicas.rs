@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogState, LogStore, Surplus};
+use local_store::log::{Log, LogState, LogStore, Proof, RenameReason, Surplus};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -186,7 +186,7 @@ impl ReassignedReplicas {
         self.checkpointer.wait_checkpoints_pruned().await;
         match is_last_copy {
             true => self.keep_logs(&left).await,
-            false => self.logs.delete_logs(&left).await,
+            false => self.logs.delete_logs(&left, Proof::Unassigned).await,
         }
         for partition in left {
             self.partitions.end_removal(partition.id);
@@ -196,7 +196,7 @@ impl ReassignedReplicas {
     /// Sets aside the files of partitions that the recovered cluster does not place on this node.
     async fn keep_logs(&self, left: &[Rc<Partition>]) {
         let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.log_store.keep_as_strays(&logs).await {
+        if let Err(error) = self.log_store.remove_logs(&logs, RenameReason::Stray).await {
             tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
         }
     }
@@ -247,7 +247,8 @@ impl ReassignedReplicas {
         self.logs.close(std::slice::from_ref(partition));
         let gone = async {
             self.checkpointer.checkpoint(Pace::Urgent).await?;
-            self.log_store.delete_all(std::slice::from_ref(&partition.log)).await?;
+            let reason = RenameReason::Deletion(Proof::Expired);
+            self.log_store.remove_logs(std::slice::from_ref(&partition.log), reason).await?;
             Ok(())
         };
         let gone = gone.await;

@@ -15,8 +15,8 @@ use context::drives::DriveLease;
 use context::{Images, NodeContext, ShardContext};
 use local_store::checkpoint::{ChangeList, Tracked};
 use local_store::log::{
-    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Surplus,
-    TimestampHit, first_record,
+    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Proof,
+    RenameReason, Surplus, TimestampHit, first_record,
 };
 use metadata::{PartitionId, PartitionPlacement, Topic};
 use partition::{PartitionState, Purge, StoredLog};
@@ -274,9 +274,9 @@ impl LogOpener {
     }
 
     /// Deletes the files of partitions that this shard no longer owns.
-    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>]) {
+    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], proof: Proof) {
         let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.log_store.delete_all(&logs).await {
+        if let Err(error) = self.log_store.remove_logs(&logs, RenameReason::Deletion(proof)).await {
             tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
         }
     }

@@ -7,7 +7,7 @@
 //!
 //! Lives on: the metadata shard, once per start, with the image in which this node is registered,
 //! which contains everything committed earlier. A cluster node has opened no partition by then, and
-//! opens exactly those of that image (`GroupHost::start_hosting`), so no directory checked here is in
+//! opens exactly those of that image (`ImageInstaller::start_hosting`), so no directory checked here is in
 //! use.
 //!
 //! A directory is removed only if the image proves it obsolete: its topic was deleted, or its
@@ -33,7 +33,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use context::Sharded;
-use local_store::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
+use local_store::log::{DirOwner, LogError, Proof, RenameReason, owner_of_dir, rename_dirs};
 use metadata::{Image, PartitionId, Topic, TopicId};
 use runtime::fs;
 use runtime::task::Class;
@@ -117,7 +117,11 @@ impl StrayDirs<'_> {
             dirs.iter().for_each(|(id, _)| self.shard.partitions.begin_removal(*id));
         }
         // `LogStore::resume_deletions` removes them.
-        for dir in rename_dirs(&obsolete, RenameReason::Deletion).await?.into_iter().flatten() {
+        for dir in rename_dirs(&obsolete, RenameReason::Deletion(Proof::TopicDeleted))
+            .await?
+            .into_iter()
+            .flatten()
+        {
             tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic");
         }
         self.shard.log_store.dispose_of(&unknown, RenameReason::Stray).await?;

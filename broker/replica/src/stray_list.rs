@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use context::{Sharded, private_dir};
-use local_store::log::{LogError, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
+use local_store::log::{LogError, Proof, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 use metadata::METADATA_SHARD;
 use runtime::fs;
 use runtime::task::Class;
@@ -55,7 +55,10 @@ pub async fn delete_stray(
         list_strays(drive).await.map_err(|it| crate::stray_dirs::unreadable(drive, &it))?;
     let is_named = |stray: &Stray| stray.path.file_name().is_some_and(|it| it == name);
     let Some(Stray { path, bytes }) = strays.into_iter().find(is_named) else { return Ok(false) };
-    shard.log_store.dispose_of(std::slice::from_ref(&path), RenameReason::Deletion).await?;
+    shard
+        .log_store
+        .dispose_of(std::slice::from_ref(&path), RenameReason::Deletion(Proof::Requested))
+        .await?;
     tracing::info!(dir = %path.display(), bytes, "deleting a stray directory on request");
     Ok(true)
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use context::Sharded;
 use local_store::log::{
-    DirOwner, LogError, PARTITION_METADATA, ReadRequest, RenameReason, first_batch_in,
+    DirOwner, LogError, PARTITION_METADATA, Proof, ReadRequest, RenameReason, first_batch_in,
     last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
@@ -124,7 +124,10 @@ async fn resolve(
         Finding::Unknown => return Ok(false),
         Finding::Lost => shard.log_store.confirm_stray(dir).await?,
         Finding::Redundant => {
-            shard.log_store.dispose_of(&[dir.to_owned()], RenameReason::Deletion).await?;
+            shard
+                .log_store
+                .dispose_of(&[dir.to_owned()], RenameReason::Deletion(Proof::Redundant))
+                .await?;
             tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
         }
     }

@@ -7,7 +7,9 @@ use crate::model::{Model, NOW, batch, check, everything, open, small, store};
 use crate::scratch;
 use crate::scratch::Scratch;
 use bytes::Bytes;
-use local_store::log::{Log, LogConfig, LogError, LogState, LogStore, ReadRequest, Retained};
+use local_store::log::{
+    Log, LogConfig, LogError, LogState, LogStore, Proof, ReadRequest, RenameReason, Retained,
+};
 use proptest::prelude::*;
 use record::{BatchBuilder, Codec, ProducerFields};
 
@@ -276,7 +278,10 @@ fn deleted_files_are_removed_in_the_background() {
             let bytes = model.append(&[at], 400, Codec::None);
             log.append(&[bytes], &[]).await.unwrap();
         }
-        store.delete_all(std::slice::from_ref(&log)).await.unwrap();
+        store
+            .remove_logs(std::slice::from_ref(&log), RenameReason::Deletion(Proof::TopicDeleted))
+            .await
+            .unwrap();
         assert!(matches!(log.append(&[], &[]).await, Err(LogError::Deleted { .. })));
         assert!(!runtime::fs::exists(&dir).await.unwrap());
         for _ in 0..1000 {

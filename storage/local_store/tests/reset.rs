@@ -8,7 +8,7 @@ use crate::model::{NOW, everything, store};
 use crate::scratch;
 use crate::scratch::Scratch;
 use bytes::Bytes;
-use local_store::log::{Log, LogConfig, LogError, LogState, LogStore};
+use local_store::log::{Log, LogConfig, LogError, LogState, LogStore, Proof, RenameReason};
 use record::Codec;
 
 fn batch(offset: i64) -> Bytes {
@@ -56,11 +56,17 @@ fn a_late_deletion_keeps_the_files_of_a_recreated_topic() {
         let [old, new] = [[1; 16], [2; 16]].map(|id| open(&store, &dir, id, LogState::new(0, NOW)));
         old.append(&[batch(0), batch(1)], &[]).await.expect("write succeeds");
         new.append(&[batch(0)], &[]).await.expect("write succeeds");
-        store.delete_all(&[old]).await.expect("deletion succeeds");
+        store
+            .remove_logs(&[old], RenameReason::Deletion(Proof::Expired))
+            .await
+            .expect("deletion succeeds");
         new.append(&[batch(1)], &[]).await.expect("write succeeds");
         new.sync().await.expect("the files exist");
         assert_eq!(new.read(everything(1)).await.expect("data exists").bytes, batch(1));
-        store.delete_all(&[new]).await.expect("deletion succeeds");
+        store
+            .remove_logs(&[new], RenameReason::Deletion(Proof::Expired))
+            .await
+            .expect("deletion succeeds");
         assert!(!runtime::fs::exists(&dir).await.expect("existence check"));
     });
 }
@@ -75,7 +81,10 @@ fn a_topic_with_the_longest_name_is_deleted_and_recreated() {
             [[1; 16], [2; 16]].map(|id| open(&store, &dir, id, LogState::new(0, NOW)));
         first.append(&[batch(0)], &[]).await.expect("write succeeds");
         second.append(&[batch(0)], &[]).await.expect("the old directory is renamed");
-        store.delete_all(&[second]).await.expect("deletion succeeds");
+        store
+            .remove_logs(&[second], RenameReason::Deletion(Proof::Expired))
+            .await
+            .expect("deletion succeeds");
         assert!(!runtime::fs::exists(&dir).await.expect("existence check"));
     });
 }
@@ -94,7 +103,10 @@ fn a_late_write_to_a_deleted_topic_does_not_truncate_the_recreated_topic() {
         new.append(&[batch(0), batch(1)], &[]).await.expect("write succeeds");
         let written = old.append(&[batch(1)], &[]).await;
         assert!(matches!(written, Err(LogError::Deleted { .. })), "{written:?}");
-        store.delete_all(&[old]).await.expect("already deleted");
+        store
+            .remove_logs(&[old], RenameReason::Deletion(Proof::Expired))
+            .await
+            .expect("already deleted");
         assert_eq!(new.read(everything(1)).await.expect("data exists").bytes, batch(1));
     });
 }

@@ -5,7 +5,9 @@ use std::rc::Rc;
 
 use crate::scratch::{Scratch, take_image};
 use bytes::Bytes;
-use local_store::log::{Leave, Log, LogConfig, LogState, LogStore, LogStoreOptions};
+use local_store::log::{
+    Leave, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason,
+};
 use record::{BatchBuilder, ProducerFields};
 
 const TOPIC: [u8; 16] = *b"0123456789abcdef";
@@ -117,7 +119,10 @@ fn a_deleted_log_has_no_state_and_does_not_disturb_the_others() {
         let logs = open(&store, &scratch.path(), &nothing());
         store.make_dirs(&logs).await.expect("directories are created");
         append(&logs, 1).await;
-        store.delete_all(&logs[1..2]).await.expect("deletion succeeds");
+        store
+            .remove_logs(&logs[1..2], RenameReason::Deletion(Proof::TopicDeleted))
+            .await
+            .expect("deletion succeeds");
         let states = store.sync_all(&logs, Leave::Open).await.expect("the others are durable");
         let ends: Vec<_> = states.iter().map(|state| state.map(|s| s.end_offset)).collect();
         assert_eq!(ends, [Some(0), None, Some(10)]);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use context::Sharded;
 use context::drives::Drive;
 use local_store::log::{
-    FUTURE_DIR_SUFFIX, Log, LogError, RenameReason, last_batch_in, rename_dirs,
+    FUTURE_DIR_SUFFIX, Log, LogError, Proof, RenameReason, last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
 use runtime::fs::{self, File, OpenOptions};
@@ -30,7 +30,7 @@ pub(crate) async fn remove_future_dirs(shard: &Rc<ReplicaShard>, drive: &Path) {
             let dir = [drive.join(&future.name)];
             match is_source_lost(shard, &future.name).await {
                 true => shard.log_store.dispose_of(&dir, RenameReason::Stray).await?,
-                false => drop(rename_dirs(&dir, RenameReason::Deletion).await?),
+                false => drop(rename_dirs(&dir, RenameReason::Deletion(Proof::Redundant)).await?),
             }
         }
         shard.log_store.resume_deletions(drive).await
@@ -133,7 +133,8 @@ async fn delete_duplicate(
         false => !continues(&own, &dir).await || !has_last_batch(&partition.log, &dir).await?,
     };
     let is_last_copy = is_last_copy || has_more_than(&dir, &partition.log).await?;
-    let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
+    let reason =
+        if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion(Proof::Redundant) };
     shard.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
 }
 
@@ -197,5 +198,9 @@ async fn delete_orphan(
     if shard.image().is_adding_replica(id, image.node) {
         return Ok(());
     }
-    shard.log_store.rename_topic_dirs(&dirs, RenameReason::Deletion).await.map(drop)
+    shard
+        .log_store
+        .rename_topic_dirs(&dirs, RenameReason::Deletion(Proof::Unassigned))
+        .await
+        .map(drop)
 }

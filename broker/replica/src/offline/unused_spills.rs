@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use context::{Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogError, ReadRequest, RenameReason, last_batch_in};
+use local_store::log::{Log, LogError, Proof, ReadRequest, RenameReason, last_batch_in};
 use metadata::PartitionId;
 use record::BatchHeader;
 use runtime::fs;
@@ -43,7 +43,11 @@ async fn dispose_of_unused(shard: &Rc<ReplicaShard>, dir: &Path) -> Result<(), L
     let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
     for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {
         let is_obsolete = is_obsolete(shard, id, &spill).await?;
-        let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+        let reason = if is_obsolete {
+            RenameReason::Deletion(Proof::Redundant)
+        } else {
+            RenameReason::Stray
+        };
         shard.log_store.dispose_of(&[spill], reason).await?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use context::ShardContext;
 use context::drives::Drive;
-use local_store::log::{Log, LogError, LogState, LogStore};
+use local_store::log::{Log, LogError, LogState, LogStore, Proof, RenameReason};
 use local_store::wal::Wal;
 use metadata::PartitionId;
 use runtime::Mutant;
@@ -217,7 +217,9 @@ impl Spills {
     /// Deletes the `count` oldest retired spill logs, after a checkpoint that omits them.
     pub(crate) async fn delete_retired(&self, count: usize) {
         let logs: Vec<_> = self.retired.borrow_mut().drain(..count).collect();
-        if let Err(error) = self.log_store.delete_all(&logs).await {
+        if let Err(error) =
+            self.log_store.remove_logs(&logs, RenameReason::Deletion(Proof::Redundant)).await
+        {
             tracing::warn!(%error, "failed to delete a spill log; will retry at the next start");
         }
     }

@@ -80,7 +80,7 @@ pub use prepare::restore_epochs;
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
 pub use relocation::{FUTURE_DIR_SUFFIX, Relocation};
-pub use removal::{RenameReason, rename_dirs};
+pub use removal::{Proof, RenameReason, rename_dirs};
 pub use repair::{Repair, RepairChunk};
 pub use resume::ResumePoint;
 pub use retention::{Retained, Retention};

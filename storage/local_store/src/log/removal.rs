@@ -28,11 +28,27 @@ use super::sync_together::CONCURRENT_LOGS_MAX;
 /// The file name limit of Linux file systems.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
+/// Why the records in a directory may be destroyed. Every deletion names its proof, and
+/// `docs/internals/deletions.md` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The deletion of the topic is committed, or the directory was never completed.
+    TopicDeleted,
+    /// The committed metadata no longer places the partition on this node.
+    Unassigned,
+    /// The replica ends before the leader's log start offset.
+    Expired,
+    /// Another complete copy is confirmed, or committed state has released the records.
+    Redundant,
+    /// An operator has named the directory.
+    Requested,
+}
+
 /// The purpose for which a directory is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RenameReason {
     /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
-    Deletion,
+    Deletion(Proof),
     /// Nothing proves the directory's records obsolete, so it is left for an operator to handle.
     /// Kafka renames stray partitions the same way.
     Stray,
@@ -103,37 +119,34 @@ impl LogStore {
     /// [`RenameReason::Deletion`], their files are removed in the background.
     pub async fn dispose_of(&self, dirs: &[PathBuf], reason: RenameReason) -> Result<(), LogError> {
         let renamed = rename_dirs(dirs, reason).await?.into_iter().flatten();
-        renamed.for_each(|dir| self.follow_rename(dir, reason));
+        renamed.for_each(|dir| self.follow_rename(dir, reason, Duration::ZERO));
         if dirs.iter().any(|dir| dir.to_string_lossy().ends_with(STRAY_DIR_SUFFIX)) {
             self.strays_changed.notify_one();
         }
         Ok(())
     }
 
-    fn follow_rename(&self, renamed: PathBuf, reason: RenameReason) {
+    fn follow_rename(&self, renamed: PathBuf, reason: RenameReason, delay: Duration) {
         match reason {
-            RenameReason::Deletion => self.reaper.add_dir(renamed, Duration::ZERO),
+            RenameReason::Deletion(proof) => {
+                tracing::debug!(dir = %renamed.display(), ?proof, "deleting a directory");
+                self.reaper.add_dir(renamed, delay);
+            }
             RenameReason::Stray => self.report_stray(&renamed),
             RenameReason::UnconfirmedStray => self.report_unconfirmed_stray(&renamed),
         }
     }
 
-    /// Deletes logs. Their directories are durably renamed at once, and their files are removed in
-    /// the background. Continues after an error and returns the first one.
-    pub async fn delete_all(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
-        let (to_delete, failed) = close_and_rename(logs, RenameReason::Deletion).await?;
-        for (dir, delay) in to_delete {
-            self.reaper.add_dir(dir, delay);
-        }
+    /// Closes logs and durably renames their directories. With [`RenameReason::Deletion`], their
+    /// files are removed in the background. Continues after an error and returns the first one.
+    pub async fn remove_logs(
+        &self,
+        logs: &[Rc<Log>],
+        reason: RenameReason,
+    ) -> Result<(), LogError> {
+        let (renamed, failed) = close_and_rename(logs, reason).await?;
+        renamed.into_iter().for_each(|(dir, delay)| self.follow_rename(dir, reason, delay));
         failed.map_or(Ok(()), Err)
-    }
-
-    /// Closes logs and keeps their files for an operator ([`RenameReason::Stray`]). Their directories are
-    /// durably renamed at once. Returns the new names of the directories that existed.
-    pub async fn keep_as_strays(&self, logs: &[Rc<Log>]) -> Result<Vec<PathBuf>, LogError> {
-        let (kept, failed) = close_and_rename(logs, RenameReason::Stray).await?;
-        kept.iter().for_each(|(dir, _)| self.report_stray(dir));
-        failed.map_or(Ok(kept.into_iter().map(|(dir, _)| dir).collect()), Err)
     }
 
     /// Durably renames directories of the given topics that no open log uses, and returns the new
@@ -150,7 +163,7 @@ impl LogStore {
             renamed.extend(rename_if(dir, reason, move |owner| owner == Some(topic_id)).await?);
         }
         sync_parents(renamed.iter().map(PathBuf::as_path)).await?;
-        renamed.iter().for_each(|dir| self.follow_rename(dir.clone(), reason));
+        renamed.iter().for_each(|dir| self.follow_rename(dir.clone(), reason, Duration::ZERO));
         Ok(renamed)
     }
 
@@ -202,14 +215,15 @@ impl DirRecovery<'_> {
                 Err(error) if error.is_not_found() => return Ok(false),
                 Err(error) => return Err(error),
             };
-            let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+            let reason = if is_obsolete {
+                RenameReason::Deletion(Proof::TopicDeleted)
+            } else {
+                RenameReason::Stray
+            };
             // The shard that hosted the other topic may rename it meanwhile.
             if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
                 sync_parents(std::iter::once(&*renamed)).await?;
-                match is_obsolete {
-                    true => store.reaper.add_dir(renamed, self.log.delete_delay()),
-                    false => store.report_stray(&renamed),
-                }
+                store.follow_rename(renamed, reason, self.log.delete_delay());
                 return Ok(false);
             }
         }
@@ -279,7 +293,7 @@ async fn rename(dir: &Path, reason: RenameReason) -> Result<PathBuf, LogError> {
 
 fn renamed_path(dir: &Path, reason: RenameReason) -> PathBuf {
     match reason {
-        RenameReason::Deletion => unique_path(dir, DELETED_DIR_SUFFIX),
+        RenameReason::Deletion(_) => unique_path(dir, DELETED_DIR_SUFFIX),
         RenameReason::Stray => unique_path(dir, STRAY_DIR_SUFFIX),
         RenameReason::UnconfirmedStray => unique_path(dir, UNCONFIRMED_DIR_SUFFIX),
     }
