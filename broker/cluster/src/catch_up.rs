@@ -196,7 +196,7 @@ impl ReplicaCopier<'_> {
 
     /// Handles [`BuiltInMethod::MetadataSnapshot`].
     pub(crate) fn snapshot_metadata(self) -> Vec<Bytes> {
-        let writer = self.shard.metadata_writer();
+        let writer = self.shard.metadata_writer.applied();
         let records = writer.snapshot_for_peer();
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
@@ -233,7 +233,7 @@ impl ReplicaCopier<'_> {
         attempt: usize,
     ) -> Result<RaftIndex, CopyError> {
         let (group, index) = (offer.raft_group, offer.start.index);
-        let shard = self.shard.link().host_on(from, group).ok_or(CopyError::UnknownNode)?;
+        let shard = self.shard.peers.host_on(from, group).ok_or(CopyError::UnknownNode)?;
         let peer = PeerId { node: from.0, shard };
         if group == METADATA_GROUP {
             return self.copy_metadata(peer, index).await;
@@ -301,7 +301,7 @@ impl ReplicaCopier<'_> {
             // The source has restarted, and its state lags until the group has a leader.
             return Err(CopyError::Metadata(offered.0));
         }
-        let writer = self.shard.metadata_writer();
+        let writer = self.shard.metadata_writer.applied();
         writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
         self.shard.metadata_writer.publish_soon();
         self.shard.replicas.checkpointer().checkpoint_metadata().await?;

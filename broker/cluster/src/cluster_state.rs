@@ -1,4 +1,4 @@
-//! A shard's cluster state: connections, leases, snapshot offers, and replica and node progress.
+//! The state that catch-up, repair and the copies of reassignments share on a shard.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

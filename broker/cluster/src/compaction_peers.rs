@@ -56,7 +56,7 @@ pub(crate) async fn compaction_of_peers(
             peers.has_unregistered = true;
             continue;
         }
-        let cleaned = match shard.link().host_on(node, group).filter(|_| image.is_live(node)) {
+        let cleaned = match shard.peers.host_on(node, group).filter(|_| image.is_live(node)) {
             Some(host) => cleaned_offset_of(shard, PeerId { node: node.0, shard: host }, id).await,
             None => None,
         };

@@ -18,7 +18,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use context::ShardContext;
 use controller::{JoinStep, Joiners, form_cluster};
 use futures_util::future::LocalBoxFuture;
-use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, node_of, replica_of};
+use metadata::{
+    Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, node_of, replica_of,
+};
 use raft_group::{ConfChange, MemberChange, Membership, ProposeError, RaftIndex};
 use replica::{GroupHost, Raft};
 use rpc::{CallFailure, NodeAddress};
@@ -28,7 +30,7 @@ use crate::discovery::{ClusterView, FindLeader, JoinRequest, MetadataLog, metada
 use crate::founding::{self, Beginning};
 use crate::messages::{JOIN_REJECTED, NOT_CONTROLLER};
 use crate::metadata_writer::MetadataWriter;
-use crate::peers::{Extended, Peers};
+use crate::peers::{Extended, Peers, address_of};
 use crate::registration::{Registration, StartError};
 
 /// Delay before cluster formation is retried because another entry was appended first.
@@ -131,6 +133,61 @@ impl ClusterFormation {
             return Err(StartError::Metadata(text));
         }
         Ok(of(formed))
+    }
+
+    /// The addresses and directory ids of the nodes, according to the local metadata log; on the
+    /// metadata shard, before the metadata group starts. A voter that lost its directory has
+    /// forgotten its vote and its acknowledged entries, so it must be rejected from its first
+    /// message on. Entries count whether or not they are known to be committed.
+    pub(crate) fn nodes_in_log(&self) -> BTreeMap<NodeId, NodeAddress> {
+        if self.shard.id != METADATA_SHARD {
+            return BTreeMap::new(); // Other shards host nothing until they have an image.
+        }
+        let writer = &self.writer;
+        let image = writer.latest();
+        let mut nodes: BTreeMap<NodeId, NodeAddress> = BTreeMap::new();
+        for (id, node) in &image.nodes {
+            nodes.extend(node.link.as_ref().map(|link| (*id, address_of(link))));
+        }
+        for record in self.group_host.recovered_metadata(writer.applied_index()) {
+            match record {
+                MetadataRecord::RegisterBroker(broker)
+                | MetadataRecord::RegisterController(broker) => {
+                    let ((host, port), directory) = (broker.peer, Some(broker.directory.0));
+                    nodes.insert(broker.node, NodeAddress { host, port, directory });
+                }
+                MetadataRecord::RemoveNode { node } | MetadataRecord::ExpelNode { node } => {
+                    nodes.remove(&node);
+                }
+                MetadataRecord::RegisterNode { .. }
+                | MetadataRecord::CreateRaftGroup { .. }
+                | MetadataRecord::CreateTopic { .. }
+                | MetadataRecord::AddPartitions { .. }
+                | MetadataRecord::DeleteTopic { .. }
+                | MetadataRecord::AlterConfig { .. }
+                | MetadataRecord::ProducerIds { .. }
+                | MetadataRecord::ClusterId { .. }
+                | MetadataRecord::Fence { .. }
+                | MetadataRecord::Unfence { .. }
+                | MetadataRecord::BeginReassignment { .. }
+                | MetadataRecord::SealReassignment { .. }
+                | MetadataRecord::UnsealReassignment { .. }
+                | MetadataRecord::FinishReassignment { .. }
+                | MetadataRecord::CancelReassignment { .. }
+                | MetadataRecord::ChangeRaftGroup { .. }
+                | MetadataRecord::FinalizeFormat { .. }
+                | MetadataRecord::Security(_)
+                | MetadataRecord::Copy(_)
+                | MetadataRecord::Capacity(_)
+                | MetadataRecord::Balancer(_)
+                | MetadataRecord::Link(_)
+                | MetadataRecord::Redundancy(_)
+                | MetadataRecord::DeletedTopics { .. }
+                | MetadataRecord::Drive(_)
+                | MetadataRecord::Remote(_) => {}
+            }
+        }
+        nodes
     }
 
     fn metadata_log(&self) -> MetadataLog {

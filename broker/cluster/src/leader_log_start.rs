@@ -63,5 +63,5 @@ fn remote_leader(shard: &Rc<ClusterShard>, id: PartitionId) -> Option<PeerId> {
     let image = shard.image();
     let placement = image.placement_by_id(id)?;
     let leader = placement.leader.filter(|leader| *leader != image.node)?;
-    Some(PeerId { node: leader.0, shard: shard.link().host_on(leader, placement.group)? })
+    Some(PeerId { node: leader.0, shard: shard.peers.host_on(leader, placement.group)? })
 }

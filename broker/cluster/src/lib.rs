@@ -64,7 +64,6 @@ mod leaders;
 mod leadership_transfers;
 mod leases;
 mod left_over_groups;
-mod link;
 mod liveness;
 pub mod messages;
 mod metadata_writer;
@@ -89,6 +88,7 @@ mod replica_reads;
 mod resume_points;
 mod services;
 mod shard;
+mod start;
 mod startup;
 mod transaction_peers;
 mod upgrade;
@@ -104,7 +104,6 @@ pub use leader_relay::LeaderRelay;
 pub use leaders::GroupLeaders;
 pub use leadership_transfers::LeadershipTransfers;
 pub use leases::Leases;
-pub use link::PeerLink;
 pub use metadata_writer::{Change, ChangeError, MetadataWriter};
 pub use methods::Method;
 pub use peer_disks::DiskReports;
@@ -112,7 +111,10 @@ pub use peers::{Extended, Payload, PeerCall, PeerMessage, Peers, RawBytes};
 pub use producer_ids::ProducerIds;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use raft_transport::PeerTransport;
-pub use reassignment::{ReassignmentCalls, ReassignmentCopier, ReassignmentDriver};
+pub use reassignment::{
+    CompleteCopies, ReassignmentCalls, ReassignmentCopier, ReassignmentProgress, ReassignmentRef,
+    SealPartitions, SealedAt,
+};
 pub use registration::StartError;
 pub use repair::Repairer;
 pub use replica_reads::ReplicaReader;

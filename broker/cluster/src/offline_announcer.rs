@@ -49,7 +49,7 @@ pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
         if !shard.replicas.membership.is_registered() {
             continue;
         }
-        let image = shard.metadata_writer().latest();
+        let image = shard.metadata_writer.latest();
         let offline = image.offline.of(image.node).iter();
         let offline: Announcement = offline.map(|(id, group)| (*id, group.0)).collect();
         // A new cluster needs a moment to finalize the format version that allows the relay.

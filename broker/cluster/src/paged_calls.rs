@@ -114,8 +114,8 @@ pub(crate) async fn handle_paged(
     }
     let parts = match BuiltInMethod::from_number(method) {
         Some(BuiltInMethod::DescribeGroup) => shard.copier().describe_group(&body)?,
-        Some(method @ BuiltInMethod::DescribePartition) => {
-            shard.reassignment_calls().handle_reassignment_call(method, body).await?
+        Some(BuiltInMethod::DescribePartition) => {
+            shard.reassignment_calls().describe_partition(body).await?
         }
         Some(BuiltInMethod::MetadataSnapshot) if shard.id == METADATA_SHARD => {
             shard.copier().snapshot_metadata()

@@ -27,19 +27,19 @@ impl ClusterEvents for ClusterShard {
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
         match entry.kind {
-            EntryKind::Control => self.metadata_writer().apply(index, term, &entry.payload),
-            _ => self.metadata_writer().advance(index, term),
+            EntryKind::Control => self.metadata_writer.applied().apply(index, term, &entry.payload),
+            _ => self.metadata_writer.applied().advance(index, term),
         }
         self.metadata_writer.publish_soon();
     }
 
     fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
-        let writer = self.metadata_writer();
+        let writer = self.metadata_writer.applied();
         (writer.applied_index(), writer.snapshot())
     }
 
     fn metadata_changes(&self, since: Option<u64>) -> replica::MetadataChanges {
-        self.metadata_writer().changes(since)
+        self.metadata_writer.applied().changes(since)
     }
 
     fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange) {
@@ -47,7 +47,7 @@ impl ClusterEvents for ClusterShard {
             Leadership::Ready => Some(self.node.node_id()),
             Leadership::Elected => None,
             Leadership::Following(leader) => {
-                self.metadata_writer().lost_leadership();
+                self.metadata_writer.applied().lost_leadership();
                 leader.and_then(node_of)
             }
         };
@@ -59,7 +59,7 @@ impl ClusterEvents for ClusterShard {
             image.controller = controller;
             changed
         };
-        if self.metadata_writer().annotate(note) {
+        if self.metadata_writer.annotate(note) {
             self.metadata_writer.publish_soon();
         }
         if change.leadership == Leadership::Ready {
@@ -78,11 +78,11 @@ impl ClusterEvents for ClusterShard {
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {
         let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         self.send_to(METADATA_SHARD, move |there| {
-            if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
+            if there.metadata_writer.annotate(|image| image.note_step_down(group, term)) {
                 there.metadata_writer.publish_soon();
             }
             there.spawn(Class::Latency, |shard| async move {
-                shard.controller().note_leaders(vec![announced]).await
+                shard.metadata_writer.note_leaders(vec![announced]).await
             });
         });
     }

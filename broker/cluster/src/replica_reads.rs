@@ -243,7 +243,7 @@ impl ReplicaReader<'_> {
         };
         let voters = image.voters(group).iter().filter(|node| **node != image.node);
         let on_shard = |node: &NodeId| {
-            Some(PeerId { node: node.0, shard: self.shard.link().host_on(*node, group)? })
+            Some(PeerId { node: node.0, shard: self.shard.peers.host_on(*node, group)? })
         };
         let mut replicas: Vec<PeerId> = voters.filter_map(on_shard).collect();
         replicas.sort_by_key(|replica| !image.is_live(NodeId(replica.node)));

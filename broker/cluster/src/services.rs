@@ -1,18 +1,13 @@
-//! The services of the layer. Each borrows the shard, and keeps its own state private to its module.
+//! The types that still borrow the shard: copying from other replicas, and disk reports.
 
 use std::rc::Rc;
 
 use crate::{
-    ClusterShard, DiskReports, MetadataWriter, PeerLink, ReassignmentCalls, ReassignmentCopier,
-    ReassignmentDriver, Repairer, ReplicaCopier, ReplicaReader,
+    ClusterShard, DiskReports, ReassignmentCalls, ReassignmentCopier, Repairer, ReplicaCopier,
+    ReplicaReader,
 };
 
 impl ClusterShard {
-    /// Use the field `metadata_writer`.
-    pub fn controller(&self) -> &Rc<MetadataWriter> {
-        &self.metadata_writer
-    }
-
     /// Copies what a lagging replica cannot get from the Raft log.
     pub fn copier(self: &Rc<Self>) -> ReplicaCopier<'_> {
         ReplicaCopier { shard: self }
@@ -23,12 +18,7 @@ impl ClusterShard {
         DiskReports { shard: self }
     }
 
-    /// Connects this shard to other nodes.
-    pub fn link(self: &Rc<Self>) -> PeerLink<'_> {
-        PeerLink { shard: self }
-    }
-
-    /// Sends and handles the peer calls of reassignments.
+    /// Handles the peer calls of reassignments.
     pub fn reassignment_calls(self: &Rc<Self>) -> ReassignmentCalls<'_> {
         ReassignmentCalls { shard: self }
     }
@@ -36,11 +26,6 @@ impl ClusterShard {
     /// Fills the replicas that reassignments add to this shard.
     pub fn reassignment_copier(self: &Rc<Self>) -> ReassignmentCopier<'_> {
         ReassignmentCopier { shard: self }
-    }
-
-    /// Advances reassignments; on the leader of the metadata group.
-    pub fn reassignment_driver(self: &Rc<Self>) -> ReassignmentDriver<'_> {
-        ReassignmentDriver { shard: self }
     }
 
     /// Rewrites corrupt segments from other replicas.

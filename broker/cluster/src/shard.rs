@@ -8,9 +8,7 @@ use context::{NodeContext, Router, ShardMetrics, Sharded};
 use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
-use runtime::task::{self, Class};
 
-use crate::applied_metadata::AppliedMetadata;
 use crate::balancing::{Balancer, LoadMeter};
 use crate::cluster_state::Cluster;
 use crate::entry_admission::EntryAdmission;
@@ -29,6 +27,7 @@ use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
+use crate::reassignment::ReassignmentDriver;
 use crate::registration::Registration;
 use crate::startup::Startup;
 use crate::upgrade::FormatUpgrades;
@@ -75,6 +74,7 @@ pub struct ClusterShard {
     /// Collects the problems of the nodes.
     pub health: Rc<Health>,
     pub(crate) liveness: Rc<Liveness>,
+    pub(crate) driver: Rc<ReassignmentDriver>,
     pub(crate) isr: Rc<IsrTracker>,
     pub(crate) raft_receiver: Rc<RaftReceiver>,
     pub(crate) peer_failures: Rc<PeerFailures>,
@@ -84,7 +84,7 @@ pub struct ClusterShard {
 }
 
 impl ClusterShard {
-    /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
+    /// The layer above `replicas`; a standalone node until [`ClusterShard::start_cluster`].
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
         let ReplicaShard { shard, images, partitions, raft, leadership, disk, .. } = &**replicas;
         let peers = Peers::new(shard, images);
@@ -123,6 +123,7 @@ impl ClusterShard {
             liveness: Liveness::new(shard, raft, &peers, &writer, &voters),
             health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
+            driver: ReassignmentDriver::new(shard, images, &peers, &writer),
             upgrades,
             formation,
             voters,
@@ -139,29 +140,13 @@ impl ClusterShard {
         });
         shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
         shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
+        shard.reassignment_calls().register();
         shard
-    }
-
-    /// Starts the tasks that plan and drive reassignments; on the metadata shard, before the node
-    /// registers.
-    pub fn start_balancing(self: &Rc<Self>) {
-        task::spawn(Class::Background, self.balancer.clone().run_balancer_loop()).detach();
-        if !self.peers.is_clustered() {
-            // For moves between shards. In a cluster the driver runs from the start.
-            self.spawn(Class::Latency, |shard| async move {
-                shard.reassignment_driver().run_reassignment_driver_loop().await
-            });
-        }
     }
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
         self.replicas.image()
-    }
-
-    /// Use the field `metadata_writer`.
-    pub fn metadata_writer(&self) -> &AppliedMetadata {
-        self.metadata_writer.applied()
     }
 
     /// This shard's connections and cluster state; `None` on a standalone node.

@@ -110,7 +110,7 @@ impl Custody {
     }
 
     fn image(&self) -> Arc<Image> {
-        self.cluster.metadata_writer().latest()
+        self.cluster.metadata_writer.latest()
     }
 
     fn has_claims(&self) -> bool {
@@ -237,7 +237,7 @@ impl Custody {
     }
 
     async fn count_confirmation(&self) -> Result<(), CustodyError> {
-        let commit = self.cluster.controller().change_metadata(|image| {
+        let commit = self.cluster.metadata_writer.change_metadata(|image| {
             let counted = image.remote_ownership.clone().map(|mut ownership| {
                 ownership.confirmations += 1;
                 MetadataRecord::Remote(RemoteRecord::Ownership(ownership))
@@ -313,7 +313,7 @@ impl Custody {
         let mut next = Ownership::after(previous.as_ref(), newest, runtime::random::u64());
         next.confirmations += u64::from(confirms || lost_claim || self.was_lost.get());
         let (claim, replaced) = (next.claim, next.replaces.first().map(|it| it.generation));
-        let commit = self.cluster.controller().change_metadata(move |image| {
+        let commit = self.cluster.metadata_writer.change_metadata(move |image| {
             let is_next = image.remote_ownership == previous;
             let record = is_next.then_some(MetadataRecord::Remote(RemoteRecord::Ownership(next)));
             Change { records: Vec::from_iter(record), response: is_next }

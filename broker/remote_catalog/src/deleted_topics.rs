@@ -86,7 +86,7 @@ impl DeletedTopics {
         if !topics.is_empty() && !catch_up(&self.cluster).await {
             return Err(CustodyError::Metadata);
         }
-        let image = self.cluster.metadata_writer().latest();
+        let image = self.cluster.metadata_writer.latest();
         let describe = |topic| Absent {
             topic,
             is_deleted: image.deleted_topics.contains(topic) || self.seen.borrow().contains(&topic),
@@ -96,7 +96,7 @@ impl DeletedTopics {
     }
 
     fn exists(&self, topic: TopicId) -> bool {
-        self.cluster.metadata_writer().latest().topic_by_id(topic).is_some()
+        self.cluster.metadata_writer.latest().topic_by_id(topic).is_some()
     }
 
     async fn collect(&self, bucket: &Bucket) -> Result<(), CustodyError> {

@@ -72,9 +72,8 @@ impl OtherHistory {
         }
         let names = bucket.list(&layout.topics()).await?;
         let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
-        topics.retain(|id| {
-            self.cluster.metadata_writer().latest().topic_by_id(TopicId(*id)).is_some()
-        });
+        topics
+            .retain(|id| self.cluster.metadata_writer.latest().topic_by_id(TopicId(*id)).is_some());
         let mut unlisted = Vec::new();
         for topics in topics.chunks(REQUESTS_MAX) {
             let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));

@@ -14,9 +14,9 @@ pub(crate) fn is_steward(shard: &Rc<ClusterShard>) -> bool {
     if shard.replicas.id != METADATA_SHARD {
         return false;
     }
-    let image = shard.metadata_writer().latest();
+    let image = shard.metadata_writer.latest();
     let is_dedicated = |node| image.nodes.get(&node).is_some_and(|it| !it.is_broker);
-    if shard.controller().leads_metadata() {
+    if shard.metadata_writer.leads_metadata() {
         // Brokers of earlier releases do not stand in.
         return !is_dedicated(image.node) || image.format_version() < FormatVersion::V7;
     }
@@ -27,13 +27,13 @@ pub(crate) fn is_steward(shard: &Rc<ClusterShard>) -> bool {
 /// Waits until this node has the metadata that its leader had before the call; on the metadata
 /// shard. Returns false if that cannot be established.
 pub(crate) async fn catch_up(shard: &Rc<ClusterShard>) -> bool {
-    if !shard.controller().leads_metadata() {
+    if !shard.metadata_writer.leads_metadata() {
         let nothing = |_: &_| Change { records: Vec::new(), response: () };
-        return shard.controller().change_metadata(nothing).await.is_ok();
+        return shard.metadata_writer.change_metadata(nothing).await.is_ok();
     }
     let raft = &shard.replicas.raft;
     let Some(status) = raft.status(METADATA_GROUP) else { return false };
     raft.confirm_leadership(METADATA_GROUP).await
         && raft.status(METADATA_GROUP).is_some_and(|now| now.leadership == status.leadership)
-        && shard.metadata_writer().applied_index() >= status.committed.0
+        && shard.metadata_writer.applied_index() >= status.committed.0
 }

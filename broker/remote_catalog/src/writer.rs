@@ -159,7 +159,7 @@ impl CatalogWriter {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let name = self.cluster.controller().change_metadata(move |image| {
+            let name = self.cluster.metadata_writer.change_metadata(move |image| {
                 let directory = RemoteRecord::Directory(directory.clone());
                 let is_unnamed = image.remote_directory.is_none();
                 let records =
@@ -196,7 +196,7 @@ impl CatalogWriter {
             keys.insert(key);
         };
         if is_steward(&self.cluster) {
-            let mut topics = contents::topics(&self.cluster.metadata_writer().latest()).await;
+            let mut topics = contents::topics(&self.cluster.metadata_writer.latest()).await;
             offer(layout.topic_catalog(), &mut |now_ms| {
                 topics.written_ms = now_ms;
                 encode_object(&topics)

@@ -34,7 +34,7 @@ fn a_late_copy_does_not_overwrite_the_producer_state_of_a_leader() {
 fn a_replica_that_already_has_the_entries_requests_no_copy() {
     on_a_shard(|bench| async move {
         let shard = &ClusterShard::new(&bench.shard);
-        shard.link().enter_cluster();
+        shard.enter_cluster();
         bench.write(0, 1_000).await;
         let status = shard.raft.status(GROUP).unwrap();
         let (term, membership) = (status.term, status.membership);
@@ -76,7 +76,7 @@ fn a_compaction_gap_may_overlap_records_that_arrived_as_entries() {
 fn a_copy_stops_when_log_entries_advance_its_partition() {
     on_a_shard(|bench| async move {
         let shard = &ClusterShard::new(&bench.shard);
-        shard.link().enter_cluster();
+        shard.enter_cluster();
         let partition = bench.shard.partition(ID).unwrap();
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         bench.write(0, 1_000).await;

@@ -1,25 +1,26 @@
-//! The peer calls of a reassignment, and the handlers that respond without waiting.
+//! The peer calls with which the driver advances reassignments.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use context::{Sharded, run_to_completion};
-use futures_util::future::join_all;
-use metadata::{Image, NodeId, PartitionId, TopicId};
+use context::{ShardContext, run_to_completion};
+use metadata::{NodeId, PartitionId, TopicId};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
 use serde::{Deserialize, Serialize};
 
-use crate::catch_up::PartitionCopy;
-use crate::messages::{UNAVAILABLE, decode_call, encode};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
+use crate::messages::UNAVAILABLE;
+use crate::{Method, PeerCall, Peers};
+
+/// Timeout of one call to another node.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Identifies one reassignment in a call.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct ReassignmentRef {
+pub struct ReassignmentRef {
+    /// The partition's topic.
     pub topic: TopicId,
+    /// The partition's index.
     pub index: i32,
     /// Index of the metadata entry that began it.
     pub id: u64,
@@ -28,15 +29,18 @@ pub(crate) struct ReassignmentRef {
 }
 
 impl ReassignmentRef {
+    /// The partition that is reassigned.
     pub fn partition(&self) -> PartitionId {
         PartitionId { topic: self.topic, index: self.index }
     }
 }
 
-/// The response to [`BuiltInMethod::SealPartitions`] for one partition.
+/// The response to [`SealPartitions`] for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct SealedAt {
+pub struct SealedAt {
+    /// Its end offset.
     pub end: i64,
+    /// Its leader epoch.
     pub leader_epoch: i32,
     /// The old group's log up to this entry contains everything about the partition. A replica in
     /// both groups that has all batches may still lack a later entry that advances the log start
@@ -44,169 +48,52 @@ pub(crate) struct SealedAt {
     pub entry: u64,
 }
 
-/// Sends and handles the peer calls of reassignments.
-#[derive(Clone, Copy)]
-pub struct ReassignmentCalls<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+/// Asks which of these reassignments have nearly caught up.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReassignmentProgress(pub Vec<ReassignmentRef>);
+
+impl PeerCall for ReassignmentProgress {
+    const METHOD: Method = Method::ReassignmentProgress;
+    type Response = Vec<bool>;
 }
 
-impl ReassignmentCalls<'_> {
-    /// Handles the reassignment calls.
-    pub(crate) async fn handle_reassignment_call(
-        self,
-        method: BuiltInMethod,
-        body: Bytes,
-    ) -> Result<Vec<Bytes>, CallFailure> {
-        let response = match method {
-            BuiltInMethod::ReassignmentProgress => {
-                let near = |there: Rc<ClusterShard>, asked| async move {
-                    there.reassignment_calls().near_copies(asked)
-                };
-                encode(
-                    &self.ask_holders(decode_call(&body)?, ReassignmentRef::partition, near).await,
-                )
-            }
-            BuiltInMethod::SealPartitions => {
-                encode(&self.shard.reassignment_copier().sealed_ends(decode_call(&body)?).await)
-            }
-            BuiltInMethod::CompleteCopies => {
-                let asked: Vec<(ReassignmentRef, SealedAt)> = decode_call(&body)?;
-                // The shard that will receive a partition must know where it comes from.
-                let seals: Vec<ReassignmentRef> = asked.iter().map(|(seal, _)| *seal).collect();
-                let known = self.shard.reassignment_copier().check_seals(&seals).await;
-                let complete = |there: Rc<ClusterShard>, asked| async move {
-                    there.reassignment_copier().complete_copies(asked).await
-                };
-                let complete =
-                    self.ask_holders(asked, |(seal, _)| seal.partition(), complete).await;
-                encode(
-                    &known.iter().zip(complete).map(|(known, it)| *known && it).collect::<Vec<_>>(),
-                )
-            }
-            BuiltInMethod::DescribePartition => {
-                let copy = self.describe_led(decode_call(&body)?)?;
-                // With `memory` durability, a crash could lose batches on the leader that the copy
-                // keeps.
-                let all_durable = self.shard.raft.all_durable().await;
-                all_durable.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
-                if copy.remote.is_set() { encode(&(&copy, copy.remote)) } else { encode(&copy) }
-            }
-            other => return Err(CallFailure::unknown_method(other.number())),
-        };
-        Ok(vec![response])
-    }
+/// Asks for the ends of sealed partitions; those that the shard does not lead have none.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SealPartitions(pub Vec<ReassignmentRef>);
 
-    /// Calls a shard of any node, including this one.
-    pub(super) async fn ask_shard(
-        self,
-        node: NodeId,
-        shard: ShardId,
-        method: BuiltInMethod,
-        body: Bytes,
-    ) -> Result<Bytes, CallError> {
-        if node != self.shard.node.node_id() {
-            return self
-                .shard
-                .copier()
-                .call_peer(PeerId { node: node.0, shard }, method, body)
-                .await;
-        }
-        if usize::from(shard.0) >= self.shard.count {
-            // The metadata has this node's previous shard count until it registers again.
-            let failure = CallFailure::new(UNAVAILABLE, format!("there is no shard {shard} here"));
-            return Err(CallError::Failed(failure));
-        }
-        // Like a remote call, the handler runs to completion even if the caller gives up.
-        let here = self.shard.clone();
-        let work = async move {
-            here.on(shard, move |there| async move {
-                there.reassignment_calls().handle_reassignment_call(method, body).await
-            })
-            .await
-        };
-        let response = run_to_completion(work).await;
-        let mut parts = response.map_err(CallError::Failed)?;
-        Ok(parts.pop().unwrap_or_default())
-    }
+impl PeerCall for SealPartitions {
+    const METHOD: Method = Method::SealPartitions;
+    type Response = Vec<Option<SealedAt>>;
+}
 
-    /// Puts a question about each partition to the shard that holds this node's replica. Calls
-    /// arrive on the shard of the new group, which may be another.
-    async fn ask_holders<Q: Send + 'static, Fut: Future<Output = Vec<bool>> + 'static>(
-        self,
-        asked: Vec<Q>,
-        partition: impl Fn(&Q) -> PartitionId,
-        question: fn(Rc<ClusterShard>, Vec<Q>) -> Fut,
-    ) -> Vec<bool> {
-        let (image, mut results) = (self.shard.image(), vec![false; asked.len()]);
-        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Q>)> = BTreeMap::new();
-        for (position, one) in asked.into_iter().enumerate() {
-            let id = partition(&one);
-            let is_replica =
-                image.group_of(id).is_some_and(|it| image.voters(it).contains(&image.node));
-            let holder = image.shard_of(id).filter(|_| is_replica).unwrap_or(self.shard.id);
-            // An earlier hand-over must end first.
-            if !self.shard.replicas.moves().is_moving(id) {
-                let (positions, of_shard) = by_shard.entry(holder).or_default();
-                positions.push(position);
-                of_shard.push(one);
-            }
-        }
-        let calls = by_shard.into_iter().map(|(to, (positions, asked))| async move {
-            positions.into_iter().zip(self.shard.on(to, move |there| question(there, asked)).await)
-        });
-        for (position, result) in join_all(calls).await.into_iter().flatten() {
-            results[position] = result;
-        }
-        results
-    }
+/// Completes the copies of sealed partitions, and asks which are durable up to their ends.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CompleteCopies(pub Vec<(ReassignmentRef, SealedAt)>);
 
-    /// For each reassignment, whether the local replica has nearly caught up.
-    fn near_copies(self, asked: Vec<ReassignmentRef>) -> Vec<bool> {
-        let image = self.shard.image();
-        let copy_progress = self.shard.cluster().map(|cluster| cluster.copy_progress.borrow());
-        let is_near = |asked: &ReassignmentRef| {
-            let id = asked.partition();
-            if self.shard.replicas.partition(id).is_some_and(|partition| partition.is_offline()) {
-                return false;
-            }
-            if !image.is_adding_replica(id, image.node) {
-                // This node is in both groups, and must be able to reach the end of the old group's
-                // log soon.
-                return self.can_change_group(&image, id) && !self.is_far_lagging(&image, id);
-            }
-            let progress = copy_progress.as_ref().and_then(|copy_progress| copy_progress.get(&id));
-            progress.is_some_and(|progress| progress.id == asked.id && progress.near)
-        };
-        asked.iter().map(is_near).collect()
-    }
+impl PeerCall for CompleteCopies {
+    const METHOD: Method = Method::CompleteCopies;
+    type Response = Vec<bool>;
+}
 
-    /// Whether this shard has the partition, and nothing would delay a hand-over to another shard:
-    /// that waits for checkpoints, and for a compaction in progress.
-    fn can_change_group(self, image: &Image, id: PartitionId) -> bool {
-        let replicas = &self.shard.replicas;
-        let Some(partition) = replicas.partition(id) else { return false };
-        let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
-        let stays = target.is_some_and(|target| target.shard == self.shard.id);
-        let is_busy = partition.log.is_under_maintenance() || replicas.disk.is_full();
-        replicas.checkpointer().is_settled()
-            && !replicas.moves().is_moving(id)
-            && (stays || !is_busy)
+/// Calls a shard of any node, including this one.
+pub(super) async fn ask_shard<C: PeerCall>(
+    peers: &Rc<Peers>,
+    here: &ShardContext,
+    node: NodeId,
+    shard: ShardId,
+    call: C,
+) -> Result<C::Response, CallError> {
+    if node != here.node.node_id() {
+        return peers.call_remote(PeerId { node: node.0, shard }, call, CALL_TIMEOUT).await;
     }
-
-    /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
-    fn is_far_lagging(self, image: &Image, id: PartitionId) -> bool {
-        let is_offered =
-            |group| self.shard.cluster().is_some_and(|cluster| cluster.is_catching_up(group));
-        image.group_of(id).is_some_and(|group| {
-            self.shard.replicas.leadership().is_held(group) || is_offered(group)
-        })
+    if usize::from(shard.0) >= here.count {
+        // The metadata has this node's previous shard count until it registers again.
+        let failure = CallFailure::new(UNAVAILABLE, format!("there is no shard {shard} here"));
+        return Err(CallError::Failed(failure));
     }
-
-    /// The state of a partition that this shard leads.
-    fn describe_led(self, (topic, index): (TopicId, i32)) -> Result<PartitionCopy, CallFailure> {
-        let partition = self.shard.replicas.partition(PartitionId { topic, index });
-        let partition = partition.filter(|partition| partition.state.borrow().leads());
-        let partition = partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "not the leader"));
-        partition.map(|partition| PartitionCopy::of(&partition))
-    }
+    // Like a remote call, the handler runs to completion even if the caller gives up.
+    let peers = peers.clone();
+    run_to_completion(async move { peers.call_local(shard, call).await })
+        .await
+        .map_err(CallError::Failed)
 }

@@ -218,7 +218,7 @@ impl ReassignmentCopier<'_> {
         let leader = image.placement_by_id(id).and_then(|placement| placement.leader);
         let leader = leader.ok_or(CopyError::UnknownNode)?;
         let group = image.group_of(id).ok_or(CopyError::UnknownNode)?;
-        let shard = self.shard.link().host_on(leader, group).ok_or(CopyError::UnknownNode)?;
+        let shard = self.shard.peers.host_on(leader, group).ok_or(CopyError::UnknownNode)?;
         let peer = PeerId { node: leader.0, shard };
         let asked = encode(&(id.topic, id.index));
         let described =

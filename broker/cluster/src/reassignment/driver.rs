@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::{Images, ShardContext};
 use controller::reassignment::{Decision, End, Rounds, Step, commit, confirmed_by_all};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, PartitionId, RaftGroupId, ReassignmentState};
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use super::calls::{ReassignmentRef, SealedAt};
-use crate::messages::{decode_call, encode};
-use crate::methods::BuiltInMethod;
-use crate::shard::ClusterShard;
+use super::calls::{
+    CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt, ask_shard,
+};
+use crate::metadata_writer::MetadataWriter;
+use crate::peers::{PeerCall, Peers};
 
 /// The pause after a round that committed nothing.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,22 +42,38 @@ fn partitions<T>(asked: Vec<(ReassignmentRef, T)>) -> Vec<PartitionId> {
 }
 
 /// Advances reassignments; on the leader of the metadata group.
-#[derive(Clone, Copy)]
-pub struct ReassignmentDriver<'a> {
-    pub(crate) shard: &'a Rc<ClusterShard>,
+pub struct ReassignmentDriver {
+    shard: ShardContext,
+    images: Images,
+    peers: Rc<Peers>,
+    writer: Rc<MetadataWriter>,
 }
 
-impl ReassignmentDriver<'_> {
+impl ReassignmentDriver {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        images: &Images,
+        peers: &Rc<Peers>,
+        writer: &Rc<MetadataWriter>,
+    ) -> Rc<ReassignmentDriver> {
+        Rc::new(ReassignmentDriver {
+            shard: shard.clone(),
+            images: images.clone(),
+            peers: peers.clone(),
+            writer: writer.clone(),
+        })
+    }
+
     /// Drives all reassignments while this node leads the metadata group; runs as long as the
     /// metadata shard.
-    pub(crate) async fn run_reassignment_driver_loop(self) {
+    pub(crate) async fn run_reassignment_driver_loop(self: Rc<Self>) {
         let mut rounds = Rounds::default();
         loop {
-            let image = self.shard.metadata_writer().latest();
+            let image = self.writer.latest();
             if image.reassignments.is_empty() {
                 rounds = Rounds::default();
-                self.shard.replicas.next_image().await;
-            } else if !self.shard.controller().leads_metadata() {
+                self.images.next().await;
+            } else if !self.writer.leads_metadata() {
                 rounds = Rounds::default();
                 sleep(ROUND_INTERVAL).await;
             } else if !self.drive_reassignments(&image, &mut rounds).await {
@@ -67,7 +83,7 @@ impl ReassignmentDriver<'_> {
     }
 
     /// Returns whether the round committed a step.
-    async fn drive_reassignments(self, image: &Image, rounds: &mut Rounds) -> bool {
+    async fn drive_reassignments(&self, image: &Image, rounds: &mut Rounds) -> bool {
         let round = rounds.begin(image, Instant::now());
         let complete = self.ask_complete(image, &round.sealed, round.time_limit).await;
         let completed_at = Instant::now();
@@ -76,7 +92,7 @@ impl ReassignmentDriver<'_> {
         !steps.is_empty() && self.commit_steps(steps).await
     }
 
-    async fn commit_steps(self, steps: Vec<Decision>) -> bool {
+    async fn commit_steps(&self, steps: Vec<Decision>) -> bool {
         for (id, of, step) in &steps {
             match step {
                 Step::Redirect => tracing::info!(
@@ -90,7 +106,7 @@ impl ReassignmentDriver<'_> {
             }
         }
         let change = move |image: &Image| commit(image, &steps);
-        let committed = self.shard.controller().change_metadata(change).await;
+        let committed = self.writer.change_metadata(change).await;
         committed.unwrap_or_else(|error| {
             tracing::debug!(%error, "failed to commit reassignment steps");
             false
@@ -99,7 +115,7 @@ impl ReassignmentDriver<'_> {
 
     /// The partitions that have nearly caught up on every replica of their new group.
     async fn ask_near(
-        self,
+        &self,
         image: &Image,
         copying: &[(PartitionId, ReassignmentState)],
     ) -> BTreeSet<PartitionId> {
@@ -110,16 +126,15 @@ impl ReassignmentDriver<'_> {
                 asked.iter().map(|(reassignment, ())| *reassignment).collect();
             (*host, reassignments)
         });
-        let responses = self
-            .ask_all(BuiltInMethod::ReassignmentProgress, bodies.collect(), PROGRESS_TIMEOUT)
-            .await;
+        let responses =
+            self.ask_all(ReassignmentProgress, bodies.collect(), PROGRESS_TIMEOUT).await;
         confirmed_by_all(image, by_host.into_values().map(partitions).zip(responses))
     }
 
     /// The ends of the sealed partitions that are complete and durable on every replica of the new
     /// group.
     async fn ask_complete(
-        self,
+        &self,
         image: &Image,
         sealed: &[(PartitionId, ReassignmentState)],
         time_limit: Duration,
@@ -138,7 +153,7 @@ impl ReassignmentDriver<'_> {
         // any partition.
         let asked = by_leader.clone().into_iter().collect();
         let responses: Vec<Option<Vec<Option<SealedAt>>>> =
-            self.ask_all(BuiltInMethod::SealPartitions, asked, time_limit / 2).await;
+            self.ask_all(SealPartitions, asked, time_limit / 2).await;
         let ended = by_leader
             .into_values()
             .zip(responses)
@@ -147,8 +162,7 @@ impl ReassignmentDriver<'_> {
             ended.filter_map(|(reassignment, end)| Some((reassignment, end?))).collect();
         let by_host = self.by_target(image, &ended);
         let bodies = by_host.iter().map(|(host, asked)| (*host, asked.clone())).collect();
-        let responses =
-            self.ask_all(BuiltInMethod::CompleteCopies, bodies, deadline - Instant::now()).await;
+        let responses = self.ask_all(CompleteCopies, bodies, deadline - Instant::now()).await;
         let complete =
             confirmed_by_all(image, by_host.into_values().map(partitions).zip(responses));
         let end = |(reassignment, at): &(ReassignmentRef, SealedAt)| {
@@ -160,7 +174,7 @@ impl ReassignmentDriver<'_> {
 
     /// Groups the requests by the shards that host the replicas of the new groups.
     fn by_target<T: Clone>(
-        self,
+        &self,
         image: &Image,
         asked: &[(ReassignmentRef, T)],
     ) -> BTreeMap<Host, Vec<(ReassignmentRef, T)>> {
@@ -177,7 +191,7 @@ impl ReassignmentDriver<'_> {
         by_host
     }
 
-    fn host_of(self, image: &Image, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
+    fn host_of(&self, image: &Image, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
         image
             .nodes
             .contains_key(&node)
@@ -185,24 +199,22 @@ impl ReassignmentDriver<'_> {
     }
 
     /// Sends the calls concurrently; `None` for each that fails or times out.
-    async fn ask_all<Q: Serialize, A: DeserializeOwned>(
-        self,
-        method: BuiltInMethod,
+    async fn ask_all<Q, C: PeerCall>(
+        &self,
+        call: fn(Q) -> C,
         asked: Vec<(Host, Q)>,
         time_limit: Duration,
-    ) -> Vec<Option<A>> {
+    ) -> Vec<Option<C::Response>> {
         let asks = asked.into_iter().map(|((node, shard), body)| async move {
-            let response = timeout(
-                time_limit,
-                self.shard.reassignment_calls().ask_shard(node, shard, method, encode(&body)),
-            );
+            let response =
+                timeout(time_limit, ask_shard(&self.peers, &self.shard, node, shard, call(body)));
             let response = response.await.inspect_err(|_| {
                 tracing::debug!(node = node.0, "reassignment call timed out");
             });
             let response = response.ok()?.inspect_err(|error| {
                 tracing::debug!(node = node.0, %error, "reassignment call failed");
             });
-            decode_call(&response.ok()?).ok()
+            response.ok()
         });
         join_all(asks).await
     }

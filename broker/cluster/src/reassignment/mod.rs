@@ -34,11 +34,13 @@
 pub(crate) mod calls;
 mod copying;
 mod driver;
+mod handlers;
 mod progress;
 pub(crate) mod throttle;
 
-pub use calls::ReassignmentCalls;
+pub use calls::{CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt};
 pub use copying::ReassignmentCopier;
 pub use driver::ReassignmentDriver;
+pub use handlers::ReassignmentCalls;
 pub(crate) use progress::CopyProgress;
 pub(crate) use throttle::{Side, TokenBucket};

@@ -321,9 +321,9 @@ async fn coordinate_boot(
     super::security::start_refreshing(shard);
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
-        let started = shard.shards().map(|to| {
-            shard.on(to, |there| async move { there.cluster.link().start_cluster().await })
-        });
+        let started = shard
+            .shards()
+            .map(|to| shard.on(to, |there| async move { there.cluster.start_cluster() }));
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
