@@ -25,6 +25,7 @@
 //! become leader before the source responds. The copy then ends, and leaves newer partition state
 //! unchanged.
 
+pub(crate) mod gauge;
 mod urgency;
 
 use std::rc::Rc;
@@ -195,7 +196,7 @@ impl ReplicaCopier<'_> {
 
     /// Handles [`BuiltInMethod::MetadataSnapshot`].
     pub(crate) fn snapshot_metadata(self) -> Vec<Bytes> {
-        let writer = self.shard.metadata_writer();
+        let writer = self.shard.metadata_writer.applied();
         let records = writer.snapshot_for_peer();
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
@@ -232,7 +233,7 @@ impl ReplicaCopier<'_> {
         attempt: usize,
     ) -> Result<RaftIndex, CopyError> {
         let (group, index) = (offer.raft_group, offer.start.index);
-        let shard = self.shard.link().host_on(from, group).ok_or(CopyError::UnknownNode)?;
+        let shard = self.shard.peers.host_on(from, group).ok_or(CopyError::UnknownNode)?;
         let peer = PeerId { node: from.0, shard };
         if group == METADATA_GROUP {
             return self.copy_metadata(peer, index).await;
@@ -300,9 +301,9 @@ impl ReplicaCopier<'_> {
             // The source has restarted, and its state lags until the group has a leader.
             return Err(CopyError::Metadata(offered.0));
         }
-        let writer = self.shard.metadata_writer();
+        let writer = self.shard.metadata_writer.applied();
         writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
-        self.shard.formation().publish_soon();
+        self.shard.metadata_writer.publish_soon();
         self.shard.replicas.checkpointer().checkpoint_metadata().await?;
         Ok(RaftIndex(snapshot.index))
     }
@@ -336,7 +337,7 @@ impl ReplicaCopier<'_> {
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
-        self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
+        self.shard.replicas.store_copied(&partition, &mut copied).await?;
         match fetched {
             // The rebuild of an offline replica discards the stale segments.
             Err(stale @ CopyError::Stale { .. }) => {
@@ -403,7 +404,7 @@ impl ReplicaCopier<'_> {
             };
             charge_throttle(self.shard, id, Side::Follower, bytes);
             if copied.is_enough() {
-                self.shard.replicas.flusher().store_copied(partition, copied).await?;
+                self.shard.replicas.store_copied(partition, copied).await?;
             }
             while self.shard.replicas.flusher().is_backlogged() {
                 self.shard.replicas.flusher().room().await;

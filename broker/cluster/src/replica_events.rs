@@ -7,13 +7,11 @@ use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{
-    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId,
-};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
-    AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    PeerCompaction, ReadError, node_of,
+    AbortQuery, ClusterEvents, CopyBuffer, CopyError, OtherReplicas, Partition, PeerCompaction,
+    ReadError, node_of,
 };
 use runtime::task::Class;
 
@@ -25,31 +23,23 @@ use crate::resume_points;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 
-impl ImageSubscriber for ClusterShard {
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        if let Some(cluster) = self.cluster().filter(|_| delta.nodes_changed()) {
-            cluster.update_peer_addresses(delta.before, delta.image);
-        }
-    }
-}
-
 impl ClusterEvents for ClusterShard {
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
         match entry.kind {
-            EntryKind::Control => self.metadata_writer().apply(index, term, &entry.payload),
-            _ => self.metadata_writer().advance(index, term),
+            EntryKind::Control => self.metadata_writer.applied().apply(index, term, &entry.payload),
+            _ => self.metadata_writer.applied().advance(index, term),
         }
-        self.formation().publish_soon();
+        self.metadata_writer.publish_soon();
     }
 
     fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
-        let writer = self.metadata_writer();
+        let writer = self.metadata_writer.applied();
         (writer.applied_index(), writer.snapshot())
     }
 
     fn metadata_changes(&self, since: Option<u64>) -> replica::MetadataChanges {
-        self.metadata_writer().changes(since)
+        self.metadata_writer.applied().changes(since)
     }
 
     fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange) {
@@ -57,54 +47,42 @@ impl ClusterEvents for ClusterShard {
             Leadership::Ready => Some(self.node.node_id()),
             Leadership::Elected => None,
             Leadership::Following(leader) => {
-                self.metadata_writer().lost_leadership();
+                self.metadata_writer.applied().lost_leadership();
                 leader.and_then(node_of)
             }
         };
-        let Some(cluster) = self.cluster() else {
+        if !self.peers.is_clustered() {
             return;
-        };
+        }
         let note = |image: &mut Image| {
             let changed = image.controller != controller;
             image.controller = controller;
             changed
         };
-        if self.metadata_writer().annotate(note) {
-            self.formation().publish_soon();
+        if self.metadata_writer.annotate(note) {
+            self.metadata_writer.publish_soon();
         }
         if change.leadership == Leadership::Ready {
             self.metrics.elections.add(1);
-            cluster.on_metadata_leadership(&self);
+            self.quorum.forget_responses();
+            self.liveness.restart_sessions();
+            runtime::task::spawn(Class::Latency, self.formation.clone().begin_cluster()).detach();
         }
     }
 
     fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64) {
         self.metrics.elections.add(1);
-        self.isr().begin_isr(group);
-        self.spawn(Class::Latency, |shard| async move {
-            // Locally first: a client that learns of it from another node may connect at once.
-            shard
-                .controller()
-                .announce_leader(shard.isr().leader_announcement(&shard.image(), group, term))
-                .await;
-            if shard.replicas.leadership().leads_in(group, term) {
-                shard.leaders().broadcast_leader(shard.isr().leader_announcement(
-                    &shard.image(),
-                    group,
-                    term,
-                ));
-            }
-        });
+        self.leaders.begin_term(group, term);
     }
 
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {
         let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         self.send_to(METADATA_SHARD, move |there| {
-            if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
-                there.formation().publish_soon();
+            if there.metadata_writer.annotate(|image| image.note_step_down(group, term)) {
+                there.metadata_writer.publish_soon();
             }
             there.spawn(Class::Latency, |shard| async move {
-                shard.controller().note_leaders(vec![announced]).await
+                shard.metadata_writer.note_leaders(vec![announced]).await
             });
         });
     }

@@ -12,7 +12,7 @@
 //! Kept: everything on this node, committed or not. A partition that was being reassigned to this
 //! node continues with the data copied so far, since no other replica remains.
 //!
-//! Topics regain their replication factors when nodes join (`broker/cluster/src/redundancy.rs`).
+//! Topics regain their replication factors when nodes join (`broker/controller/src/redundancy.rs`).
 //!
 //! Terms jump ahead, so leader epochs never decrease. The other nodes' directories must not rejoin
 //! (`Image::check_directory`); new nodes join in the usual way.
@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster::{Change, MetadataWriter};
+use cluster::{AppliedMetadata, Change};
 use config::NodeConfig;
 use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
@@ -147,7 +147,7 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let identity = data_dir::open(dir, config.node_id, Formation::Agreed).await?;
     let defaults = Arc::new(config.values.clone());
     let image = Arc::new(Image::empty(&identity.cluster_id, node, 1, defaults));
-    let writer = MetadataWriter::new(image, 0);
+    let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for (stream, dir) in super::drives::locate_streams(config).await? {
         let stream = recovery::read_stream(&dir, stream, config).await?;
@@ -241,12 +241,12 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
         let records = [records(image, &copied), factor_records(image, auto_finalize)].concat();
         Change { records, response: () }
     };
-    let changed = shard.cluster.controller().change_metadata(change);
+    let changed = shard.cluster.metadata_writer.change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
-    let ready = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.cluster.startup().groups_ready().await })
-    });
+    let ready = shard
+        .shards()
+        .map(|to| shard.on(to, |there| async move { there.cluster.startup.groups_ready().await }));
     for result in join_all(ready).await {
         result?;
     }

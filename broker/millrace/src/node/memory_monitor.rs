@@ -68,7 +68,12 @@ pub(super) fn start(shard: &Rc<Shard>) {
     }
     shard.spawn(Class::Latency, run_memory_loop);
     if shard.node.config.quorum.is_clustered() {
-        shard.spawn(Class::Background, |shard| cluster::capacity::publish(shard.cluster.clone()));
+        shard.spawn(Class::Background, |shard| {
+            cluster::capacity::publish(
+                shard.replicas.images.clone(),
+                shard.cluster.metadata_writer.clone(),
+            )
+        });
     }
 }
 
@@ -149,7 +154,7 @@ async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
     let connections = metrics.network.get().map_or(0, |it| it.connections.get());
     [
         log_bytes + raft.window_bytes,
-        shard.cluster.link().queued_bytes(),
+        shard.cluster.peers.queued_bytes(),
         metrics.partitions.get() as usize * PARTITION_BYTES,
         metrics.producer_states.get() as usize * PRODUCER_STATE_BYTES
             + shard.groups.memory_bytes()
