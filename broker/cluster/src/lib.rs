@@ -5,19 +5,21 @@
 //! metadata shard represents its node.
 //!
 //! - `formation.rs`: the voters create the metadata group; its first leader assigns the cluster id,
-//!   each node stores it, and a node of another cluster exits;
+//!   each node stores it (`cluster_id.rs`), and a node of another cluster exits;
 //! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first
 //!   start, and later;
 //! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
-//! - `registration.rs`, `unregistration.rs`: a node registers its identity and addresses, and is
+//! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and is
 //!   rejected if its id belongs to another directory;
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
 //! - `redundancy.rs`: the intended numbers of voters and replicas; `health.rs`: the nodes' problems;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
 //!   and unfenced when it returns;
-//! - `change.rs`: how a node that does not lead the metadata group changes metadata;
-//! - `leaders.rs`: periodic leadership announcements, and leadership transfers;
+//! - `metadata_writer.rs`, `applied_metadata.rs`: changing the metadata, and its newest image;
+//! - `leases.rs`: how a node that does not lead the metadata group changes metadata;
+//! - `leaders.rs`, `leader_announcer.rs`, `leader_relay.rs`: leadership announcements;
+//! - `leadership_transfers.rs`: who should lead a group;
 //! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
 //!   stopped announcing;
 //! - `catch_up.rs`: a replica that cannot catch up from the Raft log copies its
@@ -31,9 +33,9 @@
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
-//! - `link.rs`: the Raft transport between shards, and the peer listener;
-//! - `messages.rs`, `methods.rs`: the peer protocol's messages, and the numbers of its calls;
-//! - `peer_calls.rs`: the calls of the layers above.
+//! - `raft_transport.rs`: Raft messages between shards;
+//! - `messages.rs`, `methods.rs`: the numbers of the peer protocol;
+//! - `peers`: typed calls and messages, also for the layers above.
 #![forbid(unsafe_code)]
 
 mod applied_metadata;
@@ -45,6 +47,7 @@ mod cluster_state;
 mod compaction_peers;
 pub mod configured_voters;
 mod corrupt_source;
+mod discovery;
 mod entry_admission;
 mod formation;
 mod founding;
@@ -61,7 +64,6 @@ mod leaders;
 mod leadership_transfers;
 mod leases;
 mod left_over_groups;
-mod link;
 mod liveness;
 pub mod messages;
 mod metadata_writer;
@@ -86,10 +88,10 @@ mod replica_reads;
 mod resume_points;
 mod services;
 mod shard;
+mod start;
 mod startup;
 mod transaction_peers;
-mod unregistration;
-pub mod upgrade;
+mod upgrade;
 mod voters;
 
 pub use applied_metadata::AppliedMetadata;
@@ -97,12 +99,11 @@ pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
 pub use catch_up::ReplicaCopier;
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use formation::ClusterFormation;
-pub use health::{HealthReport, collect_health};
+pub use health::{Health, HealthReport};
 pub use leader_relay::LeaderRelay;
 pub use leaders::GroupLeaders;
 pub use leadership_transfers::LeadershipTransfers;
 pub use leases::Leases;
-pub use link::PeerLink;
 pub use metadata_writer::{Change, ChangeError, MetadataWriter};
 pub use methods::Method;
 pub use peer_disks::DiskReports;
@@ -110,11 +111,14 @@ pub use peers::{Extended, Payload, PeerCall, PeerMessage, Peers, RawBytes};
 pub use producer_ids::ProducerIds;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use raft_transport::PeerTransport;
-pub use reassignment::{ReassignmentCalls, ReassignmentCopier, ReassignmentDriver};
-pub use registration::Registration;
+pub use reassignment::{
+    CompleteCopies, ReassignmentCalls, ReassignmentCopier, ReassignmentProgress, ReassignmentRef,
+    SealPartitions, SealedAt,
+};
+pub use registration::StartError;
 pub use repair::Repairer;
 pub use replica_reads::ReplicaReader;
 pub use shard::ClusterShard;
-pub use startup::{StartError, Startup};
-pub use unregistration::unregister;
+pub use startup::Startup;
+pub use upgrade::FormatUpgrades;
 pub use voters::Voters;

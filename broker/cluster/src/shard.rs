@@ -9,22 +9,29 @@ use metadata::Image;
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
-use crate::applied_metadata::AppliedMetadata;
 use crate::balancing::{Balancer, LoadMeter};
 use crate::cluster_state::Cluster;
 use crate::entry_admission::EntryAdmission;
+use crate::formation::ClusterFormation;
+use crate::health::Health;
 use crate::isr_monitor::IsrTracker;
 use crate::leader_announcer::LeaderAnnouncer;
 use crate::leader_relay::LeaderRelay;
 use crate::leaders::GroupLeaders;
 use crate::leadership_transfers::LeadershipTransfers;
 use crate::leases::Leases;
+use crate::liveness::Liveness;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
+use crate::reassignment::ReassignmentDriver;
+use crate::registration::Registration;
+use crate::startup::Startup;
+use crate::upgrade::FormatUpgrades;
+use crate::voters::Voters;
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -56,6 +63,18 @@ pub struct ClusterShard {
     pub quorum: Rc<QuorumMonitor>,
     /// Evens out the load of the nodes and shards.
     pub balancer: Rc<Balancer>,
+    /// Starts the metadata group, and admits nodes to it.
+    pub formation: Rc<ClusterFormation>,
+    /// Registers this node.
+    pub startup: Rc<Startup>,
+    /// Adds and removes the voters of the metadata group.
+    pub voters: Rc<Voters>,
+    /// Finalizes format versions.
+    pub upgrades: Rc<FormatUpgrades>,
+    /// Collects the problems of the nodes.
+    pub health: Rc<Health>,
+    pub(crate) liveness: Rc<Liveness>,
+    pub(crate) driver: Rc<ReassignmentDriver>,
     pub(crate) isr: Rc<IsrTracker>,
     pub(crate) raft_receiver: Rc<RaftReceiver>,
     pub(crate) peer_failures: Rc<PeerFailures>,
@@ -65,7 +84,7 @@ pub struct ClusterShard {
 }
 
 impl ClusterShard {
-    /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
+    /// The layer above `replicas`; a standalone node until [`ClusterShard::start_cluster`].
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
         let ReplicaShard { shard, images, partitions, raft, leadership, disk, .. } = &**replicas;
         let peers = Peers::new(shard, images);
@@ -79,6 +98,17 @@ impl ClusterShard {
         let quorum = QuorumMonitor::new(shard, raft, &peers, &writer);
         let admission = EntryAdmission::new(images, disk, &replicas.backlog);
         let meter = LoadMeter::new(shard, images, partitions, &peers);
+        let upgrades = FormatUpgrades::new(shard, raft, &peers, &writer);
+        let registration = Registration::new(shard, raft, &peers, &writer, &upgrades);
+        let formation = ClusterFormation::new(
+            shard,
+            raft,
+            &peers,
+            &writer,
+            &replicas.group_host,
+            &registration,
+        );
+        let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
         let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
@@ -90,6 +120,13 @@ impl ClusterShard {
             balancer: Balancer::new(shard, images, &peers, &writer, &meter),
             raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
+            liveness: Liveness::new(shard, raft, &peers, &writer, &voters),
+            health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
+            startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
+            driver: ReassignmentDriver::new(shard, images, &peers, &writer),
+            upgrades,
+            formation,
+            voters,
             peers,
             metadata_writer: writer,
             relay,
@@ -101,20 +138,15 @@ impl ClusterShard {
             offline_reports: OfflineReports::default(),
             cluster: OnceCell::new(),
         });
-        shard.peers.register(&shard, crate::health::NodeHealth::serve);
         shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
         shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
+        shard.reassignment_calls().register();
         shard
     }
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
         self.replicas.image()
-    }
-
-    /// Use the field `metadata_writer`.
-    pub fn metadata_writer(&self) -> &AppliedMetadata {
-        self.metadata_writer.applied()
     }
 
     /// This shard's connections and cluster state; `None` on a standalone node.

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::{StartError, configured_voters, predecessor, upgrade};
+use cluster::{StartError, configured_voters, predecessor};
 use context::{DataDirError, Message, NodeContext, Router, Sharded};
 use coordinator_runtime::run_topic_replication_loop;
 use futures_util::future::{Either, join_all, select};
@@ -159,7 +159,7 @@ async fn run_shard(
     shard.replicas.logs().keep_recovered_logs(hosted.logs);
     shard.replicas.checkpointer().carry(start.carried);
     if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {
-        shard.cluster.metadata_writer().restore(&stored).map_err(BootError::Metadata)?;
+        shard.cluster.metadata_writer.applied().restore(&stored).map_err(BootError::Metadata)?;
     }
     shard.start_tasks();
     if id == METADATA_SHARD {
@@ -321,9 +321,9 @@ async fn coordinate_boot(
     super::security::start_refreshing(shard);
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
-        let started = shard.shards().map(|to| {
-            shard.on(to, |there| async move { there.cluster.link().start_cluster().await })
-        });
+        let started = shard
+            .shards()
+            .map(|to| shard.on(to, |there| async move { there.cluster.start_cluster() }));
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
@@ -333,20 +333,21 @@ async fn coordinate_boot(
         let share_state = shard.api.share.coordinators.clone();
         task::spawn(Class::Background, run_topic_replication_loop(share_state)).detach();
     }
-    let is_new = shard.cluster.startup().bring_up_metadata().await?;
+    let is_new = shard.cluster.formation.bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;
     let configured = bound.iter().take(shard.node.config.listeners.len());
     let _ = shard.node.bound.set(configured.map(|it| (it.name.clone(), it.address)).collect());
-    shard.cluster.startup().register_node(&bound).await?;
+    shard.cluster.start_balancing();
+    shard.cluster.startup.register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
-    let image = shard.cluster.metadata_writer().latest();
+    let image = shard.cluster.metadata_writer.latest();
     drives.iter().try_for_each(|drives| drives::check_history(drives, &image))?;
     let mut moved_away = match is_new || Mutant::StraysStay.is_on() {
         true => ReassignedDirs::default(),
         false => shard.replicas.strays().rename_strays(&image).await,
     };
     replica::keep_unreplayed_batches(&shard.replicas, &image).await?;
-    shard.cluster.controller().publish_metadata().await;
+    shard.cluster.metadata_writer.publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();
         shard
@@ -363,7 +364,7 @@ async fn coordinate_boot(
     let ready = shard.shards().map(|to| {
         shard.on(to, |there| async move {
             there.replicas.extent_replay().wait_loaded().await?;
-            there.cluster.startup().groups_ready().await?;
+            there.cluster.startup.groups_ready().await?;
             there.replicas.extent_replay().finish().await.map_err(BootError::from)
         })
     });
@@ -374,7 +375,7 @@ async fn coordinate_boot(
     let known = shard
         .shards()
         .map(|to| shard.on(to, |there| async move { there.cluster.leaders.leaders_in_logs() }));
-    shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
+    shard.cluster.metadata_writer.note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
     shard.replicas.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
@@ -399,11 +400,27 @@ async fn coordinate_boot(
     }
     shard.replicas.strays().delete_reassigned_dirs(moved_away);
     if shard.node.config.quorum.is_clustered() {
-        task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.cluster.clone()))
+        task::spawn(Class::Background, shard.cluster.upgrades.clone().run_auto_finalize_loop())
             .detach();
-        task::spawn(Class::Background, configured_voters::reconcile(shard.cluster.clone()))
-            .detach();
-        task::spawn(Class::Background, predecessor::watch(shard.cluster.clone(), is_new)).detach();
+        task::spawn(
+            Class::Background,
+            configured_voters::reconcile(
+                shard.node.clone(),
+                shard.replicas.raft.clone(),
+                shard.cluster.voters.clone(),
+            ),
+        )
+        .detach();
+        task::spawn(
+            Class::Background,
+            predecessor::watch(
+                shard.node.clone(),
+                shard.replicas.images.clone(),
+                shard.cluster.peers.clone(),
+                is_new,
+            ),
+        )
+        .detach();
     }
     start_disk_monitor(&shard.replicas);
     super::memory_monitor::start(shard);
