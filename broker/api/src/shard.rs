@@ -9,6 +9,7 @@ use cluster_link::LinkShard;
 use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::GroupShard;
 use metadata::{Image, ImageDelta};
+use recovery::{DriveContents, Recovery};
 use replica::{ImageSubscriber, ReplicaShard};
 use runtime::shards::ShardId;
 use server::RunningServer;
@@ -48,6 +49,7 @@ pub struct ApiShard {
     pub share: Rc<ShareShard>,
     /// The links to other clusters.
     pub links: Rc<LinkShard>,
+    pub(crate) drive_contents: Rc<DriveContents>,
     /// Used on shard 0 only.
     pub(crate) telemetry: ClientTelemetry,
     /// The listeners, while they accept connections.
@@ -69,7 +71,7 @@ pub struct ApiShard {
 
 impl ApiShard {
     /// The layer above `groups`.
-    pub fn new(groups: &Rc<GroupShard>) -> Rc<ApiShard> {
+    pub fn new(groups: &Rc<GroupShard>, recovery: &Recovery) -> Rc<ApiShard> {
         let replicas = &groups.replicas;
         let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
@@ -84,6 +86,7 @@ impl ApiShard {
             groups: groups.clone(),
             share: ShareShard::new(groups),
             links: LinkShard::new(groups, crate::handlers::topics::create_topics::decide),
+            drive_contents: recovery.drive_contents.clone(),
             telemetry: ClientTelemetry::new(&replicas.node),
             server: RefCell::new(None),
             sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),

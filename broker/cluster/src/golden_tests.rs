@@ -8,7 +8,6 @@ use replica::DiskReport;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::catch_up::{GroupState, MetadataSnapshot};
 use crate::discovery::{ClusterView, MetadataLog};
 use crate::leadership_transfers::TransferLeadership;
 use crate::liveness::Heartbeat;
@@ -55,13 +54,6 @@ fn every_body_keeps_its_bytes() {
     check::<Lease>(b"\x01\x02", "Lease { number: 1, index: 2 }");
     check::<Commit>(b"\x01\x01\x07", "Commit { lease: 1, records: [7] }");
     check::<TransferLeadership>(b"\x07\x06", "TransferLeadership { group: 7, to: NodeId(3) }");
-    check::<MetadataSnapshot>(b"\x09\x01\x07", "MetadataSnapshot { index: 9, records: [7] }");
-    check::<GroupState>(
-        b"\x01\x02\x01TTTTTTTTTTTTTTTT\x06\x08\x0a\x01\x07",
-        "GroupState { applied: 1, metadata: 2, partitions: [PartitionCopy { topic: ID, index: \
-         3, log_start: 4, end: 5, producers: [7], remote: RemoteMark { version: 0, start: 0 } \
-         }] }",
-    );
     check::<ReadBatches>(
         b"TTTTTTTTTTTTTTTT\x02\x04\x03\x01\x0a",
         "ReadBatches { topic: ID, index: 1, offset: 2, bytes_max: 3, can_wait: true, end: 5 }",

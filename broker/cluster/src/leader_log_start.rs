@@ -45,10 +45,9 @@ pub(crate) async fn adopt_leaders_log_starts(
 
 /// Returns whether the leader responded.
 async fn adopt_log_start(shard: &Rc<ClusterShard>, leader: PeerId, partition: &Partition) -> bool {
-    let Some(cluster) = shard.cluster() else { return false };
+    let Some(connections) = shard.peers.connections() else { return false };
     let request = vec![encode(&(partition.id.topic, partition.id.index))];
-    match cluster.peers.call(leader, BuiltInMethod::LogStart.number(), request, CALL_TIMEOUT).await
-    {
+    match connections.call(leader, BuiltInMethod::LogStart.number(), request, CALL_TIMEOUT).await {
         Ok(response) => {
             if let Ok(start) = decode_call(&response) {
                 partition.log.retention().request_log_start(start);

@@ -22,12 +22,7 @@
 //! - `leadership_transfers.rs`: who should lead a group;
 //! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
 //!   stopped announcing;
-//! - `catch_up.rs`: a replica that cannot catch up from the Raft log copies its
-//!   missing data, durably and out of band;
-//! - `repair.rs`: rewriting corrupt segments; `replica_reads.rs`: reading from another replica;
-//! - `corrupt_source.rs`: a copy continues past records that no replica can supply;
-//! - `offline_announcer.rs`, `offline_peers.rs`: announcing offline replicas, and what they need
-//!   from their peers;
+//! - `replica_reads.rs`: the call that reads from another replica;
 //! - `reassignment`: a partition changes its Raft group, and with it its replicas;
 //! - `balancing`: reassignments that even out the measured load;
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
@@ -41,12 +36,9 @@
 mod applied_metadata;
 mod balancing;
 pub mod capacity;
-mod catch_up;
 mod cluster_id;
-mod cluster_state;
 mod compaction_peers;
 pub mod configured_voters;
-mod corrupt_source;
 mod discovery;
 mod entry_admission;
 mod formation;
@@ -68,9 +60,6 @@ mod liveness;
 pub mod messages;
 mod metadata_writer;
 mod methods;
-mod offline_announcer;
-mod offline_peers;
-mod paged_calls;
 mod peer_disks;
 mod peers;
 pub mod predecessor;
@@ -81,22 +70,17 @@ mod reassignment;
 mod recent_metadata;
 mod redundancy;
 mod registration;
-mod remote_copy;
-mod repair;
 mod replica_events;
 mod replica_reads;
-mod resume_points;
 mod services;
 mod shard;
 mod start;
 mod startup;
-mod transaction_peers;
 mod upgrade;
 mod voters;
 
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
-pub use catch_up::ReplicaCopier;
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use formation::ClusterFormation;
 pub use health::{Health, HealthReport};
@@ -112,12 +96,10 @@ pub use producer_ids::ProducerIds;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use raft_transport::PeerTransport;
 pub use reassignment::{
-    CompleteCopies, ReassignmentCalls, ReassignmentCopier, ReassignmentProgress, ReassignmentRef,
-    SealPartitions, SealedAt,
+    CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt,
 };
 pub use registration::StartError;
-pub use repair::Repairer;
-pub use replica_reads::ReplicaReader;
+pub use replica_reads::{CHUNK_BYTES, CleanedOffset, ReadBatches, log_start_of_peers};
 pub use shard::ClusterShard;
 pub use startup::Startup;
 pub use upgrade::FormatUpgrades;

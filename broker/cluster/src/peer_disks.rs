@@ -29,11 +29,11 @@ pub struct DiskReports<'a> {
 impl DiskReports<'_> {
     /// Sends this node's report to all others and records theirs; on the metadata shard.
     pub(crate) async fn exchange_disk_reports(self, own: DiskReport) {
-        let Some(cluster) = self.shard.cluster() else { return };
+        let Some(connections) = self.shard.peers.connections() else { return };
         let image = self.shard.image();
         let exchange = async |node: NodeId| {
             let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-            let call = cluster.peers.call(
+            let call = connections.call(
                 peer,
                 BuiltInMethod::DiskReport.number(),
                 vec![encode(&own)],

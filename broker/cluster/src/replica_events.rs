@@ -1,27 +1,18 @@
 //! Handles the events of this shard's replicas, and their requests to other nodes.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
-use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, OfflineSet, PartitionId, RaftGroupId};
-use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
-use replica::{
-    AbortQuery, ClusterEvents, CopyBuffer, CopyError, OtherReplicas, Partition, PeerCompaction,
-    ReadError, node_of,
-};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, PartitionId, RaftGroupId};
+use raft_group::{Committed, EntryKind, Leadership, LeadershipChange};
+use replica::{ClusterEvents, OtherReplicas, Partition, PeerCompaction, node_of};
 use runtime::task::Class;
 
 use crate::compaction_peers::compaction_of_peers;
 use crate::leader_log_start::adopt_leaders_log_starts;
-use crate::offline_announcer::report_offline;
-use crate::offline_peers;
-use crate::resume_points;
 use crate::shard::ClusterShard;
-use crate::transaction_peers;
 
 impl ClusterEvents for ClusterShard {
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
@@ -87,20 +78,8 @@ impl ClusterEvents for ClusterShard {
         });
     }
 
-    fn snapshot_offered(self: Rc<Self>, offer: SnapshotOffer) {
-        self.copier().snapshot_offered(offer);
-    }
-
-    fn corruption_found(self: Rc<Self>, id: PartitionId, base_offset: i64) {
-        self.repairer().schedule_repair(id, base_offset);
-    }
-
-    fn offline_replicas_changed(self: Rc<Self>, offline: OfflineSet) {
-        report_offline(&self, offline);
-    }
-
     fn disk_state_changed(self: Rc<Self>) {
-        if self.cluster().is_some() {
+        if self.peers.is_clustered() {
             self.spawn(Class::Latency, |shard| async move {
                 let report = replica::disk_report(&shard.replicas).await;
                 shard.disks().exchange_disk_reports(report).await;
@@ -110,34 +89,6 @@ impl ClusterEvents for ClusterShard {
 }
 
 impl OtherReplicas for ClusterShard {
-    fn read_elsewhere(
-        self: Rc<Self>,
-        id: PartitionId,
-        request: ReadRequest,
-        failed: ReadError,
-    ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>> {
-        async move { self.replica_reader().read_from_other_replicas(id, request, failed).await }
-            .boxed_local()
-    }
-
-    fn resume_points_elsewhere(
-        self: Rc<Self>,
-        id: PartitionId,
-        offset: i64,
-    ) -> LocalBoxFuture<'static, Result<Vec<ResumePoint>, ReadError>> {
-        async move { resume_points::of_other_replicas(&self, id, offset).await }.boxed_local()
-    }
-
-    fn aborted_elsewhere(
-        self: Rc<Self>,
-        id: PartitionId,
-        query: AbortQuery,
-        failed: ReadError,
-    ) -> LocalBoxFuture<'static, Result<Vec<AbortedTransaction>, ReadError>> {
-        async move { transaction_peers::aborted_elsewhere(&self, id, query, failed).await }
-            .boxed_local()
-    }
-
     fn compaction_of_peers(
         self: Rc<Self>,
         id: PartitionId,
@@ -153,30 +104,6 @@ impl OtherReplicas for ClusterShard {
     }
 
     fn log_start_of_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, Option<i64>> {
-        async move { self.replica_reader().log_start_of_peers(id).await }.boxed_local()
-    }
-
-    fn checkpointed_by_peers(
-        self: Rc<Self>,
-        ids: &[PartitionId],
-    ) -> LocalBoxFuture<'_, BTreeMap<PartitionId, i64>> {
-        async move { offline_peers::checkpointed_by_peers(&self, ids).await }.boxed_local()
-    }
-
-    fn batch_start(
-        self: Rc<Self>,
-        id: PartitionId,
-        offset: i64,
-    ) -> LocalBoxFuture<'static, Result<i64, CopyError>> {
-        async move { offline_peers::batch_start(&self, id, offset).await }.boxed_local()
-    }
-
-    fn fetch_from_peers(
-        self: Rc<Self>,
-        id: PartitionId,
-        copied: &mut CopyBuffer,
-        limit: i64,
-    ) -> LocalBoxFuture<'_, Result<Option<i64>, CopyError>> {
-        async move { offline_peers::fetch_from_peers(&self, id, copied, limit).await }.boxed_local()
+        async move { crate::log_start_of_peers(&self.peers, id).await }.boxed_local()
     }
 }

@@ -1,6 +1,5 @@
 //! The cluster layer of one shard.
 
-use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,7 +9,6 @@ use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
 use crate::balancing::{Balancer, LoadMeter};
-use crate::cluster_state::Cluster;
 use crate::entry_admission::EntryAdmission;
 use crate::formation::ClusterFormation;
 use crate::health::Health;
@@ -22,7 +20,6 @@ use crate::leadership_transfers::LeadershipTransfers;
 use crate::leases::Leases;
 use crate::liveness::Liveness;
 use crate::metadata_writer::MetadataWriter;
-use crate::offline_announcer::OfflineReports;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::QuorumMonitor;
@@ -79,8 +76,6 @@ pub struct ClusterShard {
     pub(crate) raft_receiver: Rc<RaftReceiver>,
     pub(crate) peer_failures: Rc<PeerFailures>,
     pub(crate) raft: Rc<Raft>,
-    pub(crate) offline_reports: OfflineReports,
-    cluster: OnceCell<Rc<Cluster>>,
 }
 
 impl ClusterShard {
@@ -109,7 +104,7 @@ impl ClusterShard {
             &registration,
         );
         let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
-        let shard = replicas.router().register(ClusterShard {
+        replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
@@ -135,27 +130,12 @@ impl ClusterShard {
             leaders,
             quorum,
             raft: replicas.raft.clone(),
-            offline_reports: OfflineReports::default(),
-            cluster: OnceCell::new(),
-        });
-        shard.peers.register(&shard, crate::remote_copy::RemoteSegments::serve);
-        shard.peers.register(&shard, crate::remote_copy::BegunEnd::serve);
-        shard.reassignment_calls().register();
-        shard
+        })
     }
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
         self.replicas.image()
-    }
-
-    /// This shard's connections and cluster state; `None` on a standalone node.
-    pub(crate) fn cluster(&self) -> Option<&Rc<Cluster>> {
-        self.cluster.get()
-    }
-
-    pub(crate) fn set_cluster(&self, cluster: Rc<Cluster>) {
-        assert!(self.cluster.set(cluster).is_ok(), "shard {} starts its peers twice", self.id);
     }
 }
 

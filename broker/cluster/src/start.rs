@@ -3,24 +3,18 @@
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use context::Sharded;
 use metadata::{METADATA_SHARD, NodeId};
 use replica::ReplicaShard;
 use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId};
 use runtime::task::{self, Class};
 
 use crate::cluster_id::run_publish_loop;
-use crate::cluster_state::Cluster;
-use crate::compaction_peers::{handle_cleaned_offset, handle_copy_batches};
-use crate::corrupt_source::find_resume_point;
+use crate::compaction_peers::handle_cleaned_offset;
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::messages::RAFT;
 use crate::methods::BuiltInMethod;
-use crate::paged_calls::handle_paged;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
-use crate::transaction_peers;
-use crate::{offline_announcer, offline_peers};
 
 /// Dispatches the messages and calls that this shard receives from peers.
 struct Receiver {
@@ -52,23 +46,9 @@ impl Handler for Receiver {
             let unknown = || CallFailure::unknown_method(method);
             let method = BuiltInMethod::from_number(method).ok_or_else(unknown)?;
             match method {
-                BuiltInMethod::DescribeGroup => shard.copier().describe_group(&body),
-                BuiltInMethod::Paged => handle_paged(&shard, body).await,
-                BuiltInMethod::LogStart => shard.replica_reader().handle_log_start(&body),
-                BuiltInMethod::ReadBatches => shard.replica_reader().read_for_copy(body).await,
-                BuiltInMethod::ResumePoint => find_resume_point(&shard, body).await,
-                BuiltInMethod::DescribePartition => {
-                    shard.reassignment_calls().describe_partition(body).await
-                }
-                BuiltInMethod::CheckpointedEnds => offline_peers::checkpointed_ends(&shard, &body),
-                BuiltInMethod::AbortedTransactions => {
-                    transaction_peers::handle_aborted(&shard, body).await
-                }
+                BuiltInMethod::LogStart => crate::replica_reads::handle_log_start(&shard, &body),
                 BuiltInMethod::CleanedOffset => handle_cleaned_offset(&shard, &body),
-                BuiltInMethod::CopyBatches => handle_copy_batches(&shard, body).await,
                 _ if shard.id != METADATA_SHARD => Err(unknown()),
-                BuiltInMethod::MetadataSnapshot => Ok(shard.copier().snapshot_metadata()),
-                BuiltInMethod::OfflineReplicas => offline_announcer::receive(&shard, from, &body),
                 BuiltInMethod::DiskReport => {
                     shard.disks().handle_disk_report(NodeId(from.node), body).await
                 }
@@ -86,11 +66,11 @@ impl Handler for Receiver {
 
 impl ClusterShard {
     /// Makes this a shard of a registered cluster node that reaches no other node.
-    #[cfg(test)]
-    pub(crate) fn enter_cluster(self: &Rc<Self>) {
+    #[cfg(any(test, feature = "fixture"))]
+    pub fn enter_cluster(self: &Rc<Self>) {
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self) });
         self.replicas.membership.set_registered();
-        self.set_cluster(Cluster::new(self.peers.open_unreachable(receiver)));
+        self.peers.open_unreachable(receiver);
     }
 
     /// Starts peer communication; on every shard, before the metadata group starts.
@@ -99,16 +79,11 @@ impl ClusterShard {
     /// A message if the peer listener cannot be bound.
     pub fn start_cluster(self: &Rc<Self>) -> Result<(), String> {
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self) });
-        let connections = self.peers.listen(receiver, self.formation.nodes_in_log())?;
+        self.peers.listen(receiver, self.formation.nodes_in_log())?;
         self.replicas.membership.join();
-        self.set_cluster(Cluster::new(connections));
         spawn(Class::Control, self.raft_receiver.clone().run_tick_loop());
         spawn(Class::Control, self.leaders.clone().run_leader_announcement_loop());
         spawn(Class::Latency, self.isr.clone().run_isr_loop());
-        self.spawn(Class::Latency, crate::catch_up::gauge::run_gauge_loop);
-        self.spawn(Class::Background, |shard| async move {
-            shard.reassignment_copier().run_reassignment_copy_loop().await
-        });
         if self.id == METADATA_SHARD {
             let ReplicaShard { shard, images, raft, .. } = &*self.replicas;
             let writer = || self.metadata_writer.clone();
@@ -121,7 +96,6 @@ impl ClusterShard {
             let redundancy =
                 run_redundancy_loop(shard.clone(), images.clone(), raft.clone(), writer());
             spawn(Class::Background, redundancy);
-            self.spawn(Class::Latency, offline_announcer::run_announcer_loop);
             spawn(Class::Latency, self.driver.clone().run_reassignment_driver_loop());
             spawn(Class::Background, run_group_retirement_loop(writer()));
         }

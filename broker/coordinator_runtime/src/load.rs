@@ -26,6 +26,7 @@ use crate::{Coordinator, CoordinatorRuntime};
 
 /// Bytes per read.
 const READ_BYTES: usize = 1 << 20;
+const PEER_READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// Interval between attempts while segments cannot be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Attempts before corrupt records are skipped. Meanwhile a disk may recover or a replica return.
@@ -108,12 +109,8 @@ impl<S: Coordinator> CoordinatorShard<S> {
             read => return read,
         };
         let is_live = |replica: &PeerId| shard.image().is_live(NodeId(replica.node));
-        for replica in shard
-            .cluster
-            .replica_reader()
-            .other_replicas(self.partition)
-            .into_iter()
-            .filter(is_live)
+        for replica in
+            shard.cluster.peers.other_replicas(self.partition).into_iter().filter(is_live)
         {
             let read = self.read_from(shard, Source::Replica(replica)).await;
             let error = read.as_ref().err().map(ToString::to_string);
@@ -177,13 +174,8 @@ impl<S: Coordinator> CoordinatorShard<S> {
         let (partition, offset) = (self.partition, replay.offset);
         let chunks = match source {
             Source::Replica(from) => {
-                vec![
-                    shard
-                        .cluster
-                        .replica_reader()
-                        .read_from_replica(from, partition, offset)
-                        .await?,
-                ]
+                let read = cluster::ReadBatches::at_once(partition, offset, 0);
+                shard.cluster.peers.call_remote(from, read, PEER_READ_TIMEOUT).await?.0
             }
             Source::Local | Source::LocalSkippingCorrupt => {
                 read_local(shard, partition, offset, READ_BYTES).await?

@@ -1,7 +1,7 @@
 //! Which replicas are offline, and what follows for the ISR and the leader of their partitions.
 //!
 //! This part of the image is volatile, like group leadership: each node announces its own offline
-//! replicas (`broker/cluster/src/offline_announcer.rs`). A node with an offline replica still votes in the
+//! replicas (`broker/recovery/src/offline/announcer.rs`). A node with an offline replica still votes in the
 //! partition's Raft group, so the group's ISR includes it and the partition's ISR does not.
 
 use std::collections::BTreeMap;

@@ -13,13 +13,11 @@ use bytes::Bytes;
 use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use record::BatchHeader;
-use runtime::Mutant;
 
-use crate::copy_buffer::CopyBuffer;
-use crate::events::ClusterEvents;
 use crate::hook::Hook;
 use crate::partition_table::Partitions;
 use crate::read::{Read, ReadError};
+use crate::read_fallback::ReadFallback;
 use crate::segment_errors::SegmentErrors;
 use crate::shard::Partition;
 use crate::tail_bytes::TailBytes;
@@ -46,7 +44,7 @@ pub struct AbortLookup {
     pub(crate) partitions: Partitions,
     pub(crate) tail: TailBytes,
     pub(crate) segment_errors: Rc<SegmentErrors>,
-    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) read_fallback: Hook<dyn ReadFallback>,
 }
 
 impl AbortLookup {
@@ -66,7 +64,7 @@ impl AbortLookup {
         let Some(query) = AbortQuery::for_batches(offset, &batches) else { return Ok(()) };
         let mut found = match self.in_replica(partition, &query).await {
             Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                self.events.wired().aborted_elsewhere(partition.id, query, failed).await
+                self.read_fallback.aborted(partition.id, query, failed).await
             }
             found => found,
         };
@@ -95,30 +93,6 @@ impl AbortLookup {
         Ok(())
     }
 
-    /// The index entries for the abort markers that `copied` holds. They may lack a transaction
-    /// that began before the copy, which the log makes up for (`local_store::log::append_copied`).
-    pub async fn for_copy(
-        &self,
-        partition: &Partition,
-        copied: &CopyBuffer,
-    ) -> Vec<AbortedTransaction> {
-        let Some(offsets) = copied.abort_markers().filter(|_| !Mutant::CopyForgetsAborts.is_on())
-        else {
-            return Vec::new();
-        };
-        let query = AbortQuery { offsets, must_be_stable: false };
-        // An offline replica copies from its own spill log. Any other local index is being replaced.
-        let spilled = match partition.is_offline() {
-            true => self.in_replica(partition, &query).await,
-            false => Err(ReadError::Storage),
-        };
-        let listed = match spilled {
-            Err(failed) => self.events.wired().aborted_elsewhere(partition.id, query, failed).await,
-            listed => listed,
-        };
-        copied.index_entries(&listed.unwrap_or_default())
-    }
-
     /// Serves another replica's query from this replica alone.
     ///
     /// # Errors
@@ -133,7 +107,11 @@ impl AbortLookup {
         self.in_replica(&*partition.ok_or(ReadError::UnknownPartition)?, query).await
     }
 
-    async fn in_replica(
+    /// Serves a query from this replica alone.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn in_replica(
         &self,
         partition: &Partition,
         query: &AbortQuery,

@@ -252,3 +252,20 @@ fn a_request_that_outlasts_its_time_slice_is_not_overtaken() {
         assert_eq!(short, [PARTS / 2]);
     });
 }
+
+#[test]
+fn an_append_that_finds_no_room_times_out() {
+    on_a_shard(|bench| async move {
+        let id = PartitionId { topic: TOPIC, index: 0 };
+        bench.shard.backlog.pinned.set(bench.shard.node.config.tail_cache_bytes + 1);
+        let mut batch = BatchBuilder::new();
+        batch.push(1, None, Some(b"v"), &[]).unwrap();
+        let records = Bytes::copy_from_slice(batch.finish().unwrap());
+        let part = AppendPart { slot: 0, partition: id, records, missing: None };
+        let (origin, limit) =
+            (Origin::Client { api_version: 9, all: true }, Duration::from_millis(1));
+        let mut responses = bench.shard.appender().append(vec![part], origin, Some(limit)).await;
+        assert!(matches!(responses.remove(0).1.unwrap_err().error, AppendError::TimedOut));
+        assert_eq!(bench.shard.partitions.get(id).unwrap().state.borrow().log_end_offset(), 0);
+    });
+}

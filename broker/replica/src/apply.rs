@@ -97,7 +97,7 @@ impl Apply for &Applier {
     }
 
     fn snapshot_offered(&mut self, offer: SnapshotOffer) {
-        self.events.wired().snapshot_offered(offer);
+        self.observers.notify(|it| it.snapshot_offered(&offer));
     }
 }
 

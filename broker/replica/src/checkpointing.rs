@@ -80,6 +80,18 @@ impl CheckpointFailure {
         }
     }
 
+    /// Blames an error that would stop a node with one drive on the drive of its file. Returns
+    /// whether there is such a drive.
+    pub(crate) fn blame_drive(&self, drives: &context::drives::Drives) -> bool {
+        let CheckpointFailure::Log(LogError::Io { file, .. } | LogError::Failed { file, .. }) =
+            self
+        else {
+            return false;
+        };
+        let drive = drives.holding(file).filter(|_| drives.is_several());
+        drive.inspect(|drive| drive.suspect()).is_some()
+    }
+
     /// Whether the cause is a full disk.
     pub fn is_disk_full(&self) -> bool {
         match self {

@@ -78,7 +78,7 @@ async fn available_bytes(shard: &Rc<ReplicaShard>) -> Option<u64> {
     let shards = shard.node.metrics.shards.iter();
     let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
     if shard.node.drives.is_several() {
-        return crate::drives::space::measure(shard, unflushed).await;
+        return crate::drive_space::measure(shard, unflushed).await;
     }
     match fs::disk_space(&shard.node.config.data_dir).await {
         Ok(space) => {

@@ -164,7 +164,7 @@ impl DiskState {
     }
 
     /// Reports ENOSPC on a write.
-    pub(crate) fn found_disk_full(&self) {
+    pub fn found_disk_full(&self) {
         self.observers.notify(|it| it.write_found_no_space());
     }
 }

@@ -77,7 +77,7 @@ impl FlushTask {
     }
 
     fn stop_if_fatal(&self, error: &CheckpointFailure) {
-        if error.is_fatal() && !crate::drives::failure::blame_drive(&self.shard, error) {
+        if error.is_fatal() && !error.blame_drive(&self.shard.node.drives) {
             self.shard.node.fail(format!("{error}; acknowledged records are safe in the WAL"));
             runtime::shards::fail_stop("segments cannot be synced");
         }

@@ -35,6 +35,12 @@ pub trait ReplicaObserver {
     /// A partition has begun or ended spilling.
     fn spill_changed(self: Rc<Self>, partition: &Partition) {}
 
+    /// The segment with this base offset is corrupt.
+    fn corruption_found(self: Rc<Self>, id: metadata::PartitionId, base_offset: i64) {}
+
+    /// A group cannot catch up from its leader's log.
+    fn snapshot_offered(self: Rc<Self>, offer: &raft_group::SnapshotOffer) {}
+
     /// A partition's log start offset has moved; the segments before it are still there.
     fn log_start_moved(self: Rc<Self>, id: metadata::PartitionId) {}
 

@@ -27,10 +27,10 @@ use runtime::time::Instant;
 
 use crate::aborted::AbortLookup;
 use crate::cold_reader::ColdReader;
-use crate::events::ClusterEvents;
 use crate::hook::Hook;
 use crate::partition_table::Partitions;
 use crate::read_budget::ReadBudget;
+use crate::read_fallback::ReadFallback;
 use crate::segment_errors::SegmentErrors;
 use crate::shard::{Partition, Raft};
 use crate::spill::access::rejects_as_offline;
@@ -146,7 +146,7 @@ pub struct PartitionReader {
     pub(crate) tail: TailBytes,
     pub(crate) aborts: Rc<AbortLookup>,
     pub(crate) segment_errors: Rc<SegmentErrors>,
-    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) read_fallback: Hook<dyn ReadFallback>,
     pub(crate) cold_reader: Hook<dyn ColdReader>,
 }
 
@@ -315,7 +315,7 @@ impl PartitionReader {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !Mutant::OtherReplicasNotRead.is_on() =>
                 {
-                    self.events.wired().read_elsewhere(partition.id, next, failed).await?
+                    self.read_fallback.read(partition.id, next, failed).await?
                 }
                 read => read?,
             });

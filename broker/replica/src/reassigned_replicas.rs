@@ -284,7 +284,7 @@ mod tests {
     use std::time::Duration;
 
     use bytes::Bytes;
-    use record::{BatchBuilder, BatchHeader};
+    use record::BatchBuilder;
     use runtime::fs;
 
     use crate::fixture::{TOPIC, on_a_shard};
@@ -317,10 +317,7 @@ mod tests {
             let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(1);
             batch.push(1_000, None, Some(b"v"), &[]).unwrap();
             let batch = Bytes::copy_from_slice(batch.finish().unwrap());
-            let header = BatchHeader::parse(&batch).unwrap();
-            let mut copied = crate::CopyBuffer::at(header.base_offset, 0);
-            copied.take(&batch, i64::MAX).unwrap();
-            shard.store_copied(&replacement, &mut copied).await.unwrap();
+            local_store::log::append_copied(&replacement.log, &[batch], &[]).await.unwrap();
             assert_eq!(replacement.log.end_offset(), 6);
         });
     }

@@ -2,7 +2,7 @@
 //!
 //! Lives on: every shard, one task, for leaders and followers alike. A pass scans each partition up
 //! to the end offset that it has when the pass reaches it. Corrupt segments go to
-//! `broker/cluster/src/repair.rs`.
+//! `broker/recovery/src/repair.rs`.
 //!
 //! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
 //! often than it completes a pass still covers all partitions over time.
@@ -165,7 +165,7 @@ impl Scrubber {
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
-        self.shard.events().corruption_found(partition.id, base_offset);
+        self.shard.observers.notify(|it| it.corruption_found(partition.id, base_offset));
     }
 }
 

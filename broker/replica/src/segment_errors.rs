@@ -8,8 +8,6 @@ use std::time::Duration;
 use context::{LogRateLimiter, ShardContext};
 use local_store::log::LogError;
 
-use crate::events::ClusterEvents;
-use crate::hook::Hook;
 use crate::observers::Observers;
 use crate::read::ReadError;
 use crate::shard::Partition;
@@ -21,24 +19,19 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 pub struct SegmentErrors {
     shard: ShardContext,
     observers: Observers,
-    events: Hook<dyn ClusterEvents>,
     log: LogRateLimiter,
 }
 
 impl SegmentErrors {
-    pub(crate) fn new(
-        shard: &ShardContext,
-        observers: &Observers,
-        events: &Hook<dyn ClusterEvents>,
-    ) -> Rc<SegmentErrors> {
-        let (shard, observers, events) = (shard.clone(), observers.clone(), events.clone());
-        Rc::new(SegmentErrors { shard, observers, events, log: LogRateLimiter::default() })
+    pub(crate) fn new(shard: &ShardContext, observers: &Observers) -> Rc<SegmentErrors> {
+        let (shard, observers) = (shard.clone(), observers.clone());
+        Rc::new(SegmentErrors { shard, observers, log: LogRateLimiter::default() })
     }
 
     /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
     pub fn repair_if_corrupt(&self, partition: &Partition) {
         if let Some(base_offset) = partition.log.corrupt_segment() {
-            self.events.wired().corruption_found(partition.id, base_offset);
+            self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
         }
     }
 
@@ -48,7 +41,7 @@ impl SegmentErrors {
         self.shard.metrics.segment_read_errors.add(1);
         self.observers.notify(|it| it.file_error(partition, error));
         if let Some(base_offset) = error.corrupt_segment() {
-            self.events.wired().corruption_found(partition.id, base_offset);
+            self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
         }
         if self.log.is_due(LOG_INTERVAL) {
             tracing::error!(partition = partition.name(), %error, "failed to read segment");

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use crate::{
     AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, Flusher, GroupHost,
-    ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup,
-    PartitionReader, ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker,
-    StrayDirs, TransactionWriter, Watcher,
+    ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OffsetLookup, PartitionReader,
+    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker, StrayDirs,
+    TransactionWriter, Watcher,
 };
 
 impl ReplicaShard {
@@ -83,11 +83,6 @@ impl ReplicaShard {
     /// Moves partitions between the shards of this node.
     pub fn moves(&self) -> &Rc<crate::ShardMoves> {
         &self.moves
-    }
-
-    /// Takes replicas offline and brings them back.
-    pub fn offline(self: &Rc<Self>) -> OfflineTransitions<'_> {
-        OfflineTransitions { shard: self }
     }
 
     /// Bounds producer state.

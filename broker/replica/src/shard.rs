@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
-use context::drives::{Drive, DriveLease};
+use context::drives::DriveLease;
 use context::{
     ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
 };
@@ -49,11 +49,11 @@ use crate::lookups::OffsetLookup;
 use crate::membership::Membership;
 use crate::mirrored::MirroredAppender;
 use crate::observers::Observers;
-use crate::offline::OfflineState;
 use crate::partition_table::Partitions;
 use crate::partitions::ImageInstaller;
 use crate::producer_bound::ProducerLimiter;
 use crate::read::PartitionReader;
+use crate::read_fallback::ReadFallback;
 use crate::reassigned_replicas::ReassignedReplicas;
 use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
@@ -104,7 +104,7 @@ pub struct Partition {
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
     /// Its batches on their way to the segment past the WAL.
-    pub(crate) extents: PartitionExtents,
+    pub extents: PartitionExtents,
     /// The counters of the partition's topic on this shard.
     pub(crate) traffic: Rc<TopicTraffic>,
 }
@@ -182,6 +182,8 @@ pub struct ReplicaShard {
     pub cold_reader: Hook<dyn ColdReader>,
     /// The features that follow the replicas.
     pub observers: Observers,
+    /// Serves the reads that fail on this replica.
+    pub read_fallback: Hook<dyn ReadFallback>,
     /// Whether the disks of this node and of others have space.
     pub disk: Rc<DiskState>,
     /// The cluster layer; wired before the commit loop starts.
@@ -221,9 +223,6 @@ pub struct ReplicaShard {
 
     pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
-    /// Replicas that may have a directory on another drive than their own, with that drive.
-    pub(crate) leftover_dirs: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
-    pub(crate) offline: OfflineState,
     pub(crate) retention: RetentionQueue,
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
@@ -260,6 +259,7 @@ impl ReplicaShard {
         let watcher = Watcher::new(&partitions, &raft);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
+        let read_fallback = Hook::<dyn ReadFallback>::default();
         let spills = Spills::new(
             &shard,
             &membership,
@@ -273,12 +273,12 @@ impl ReplicaShard {
         );
         let events = Hook::default();
         let cold_reader = Hook::default();
-        let segment_errors = SegmentErrors::new(&shard, &observers, &events);
+        let segment_errors = SegmentErrors::new(&shard, &observers);
         let aborts = Rc::new(AbortLookup {
             partitions: partitions.clone(),
             tail: tail.clone(),
             segment_errors: segment_errors.clone(),
-            events: events.clone(),
+            read_fallback: read_fallback.clone(),
         });
         let reader = Rc::new(PartitionReader {
             shard: shard.clone(),
@@ -288,7 +288,7 @@ impl ReplicaShard {
             tail: tail.clone(),
             aborts: aborts.clone(),
             segment_errors: segment_errors.clone(),
-            events: events.clone(),
+            read_fallback: read_fallback.clone(),
             cold_reader: cold_reader.clone(),
         });
         let lookups = Rc::new(OffsetLookup {
@@ -361,8 +361,6 @@ impl ReplicaShard {
             unreadable_segment_log: LogRateLimiter::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
-            leftover_dirs: RefCell::default(),
-            offline: OfflineState::default(),
             retention: RetentionQueue::default(),
             append_check: Hook::default(),
             segment_flush: backlog.clone(),
@@ -389,12 +387,11 @@ impl ReplicaShard {
             traffic,
             backlog,
             spills,
+            read_fallback,
             observers,
             disk,
             events,
         });
-        let policy = || Rc::new(crate::offline::OfflinePolicy(Rc::downgrade(&replicas)));
-        replicas.observers.add(replicas.offline.policy.get_or_init(policy));
         replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
         let pending =
             || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));

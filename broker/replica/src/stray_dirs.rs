@@ -73,7 +73,7 @@ impl StrayDirs<'_> {
     }
 
     /// As [`StrayDirs::rename_strays`], for one drive on which no directory is being created.
-    pub(crate) async fn rename_strays_in(self, image: &Image, dir: &Path) -> ReassignedDirs {
+    pub async fn rename_strays_in(self, image: &Image, dir: &Path) -> ReassignedDirs {
         let looked = self.scan_for_strays(image, dir).await;
         looked.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to clean up stray partition directories");
@@ -226,7 +226,7 @@ fn is_of_this_node(image: &Image, topic: &Topic, id: PartitionId) -> bool {
 const KAFKA_METADATA: &str = "__cluster_metadata";
 
 /// Topic and partition of a directory that is not being deleted.
-pub(crate) fn partition_of(name: &str) -> Option<(&str, i32)> {
+pub fn partition_of(name: &str) -> Option<(&str, i32)> {
     let (topic, index) = name.rsplit_once('-')?;
     let index: u32 = index.parse().ok()?;
     Some((topic, i32::try_from(index).ok()?))

@@ -174,7 +174,7 @@ async fn examine(shard: &Rc<ReplicaShard>, sample: Sample) -> Finding {
         let offset = kept.last_offset();
         let request =
             ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        let read = shard.events().read_elsewhere(id, request, ReadError::Storage).await;
+        let read = shard.read_fallback.read(id, request, ReadError::Storage).await;
         let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
         finding = finding.max(compare(kept, found.as_ref(), may_compact));
     }

@@ -208,7 +208,8 @@ mod tests {
     }
 
     fn api(replicas: &Rc<ReplicaShard>) -> Rc<ApiShard> {
-        ApiShard::new(&GroupShard::new(&ClusterShard::new(replicas)))
+        let cluster = ClusterShard::new(replicas);
+        ApiShard::new(&GroupShard::new(&cluster), &recovery::Recovery::new(&cluster))
     }
 
     fn limits(wait: Duration) -> ReadLimits {

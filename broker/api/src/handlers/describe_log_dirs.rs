@@ -20,7 +20,7 @@ use protocol::messages::describe_log_dirs_response::{
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
-use replica::Need;
+use recovery::Need;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext, Routing};
@@ -88,7 +88,7 @@ async fn contents(shard: &Rc<ApiShard>) -> std::io::Result<Vec<DirContent>> {
             let [dir, path] = [&drive.path, path].map(|it| it.display().to_string());
             DirContent { dir, path, kind, bytes }
         };
-        for (path, need) in replica::needed_files(&shard.replicas, &drive).await? {
+        for (path, need) in shard.drive_contents.needed_files(&drive).await? {
             let kind = match need {
                 Need::SpillLog => ContentKind::SpillLog,
                 Need::WalCopy => ContentKind::WalCopy,

@@ -119,7 +119,7 @@ impl Peers {
     }
 
     /// Makes this the shard of a cluster node that reaches no other node.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "fixture"))]
     pub(crate) fn open_unreachable(&self, handler: Rc<dyn Handler>) -> Rc<rpc::Peers> {
         self.connections.get_or_init(|| Rc::new(rpc::Peers::new(self.options(), handler))).clone()
     }

@@ -4,9 +4,9 @@
 //! state diagram). Every step here can be repeated, so after a crash of any node at any point the
 //! reassignment continues or can be cancelled.
 //!
-//! 1. **Copy** (`copying.rs`): each adding replica repeatedly copies the leader's committed
-//!    batches, as a lagging replica does (`catch_up.rs`). The copy is paced, handles one large
-//!    partition or a few small ones at a time per shard, and obeys the replication throttle (`throttle.rs`). The partition
+//! 1. **Copy** (`broker/recovery`): each adding replica repeatedly copies the leader's committed
+//!    batches, as a lagging replica does. The copy is paced, handles one large
+//!    partition or a few small ones at a time per shard, and obeys the replication throttle. The partition
 //!    accepts writes meanwhile.
 //! 2. **Seal**: when all replicas of the new group have nearly caught up, the metadata leader
 //!    (`driver.rs`) commits `SealReassignment`. The old group's leader stops accepting batches and commits
@@ -32,15 +32,7 @@
 //! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 
 pub(crate) mod calls;
-mod copying;
 mod driver;
-mod handlers;
-mod progress;
-pub(crate) mod throttle;
 
 pub use calls::{CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt};
-pub use copying::ReassignmentCopier;
 pub use driver::ReassignmentDriver;
-pub use handlers::ReassignmentCalls;
-pub(crate) use progress::CopyProgress;
-pub(crate) use throttle::{Side, TokenBucket};

@@ -321,9 +321,11 @@ async fn coordinate_boot(
     super::security::start_refreshing(shard);
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
-        let started = shard
-            .shards()
-            .map(|to| shard.on(to, |there| async move { there.cluster.start_cluster() }));
+        let started = shard.shards().map(|to| {
+            shard.on(to, |there| async move {
+                there.cluster.start_cluster().inspect(|()| there.recovery.start_cluster_tasks())
+            })
+        });
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
@@ -377,7 +379,7 @@ async fn coordinate_boot(
         .map(|to| shard.on(to, |there| async move { there.cluster.leaders.leaders_in_logs() }));
     shard.cluster.metadata_writer.note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
-    shard.replicas.resume_deletions().await;
+    shard.recovery.leftovers.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
     if let Some(drives) = drives {
         drives::start_monitor(shard, drives);

@@ -12,6 +12,7 @@ use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
+use recovery::Recovery;
 use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
@@ -31,6 +32,7 @@ pub struct Shard {
     pub router: Rc<Router>,
     pub replicas: Rc<ReplicaShard>,
     pub cluster: Rc<ClusterShard>,
+    pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
     pub transactions: Rc<TransactionShard>,
     pub api: Rc<ApiShard>,
@@ -46,9 +48,10 @@ impl Shard {
     pub fn new(router: Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<Shard> {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
+        let recovery = Recovery::new(&cluster);
         let groups = GroupShard::new(&cluster);
         let transactions = start_transactions(&cluster);
-        let api = ApiShard::new(&groups);
+        let api = ApiShard::new(&groups, &recovery);
         let shard = router.register(Shard {
             id: replicas.id,
             count: replicas.count,
@@ -58,6 +61,7 @@ impl Shard {
             schemas: SchemaValidator::new(&cluster),
             replicas,
             cluster,
+            recovery,
             monitor: MonitorShard::new(&groups),
             catalog: CatalogWriter::new(&groups),
             groups,

@@ -53,7 +53,7 @@ pub(super) struct Stages {
 
 /// The extents of one partition. Most partitions never have any, and pay for one pointer.
 #[derive(Default)]
-pub(crate) struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
+pub struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
 
 impl PartitionExtents {
     pub(super) fn stages(&self) -> RefMut<'_, Stages> {

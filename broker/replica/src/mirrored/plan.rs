@@ -9,7 +9,7 @@ use record::{BatchHeader, BatchView, copied};
 use runtime::task::yield_if_slice_used;
 
 use super::append::{MirroredAppend, MirroredAppendError};
-use crate::copy_buffer::{GAP_MAX, without_records};
+use crate::empty_batch::{GAP_MAX, without_records};
 
 /// The most offsets that one append may advance a log by. A batch without records covers at most
 /// [`GAP_MAX`] and then needs a segment of its own, so this bounds their number to 2^14.

@@ -41,7 +41,7 @@ pub(super) async fn read(
         read => return read.map(Salvaged::Batches),
     }
     let own = partition.log.resume_point(offset).await.or(Err(ReadError::Storage))?;
-    let others = shard.events().resume_points_elsewhere(partition.id, offset).await?;
+    let others = shard.read_fallback.resume_points(partition.id, offset).await?;
     let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
     if !partition.files.are_usable() {
         return Err(ReadError::Storage);
@@ -61,7 +61,7 @@ async fn read_anywhere(
 ) -> Result<ReadBatches, ReadError> {
     let read = match shard.reader().read_segments(partition, request).await {
         Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-            shard.events().read_elsewhere(partition.id, request, failed).await?
+            shard.read_fallback.read(partition.id, request, failed).await?
         }
         read => read?,
     };

@@ -286,7 +286,7 @@ impl Upload<'_> {
         let query = AbortQuery { offsets: name.base_offset..name.end_offset, must_be_stable: true };
         let found = match shard.aborts().for_peer(id, &query).await {
             Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                shard.events().aborted_elsewhere(id, query, failed).await?
+                shard.read_fallback.aborted(id, query, failed).await?
             }
             found => found?,
         };

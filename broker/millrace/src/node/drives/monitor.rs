@@ -194,7 +194,11 @@ impl Monitor {
         }
         self.set.store(Some(&drive)).await.map_err(|error| error.to_string())?;
         DriveSet::bar_earlier_releases(&drive.path).await;
-        replica::clean_returned_drive(&self.shard.replicas, &drive.path).await;
+        // What was deleted or reassigned while the drive was away.
+        let strays = self.shard.replicas.strays();
+        let reassigned = strays.rename_strays_in(&self.shard.image(), &drive.path).await;
+        strays.delete_reassigned_dirs(reassigned);
+        self.shard.recovery.leftovers.clean_returned_drive(&drive.path).await;
         Ok(drive)
     }
 

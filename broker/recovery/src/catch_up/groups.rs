@@ -1,0 +1,244 @@
+//! Copies the groups for which a leader has offered a snapshot, and installs the snapshots.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::messages::UNAVAILABLE;
+use cluster::{ClusterShard, Extended, MetadataWriter, Peers};
+use context::Images;
+use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
+use raft_group::{RaftIndex, SnapshotOffer};
+use replica::{Checkpointer, Flusher, Partitions, Raft, ReplicaObserver, node_of};
+use rpc::{CallError, PeerId};
+use runtime::Mutant;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep, timeout};
+
+use super::describe::{DescribeGroup, SnapshotMetadata};
+use super::offers::SnapshotOffers;
+use super::paged::PagedCalls;
+use crate::copy::{CopyError, PartitionCopier, PartitionCopy};
+use crate::offline::OfflineReplicas;
+
+/// The pause after each chunk, as a multiple of its copy time, by attempt. Later attempts run
+/// unpaced.
+const PAUSES: [u32; 3] = [3, 1, 1];
+
+/// Longest wait for the metadata that a copy needs.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between attempts, and their number before the leader has to offer a snapshot again.
+const RETRY_AFTER: Duration = Duration::from_millis(300);
+const ATTEMPTS: usize = 10;
+
+/// The snapshot offer that a copy up to `copied` satisfies. In a group that accepts writes the
+/// newest offer is usually beyond that index. The result is then the offer that started the copy,
+/// and the rest arrives as entries or needs only a short copy.
+pub(super) fn newest_satisfied(
+    newest: Option<SnapshotOffer>,
+    begun: SnapshotOffer,
+    copied: RaftIndex,
+) -> SnapshotOffer {
+    newest.filter(|newest| newest.start.index <= copied).unwrap_or(begun)
+}
+
+/// Copies what a lagging replica cannot get from the Raft log.
+pub(crate) struct CatchUp {
+    offers: Rc<SnapshotOffers>,
+    copier: Rc<PartitionCopier>,
+    paged: Rc<PagedCalls>,
+    offline: Rc<OfflineReplicas>,
+    images: Images,
+    partitions: Partitions,
+    raft: Rc<Raft>,
+    flusher: Rc<Flusher>,
+    checkpointer: Rc<Checkpointer>,
+    peers: Rc<Peers>,
+    metadata_writer: Rc<MetadataWriter>,
+}
+
+impl CatchUp {
+    pub(crate) fn new(
+        cluster: &ClusterShard,
+        offers: &Rc<SnapshotOffers>,
+        copier: &Rc<PartitionCopier>,
+        paged: &Rc<PagedCalls>,
+        offline: &Rc<OfflineReplicas>,
+    ) -> Rc<CatchUp> {
+        let replicas = &cluster.replicas;
+        let part = Rc::new(CatchUp {
+            offers: offers.clone(),
+            copier: copier.clone(),
+            paged: paged.clone(),
+            offline: offline.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            raft: replicas.raft.clone(),
+            flusher: replicas.flusher.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+            peers: cluster.peers.clone(),
+            metadata_writer: cluster.metadata_writer.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    /// Copies a group's missing data until its newest snapshot offer is satisfied.
+    pub(crate) async fn catch_up(&self, group: RaftGroupId) {
+        let newest = || self.offers.of(group);
+        let _permit = match group {
+            // The holder of the permit may be waiting for the metadata.
+            METADATA_GROUP => None,
+            _ => Some(self.copier.permit.acquire(1).await),
+        };
+        for attempt in 0..ATTEMPTS {
+            let Some(offer) = newest().filter(|offer| !self.has_entries(offer)) else { break };
+            let Some(from) = node_of(offer.from) else { break };
+            let began = Instant::now();
+            let copied = match self.copy_group(from, &offer, attempt).await {
+                Ok(copied) => copied,
+                Err(error) => {
+                    tracing::info!(%group, from = from.0, %error, "replica catch-up interrupted; will retry");
+                    sleep(RETRY_AFTER).await;
+                    continue;
+                }
+            };
+            let newest = newest();
+            let is_newest = newest.as_ref().is_none_or(|newest| newest.start.index <= copied);
+            let met = newest_satisfied(newest, offer, copied);
+            if let Err(error) = self.raft.install_snapshot(group, met.start) {
+                tracing::info!(%group, %error, "snapshot not installed; catch-up is no longer needed");
+                break;
+            }
+            tracing::info!(%group, took = ?began.elapsed(), is_newest, "replica caught up");
+            if is_newest {
+                break;
+            }
+            // The leader may have released the entries that follow. The next attempt then copies
+            // their data, with shorter pauses.
+        }
+        // The leader repeats its offer if necessary.
+        self.offers.remove(group);
+    }
+
+    /// Whether the replica has already reached the offered index through log entries.
+    fn has_entries(&self, offer: &SnapshotOffer) -> bool {
+        let status = self.raft.status(offer.raft_group);
+        status.is_none_or(|status| status.committed >= offer.start.index)
+    }
+
+    /// Durably copies a group from node `from`, at least up to the offered index. Returns the index
+    /// reached. `attempt` counts from 0.
+    async fn copy_group(
+        &self,
+        from: NodeId,
+        offer: &SnapshotOffer,
+        attempt: usize,
+    ) -> Result<RaftIndex, CopyError> {
+        let (group, index) = (offer.raft_group, offer.start.index);
+        let shard = self.peers.host_on(from, group).ok_or(CopyError::UnknownNode)?;
+        let peer = PeerId { node: from.0, shard };
+        if group == METADATA_GROUP {
+            return self.copy_metadata(peer, index).await;
+        }
+        if !self.checkpointer.is_settled() {
+            // The final checkpoint would release WAL data that its new host shard has not stored
+            // yet.
+            return Err(CopyError::TooEarly);
+        }
+        let Extended(mut state, marks) = self.paged.call(peer, DescribeGroup(group.0)).await?;
+        for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
+            copy.remote = mark;
+        }
+        if state.applied < index.0 {
+            return Err(CopyError::Invalid(format!(
+                "the source has only applied entries up to {}",
+                state.applied
+            )));
+        }
+        let known = async {
+            while self.images.current().index < state.metadata {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let known = timeout(METADATA_TIMEOUT, known).await;
+        known.map_err(|_| CopyError::Metadata(state.metadata))?;
+        let pause = PAUSES.get(attempt).copied().unwrap_or_default();
+        for copy in &state.partitions {
+            if Mutant::SnapshotWithoutData.is_on() {
+                continue;
+            }
+            if self.has_entries(offer) {
+                return Err(CopyError::NotNeeded);
+            }
+            let mut copied = self.copier.copy_partition(peer, copy, false, pause).await;
+
+            if let Err(error) = &copied
+                && self.skip_unavailable(from, copy.id(), copy.end, error).await?
+            {
+                copied = self.copier.copy_partition(peer, copy, false, pause).await;
+            }
+            copied.map_err(|error| self.name_partition(copy, error))?;
+        }
+        if !self.offers.is_urgent() {
+            self.flusher.flush_throttled().await?;
+        }
+        self.checkpointer.checkpoint_now().await?;
+        Ok(RaftIndex(state.applied))
+    }
+
+    fn name_partition(&self, copy: &PartitionCopy, error: CopyError) -> CopyError {
+        match self.partitions.get(copy.id()) {
+            Some(it) => CopyError::Partition { name: it.name(), source: Box::new(error) },
+            None => error,
+        }
+    }
+
+    async fn copy_metadata(
+        &self,
+        peer: PeerId,
+        offered: RaftIndex,
+    ) -> Result<RaftIndex, CopyError> {
+        let snapshot = self.paged.call(peer, SnapshotMetadata).await?;
+        if snapshot.index < offered.0 {
+            // The source has restarted, and its state lags until the group has a leader.
+            return Err(CopyError::Metadata(offered.0));
+        }
+        let writer = self.metadata_writer.applied();
+        writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
+        self.metadata_writer.publish_soon();
+        self.checkpointer.checkpoint_metadata().await?;
+        Ok(RaftIndex(snapshot.index))
+    }
+
+    /// Lets the catch-up of a group continue when no replica could provide one partition and the
+    /// leader's replica of it is offline. This replica skips to `end` and is offline until the
+    /// skipped batches can be read again. Returns whether `error` was such a case.
+    async fn skip_unavailable(
+        &self,
+        leader: NodeId,
+        id: PartitionId,
+        end: i64,
+        error: &CopyError,
+    ) -> Result<bool, CopyError> {
+        let unavailable = matches!(error, CopyError::Call(CallError::Failed(failure)) if failure.code == UNAVAILABLE);
+        match self.partitions.get(id) {
+            Some(partition)
+                if unavailable && self.images.current().offline.contains(leader, id) =>
+            {
+                let cause = "it lags, and the replicas that are ahead are offline";
+                self.offline.skip_offline(&partition, end, &cause).await?;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+impl ReplicaObserver for CatchUp {
+    fn snapshot_offered(self: Rc<Self>, offer: &SnapshotOffer) {
+        let group = offer.raft_group;
+        if self.peers.is_clustered() && self.offers.insert(offer.clone()) {
+            task::spawn(Class::Background, async move { self.catch_up(group).await }).detach();
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Copying committed batches from another replica: the one mechanism under catch-up, reassignment,
+//! repair and the rebuild of offline replicas.
+//!
+//! Lives on: the shards that own the partition. The source reads only its own files, so two
+//! replicas with the same corruption cannot forward a request in a loop.
+//!
+//! | file | job |
+//! |---|---|
+//! | `copier.rs` | [`Copier`]: fetches one validated chunk, from another replica if its source fails |
+//! | `buffer.rs` | holds fetched batches until they are written |
+//! | `destination.rs` | whether a chunk may continue a compacted log |
+//! | `source.rs` | the calls of a copy, and the side that serves them |
+//! | `partition.rs` | [`PartitionCopier`]: brings a replica up to the state of its source |
+//! | `writer.rs` | writes copied batches past the Raft log and the tail cache |
+//! | `skip_delays.rs` | when a copy may continue past records that no replica can supply |
+//! | `state.rs` | the state of a partition, as its source describes it |
+//! | `throttle.rs` | the replication throttle |
+//! | `error.rs` | why a copy stopped |
+
+mod buffer;
+mod copier;
+mod destination;
+mod error;
+mod partition;
+mod remote_log;
+mod skip_delays;
+mod source;
+mod state;
+mod throttle;
+mod writer;
+
+pub(crate) use buffer::CopyBuffer;
+pub(crate) use copier::{CALL_TIMEOUT, Copier, Fetched};
+pub(crate) use destination::Destination;
+pub use error::CopyError;
+pub(crate) use partition::PartitionCopier;
+pub use partition::RemoteLogSource;
+pub(crate) use remote_log::RemoteLogCopier;
+pub(crate) use skip_delays::SkipDelays;
+pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
+pub(crate) use state::PartitionCopy;
+pub use state::RemoteMark;
+pub(crate) use throttle::{CopyThrottle, may_be_throttled};
+pub(crate) use writer::CopyWriter;

@@ -1,0 +1,268 @@
+//! Brings a lagging or adding replica up to the state that its source has described.
+//!
+//! Lives on: the shard that owns the partition. The replica holds a prefix of the committed log, so
+//! nothing is copied twice and an interrupted copy resumes where it stopped. Batches go straight to
+//! the segments and bypass the tail cache. If retention has deleted the next batches, the log is
+//! reset to the source's log start offset. Gaps left by compaction become batches without records.
+//! Of a tiered partition, only the local tail and the list of remote segments are copied.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::{CHUNK_BYTES, ReadBatches};
+use context::ShardContext;
+use futures_util::future::LocalBoxFuture;
+use local_store::log::LeaderEpochs;
+use record::BatchHeader;
+use replica::{
+    Backlog, DiskState, Hook, Partition, Partitions, ProducerLimiter, ReassignedReplicas,
+    ReplicaShard, ShardMoves, without_records,
+};
+use rpc::PeerId;
+use runtime::Mutant;
+use runtime::sync::Semaphore;
+use runtime::time::{Instant, sleep};
+
+use super::buffer::CopyBuffer;
+use super::copier::{Copier, Fetched};
+use super::error::CopyError;
+use super::skip_delays::SkipDelays;
+use super::state::{PartitionCopy, RemoteMark};
+use super::throttle::{CopyThrottle, Side};
+use super::writer::CopyWriter;
+use crate::catch_up::SnapshotOffers;
+use crate::offline::OfflineReplicas;
+use crate::repair::Repairer;
+
+/// Time limit of a throttleable reassignment round. During a longer one, partitions that had nearly
+/// caught up would start to lag again.
+const ROUND_MAX: Duration = Duration::from_secs(2);
+
+/// Gives a replica the list of remote segments that its source has; implemented by tiered storage.
+pub trait RemoteLogSource {
+    /// Brings the partition's remote log up to the source's `mark`. This must precede a reset to the
+    /// source's local start, whose checkpoint would otherwise record the uploaded records as deleted.
+    /// Returns the leader epochs of the records that the copy leaves out.
+    fn copy_remote_log<'a>(
+        &'a self,
+        source: PeerId,
+        partition: &'a Rc<Partition>,
+        mark: RemoteMark,
+    ) -> LocalBoxFuture<'a, Result<LeaderEpochs, CopyError>>;
+}
+
+/// Copies whole partitions, for catch-up and for reassignments.
+pub(crate) struct PartitionCopier {
+    pub remote_logs: Hook<dyn RemoteLogSource>,
+    /// Catch-up copies one group at a time, and reassignments take turns with it.
+    pub permit: Semaphore,
+    pub skip_delays: Rc<SkipDelays>,
+    writer: Rc<CopyWriter>,
+    copier: Rc<Copier>,
+    throttle: Rc<CopyThrottle>,
+    offers: Rc<SnapshotOffers>,
+    offline: Rc<OfflineReplicas>,
+    repairer: Rc<Repairer>,
+    shard: ShardContext,
+    partitions: Partitions,
+    backlog: Rc<Backlog>,
+    disk: Rc<DiskState>,
+    producers: Rc<ProducerLimiter>,
+    reassigned: Rc<ReassignedReplicas>,
+    moves: Rc<ShardMoves>,
+}
+
+impl PartitionCopier {
+    pub(crate) fn new(
+        replicas: &ReplicaShard,
+        copier: &Rc<Copier>,
+        throttle: &Rc<CopyThrottle>,
+        offers: &Rc<SnapshotOffers>,
+        offline: &Rc<OfflineReplicas>,
+        repairer: &Rc<Repairer>,
+    ) -> Rc<PartitionCopier> {
+        Rc::new(PartitionCopier {
+            remote_logs: Hook::default(),
+            permit: Semaphore::new(1),
+            skip_delays: SkipDelays::new(replicas),
+            writer: CopyWriter::new(replicas, copier, offline),
+            copier: copier.clone(),
+            throttle: throttle.clone(),
+            offers: offers.clone(),
+            offline: offline.clone(),
+            repairer: repairer.clone(),
+            shard: replicas.shard.clone(),
+            partitions: replicas.partitions.clone(),
+            backlog: replicas.backlog.clone(),
+            disk: replicas.disk.clone(),
+            producers: replicas.producers.clone(),
+            reassigned: replicas.reassigned.clone(),
+            moves: replicas.moves.clone(),
+        })
+    }
+
+    /// Copies this replica's missing batches of a partition, up to `copy.end`. With `can_wait`, the
+    /// copy stops when it is throttled or a group on this shard needs catch-up, and resumes later.
+    /// After each chunk it pauses for `pause` times the chunk's copy time.
+    pub(crate) async fn copy_partition(
+        &self,
+        peer: PeerId,
+        copy: &PartitionCopy,
+        can_wait: bool,
+        pause: u32,
+    ) -> Result<(), CopyError> {
+        let id = copy.id();
+        self.moves.wait_arrived(id).await;
+        let Some(mut partition) = self.partitions.get(id) else {
+            return Ok(()); // The partition was deleted in the meantime.
+        };
+        let remote_epochs = match self.remote_logs.get() {
+            Some(logs) => logs.copy_remote_log(peer, &partition, copy.remote).await?,
+            // A reset to the source's local start would record its remote records as deleted.
+            None if copy.remote.is_set() => {
+                return Err(CopyError::Invalid(
+                    "the partition is tiered, and this node has no tiered storage".to_owned(),
+                ));
+            }
+            None => LeaderEpochs::default(),
+        };
+        if partition.state.borrow().high_watermark() < copy.log_start {
+            let begin = self.begin_of_copy(peer, copy).await?;
+            if partition.state.borrow().high_watermark() < begin {
+                partition = self.reassigned.reset_partition(&partition, begin).await?;
+            }
+        }
+        if remote_epochs.latest().is_some() && !partition.state.borrow().leads() {
+            partition.state.borrow_mut().merge_epochs(&remote_epochs);
+        }
+        let mut copied = CopyBuffer::after(&partition.state.borrow());
+        let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
+        // Store the batches after an error too, so that the next attempt resumes after them.
+        self.writer.store_copied(&partition, &mut copied).await?;
+        match fetched {
+            // The rebuild of an offline replica discards the stale segments.
+            Err(stale @ CopyError::Stale { .. }) => {
+                self.offline.skip_offline(&partition, copy.end, &stale).await?;
+            }
+            fetched => fetched?,
+        }
+        let mut state = partition.state.borrow_mut();
+        if !Mutant::CopyForgetsProducers.is_on() {
+            let producers = self.producers.restore(&copy.producers);
+            state.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
+        }
+        if copy.log_start > state.log_start_offset() {
+            state.advance_log_start(copy.log_start);
+            partition.log.delete_before(copy.log_start);
+        }
+        partition.wake(state.announce());
+        Ok(())
+    }
+
+    /// Fetches batches up to `copy.end` and writes them whenever enough have accumulated. The
+    /// remainder stays in `copied`.
+    pub(crate) async fn fetch_copy(
+        &self,
+        peer: PeerId,
+        partition: &Rc<Partition>,
+        copy: &PartitionCopy,
+        copied: &mut CopyBuffer,
+        can_wait: bool,
+        pause: u32,
+    ) -> Result<(), CopyError> {
+        let (id, (topic, index)) = (partition.id, (copy.topic, copy.index));
+        let round = Instant::now();
+        while copied.end < copy.end {
+            if can_wait && round.elapsed() >= ROUND_MAX {
+                return Err(CopyError::Paused);
+            }
+            if partition.state.borrow().high_watermark() > copied.written {
+                return Err(CopyError::NotNeeded);
+            }
+            if can_wait && !self.throttle.may_copy(id, Side::Follower) {
+                return Err(CopyError::Throttled);
+            }
+            if self.disk.is_scarce() {
+                return Err(CopyError::NoSpace);
+            }
+            if can_wait && self.offers.has_data_group() {
+                return Err(CopyError::Preempted);
+            }
+            let began = Instant::now();
+            let chunk = if can_wait {
+                self.throttle.chunk_bytes_max(id, Side::Follower)
+            } else {
+                usize::MAX
+            };
+            let bytes_max = CHUNK_BYTES.min(chunk);
+            // The first batch may begin below the log start offset, where reads are rejected.
+            let offset = copied.end.max(copy.log_start);
+            let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
+            let bytes = match self.copier.fetch_chunk(peer, ask, copied).await {
+                Err(CopyError::Corrupt { is_confirmed, .. })
+                    if self.skip_delays.may_skip(partition, is_confirmed) =>
+                {
+                    self.skip_corruption(peer, partition, ask, copied).await?
+                }
+                bytes => bytes?,
+            };
+            self.throttle.charge(id, Side::Follower, bytes);
+            if copied.is_enough() {
+                self.writer.store_copied(partition, copied).await?;
+            }
+            while self.backlog.is_backlogged() {
+                self.backlog.room().await;
+            }
+            match !can_wait && self.offers.is_urgent() {
+                true => self.shard.metrics.catch_up_urgent_bytes.add(bytes as u64),
+                false => sleep(began.elapsed() * pause).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances `copied` past the corruption that `ask` hit on `peer`. Returns the bytes copied.
+    async fn skip_corruption(
+        &self,
+        peer: PeerId,
+        partition: &Rc<Partition>,
+        ask: ReadBatches,
+        copied: &mut CopyBuffer,
+    ) -> Result<usize, CopyError> {
+        let until = match self.copier.fetch_after_corruption(peer, ask, copied).await? {
+            Fetched::Bytes(bytes) => return Ok(bytes),
+            Fetched::CorruptUntil(until) => until,
+        };
+        self.writer.store_copied(partition, copied).await?;
+        let (start, count) = (copied.end, until - copied.end);
+        let gap = without_records(start, count, copied.epoch());
+        let gap = BatchHeader::parse(&gap).expect("a batch that was just built");
+        if !self.writer.store_missing(partition, &gap).await? {
+            return Err(CopyError::NotNeeded);
+        }
+        *copied = CopyBuffer::at(gap.next_offset(), copied.epoch());
+        self.shard.metrics.copy_skipped_offsets.add(count as u64);
+        tracing::error!(
+            partition = partition.name(),
+            source = peer.node,
+            first_offset = start,
+            last_offset = gap.last_offset(),
+            "copy skipped records that are corrupt on the source and on no other available \
+         replica; consumers get an error for them until a valid replica returns or they are \
+         deleted"
+        );
+        self.repairer.schedule_repair(partition.id, start);
+        Ok(0)
+    }
+
+    /// The base offset of the batch that contains the log start offset: only whole batches are
+    /// copied.
+    async fn begin_of_copy(&self, peer: PeerId, copy: &PartitionCopy) -> Result<i64, CopyError> {
+        if copy.log_start >= copy.end {
+            return Ok(copy.log_start);
+        }
+        let PartitionCopy { topic, index, log_start: offset, end, .. } = *copy;
+        let ask = ReadBatches { topic, index, offset, bytes_max: 1, can_wait: false, end };
+        Ok(self.copier.batch_start(peer, ask).await?.unwrap_or(offset))
+    }
+}

@@ -1,0 +1,133 @@
+//! Writes copied batches straight to the segments, and records the ranges that a copy skips.
+//!
+//! Lives on: the shard that owns the partition. A skipped range becomes a placeholder segment:
+//! reads of it fail, unlike reads of a gap that compaction left, and `repair.rs` replaces it when a
+//! replica with valid batches is available.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use context::ShardContext;
+use local_store::log::{LogError, append_copied};
+use record::BatchHeader;
+use replica::{
+    Backlog, DiskState, Flusher, Pace, Partition, ProducerLimiter, ReplicaShard, Spills, TailBytes,
+};
+use runtime::sync::Semaphore;
+use runtime::time::wall_clock_ms;
+
+use super::buffer::CopyBuffer;
+use super::copier::Copier;
+use super::error::CopyError;
+use crate::offline::OfflineReplicas;
+
+/// Extends partitions by committed batches that bypass the Raft log.
+pub(crate) struct CopyWriter {
+    copier: Rc<Copier>,
+    offline: Rc<OfflineReplicas>,
+    shard: ShardContext,
+    tail: TailBytes,
+    maintenance: Semaphore,
+    backlog: Rc<Backlog>,
+    spills: Rc<Spills>,
+    disk: Rc<DiskState>,
+    producers: Rc<ProducerLimiter>,
+    flusher: Rc<Flusher>,
+}
+
+impl CopyWriter {
+    pub(crate) fn new(
+        replicas: &ReplicaShard,
+        copier: &Rc<Copier>,
+        offline: &Rc<OfflineReplicas>,
+    ) -> Rc<CopyWriter> {
+        Rc::new(CopyWriter {
+            copier: copier.clone(),
+            offline: offline.clone(),
+            shard: replicas.shard.clone(),
+            tail: replicas.tail.clone(),
+            maintenance: replicas.maintenance.clone(),
+            backlog: replicas.backlog.clone(),
+            spills: replicas.spills.clone(),
+            disk: replicas.disk.clone(),
+            producers: replicas.producers.clone(),
+            flusher: replicas.flusher.clone(),
+        })
+    }
+
+    /// Writes committed batches that bypassed the Raft log directly to the segments, and drops the
+    /// older batches from the tail cache. They are not cached: no reader waits for them at the log
+    /// end, and they would evict batches that are being read.
+    pub(crate) async fn store_copied(
+        &self,
+        partition: &Rc<Partition>,
+        copied: &mut CopyBuffer,
+    ) -> Result<(), CopyError> {
+        let aborted = self.copier.index_entries(partition, copied).await;
+        let batches = copied.drain();
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let _lock = self.maintenance.acquire(1).await;
+        if partition.state.borrow().tail().is_dirty() || partition.is_offline() {
+            self.flusher.flush_to_segments(Pace::Throttled).await?;
+        }
+        let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
+        let log = partition.flush_log();
+        let stored = append_copied(&log, &batches, &aborted).await;
+        // The append may have stored only some of the batches.
+        let end = log.end_offset();
+        let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
+        let written = headers.zip(batches.iter().map(|batch| &batch[..]));
+        let now_ms = self.producers.clock_ms();
+        let freed = partition.state.borrow_mut().commit_stored(written, &aborted, end, now_ms);
+        self.producers.bound_copied_producers(partition);
+        self.tail.shrank(freed);
+        self.backlog.schedule_checkpoint();
+        match stored {
+            Ok(stored) => {
+                self.shard.metrics.destaged_bytes.add(stored.bytes);
+                Ok(())
+            }
+            Err(error) => {
+                if error.is_disk_full() && !self.offline.isolates_full_drive(partition) {
+                    self.disk.found_disk_full();
+                } else if error.is_file_failure() || error.is_disk_full() {
+                    self.offline.take_offline(partition, &error);
+                }
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Appends the offsets of `gap`, a batch without records, as missing. Returns false, and
+    /// changes nothing, if Raft entries have advanced the partition meanwhile.
+    pub(crate) async fn store_missing(
+        &self,
+        partition: &Rc<Partition>,
+        gap: &BatchHeader,
+    ) -> Result<bool, LogError> {
+        let _lock = self.maintenance.acquire(1).await;
+        if partition.state.borrow().tail().is_dirty() {
+            self.flusher.flush_to_segments(Pace::Throttled).await?;
+        }
+        if partition.state.borrow().high_watermark() != gap.base_offset {
+            return Ok(false);
+        }
+        if partition.is_offline() {
+            self.spills.skip_to(partition, gap.next_offset());
+            return Ok(true);
+        }
+        partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;
+        let now_ms = wall_clock_ms();
+        let freed = partition.state.borrow_mut().commit_stored(
+            [(gap, &[][..])],
+            &[],
+            gap.next_offset(),
+            now_ms,
+        );
+        self.tail.shrank(freed);
+        self.backlog.schedule_checkpoint();
+        Ok(true)
+    }
+}

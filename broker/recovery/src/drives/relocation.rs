@@ -1,0 +1,207 @@
+//! Relocates replicas to the drives that AlterReplicaLogDirs has requested, one at a time.
+//!
+//! The replica serves throughout. Flushes wait only for the last pass of the copy. An offline
+//! replica is not relocated here but refilled (`refill.rs`).
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use context::drives::{Drive, DriveLease};
+use context::{Images, ShardContext};
+use local_store::log::{LogError, LogStore, Relocation};
+use replica::{Checkpointer, Partition, Partitions, ReplicaObserver, ReplicaShard, Spills};
+use runtime::sync::Semaphore;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep};
+
+use super::failure::POLL_INTERVAL;
+use super::leftovers::Leftovers;
+
+/// The most bytes that the last pass copies.
+const LAST_PASS_BYTES_MAX: u64 = 4 << 20;
+/// Moves that end within this time share one checkpoint.
+const BATCH_TIME: Duration = Duration::from_secs(1);
+
+/// Relocates this shard's replicas between drives.
+pub(crate) struct Relocator {
+    leftovers: Rc<Leftovers>,
+    shard: ShardContext,
+    images: Images,
+    partitions: Partitions,
+    log_store: Rc<LogStore>,
+    maintenance: Semaphore,
+    spills: Rc<Spills>,
+    checkpointer: Rc<Checkpointer>,
+}
+
+impl Relocator {
+    pub(crate) fn new(replicas: &ReplicaShard, leftovers: &Rc<Leftovers>) -> Rc<Relocator> {
+        let part = Rc::new(Relocator {
+            leftovers: leftovers.clone(),
+            shard: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            log_store: replicas.log_store.clone(),
+            maintenance: replicas.maintenance.clone(),
+            spills: replicas.spills.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    async fn run_relocation_loop(self: Rc<Self>) {
+        // After a change of the shard count, an old checkpoint may still name a replica's drive.
+        self.checkpointer.wait_checkpoints_pruned().await;
+        let (drives, mut searched) = (&self.shard.node.drives, None);
+        loop {
+            let version = drives.version();
+            if searched.replace(version) != Some(version) {
+                // A drive takes its strays away, and brings them back.
+                self.log_store.note_strays_changed();
+                for drive in drives.online() {
+                    self.leftovers.find_on(&drive).await;
+                }
+            }
+            let mut batch_began = Instant::now();
+            for (id, requested) in drives.moves() {
+                if let Some(partition) = self.partitions.get(id) {
+                    self.relocate(&partition, drives.find(Some(requested.to))).await;
+                }
+                if batch_began.elapsed() >= BATCH_TIME {
+                    self.leftovers.delete_due().await;
+                    batch_began = Instant::now();
+                }
+            }
+            self.leftovers.delete_due().await;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn relocate(&self, partition: &Rc<Partition>, to: Arc<Drive>) {
+        let (drives, from) = (&self.shard.node.drives, partition.drive());
+
+        if from.id == to.id {
+            // The move ends once the replica is complete here, and a checkpoint says so.
+            let has_switched = drives.move_of(partition.id).is_some_and(|it| it.from.is_some());
+            let has_leftover = || self.leftovers.has(partition.id, |_| true);
+            if !(has_switched && (partition.is_offline() || has_leftover())) {
+                drives.end_move(partition.id, to.id);
+            }
+            return;
+        }
+        // The last checkpoint may still name a directory that has not been deleted.
+        if partition.is_offline()
+            || partition.files.are_resetting()
+            || self.leftovers.has(partition.id, |drive| drive.id == to.id)
+            || !drives.note_copied(partition.id, to.id, Some(0))
+        {
+            return;
+        }
+        let (name, dir) = (partition.name(), to.path.display());
+        let failure = match to.is_online() && !to.is_full() {
+            false => "the directory is full or has failed".to_owned(),
+            true => match self.copy_and_switch(partition, &to).await {
+                Ok(true) => {
+                    tracing::info!(partition = name, %dir, "moved a replica to another directory");
+                    return self.leftovers.note(partition.id, from);
+                }
+                Err(error) if self.partitions.still_has(partition) && !partition.is_offline() => {
+                    error.to_string()
+                }
+                Ok(false) | Err(_) => {
+                    drives.note_copied(partition.id, to.id, None);
+                    return;
+                }
+            },
+        };
+        tracing::error!(partition = name, %dir, failure, "cancelled the move of a replica");
+        drives.end_move(partition.id, to.id);
+    }
+
+    /// Returns false if the move was interrupted.
+    async fn copy_and_switch(
+        &self,
+        partition: &Rc<Partition>,
+        to: &Arc<Drive>,
+    ) -> Result<bool, LogError> {
+        let mut copy = Relocation::begin(partition.log.clone(), &to.path).await?;
+        let moved = self.copy_until_switched(partition, to, &mut copy).await;
+        match moved {
+            Ok(true) => {}
+            _ if copy.copied_bytes() > 0 && self.leftovers.may_be_lost(partition.id) => {
+                copy.keep().await?
+            }
+            _ => copy.abort().await,
+        }
+        moved
+    }
+
+    async fn copy_until_switched(
+        &self,
+        partition: &Rc<Partition>,
+        to: &Arc<Drive>,
+        copy: &mut Relocation,
+    ) -> Result<bool, LogError> {
+        let failures = self.spills.failures();
+        let continues = |copy: &Relocation| {
+            self.partitions.still_has(partition)
+                && self.spills.failures() == failures
+                && to.is_online()
+                && !to.is_full()
+                && self.shard.node.drives.note_copied(
+                    partition.id,
+                    to.id,
+                    Some(copy.copied_bytes()),
+                )
+        };
+        loop {
+            let is_short = copy.begin_pass().await? <= LAST_PASS_BYTES_MAX;
+            let mut bucket = TokenBucket::default();
+            self.throttle_time(&mut bucket);
+            while let Some(bytes) = copy.step().await? {
+                bucket.take(bytes as f64);
+                // In slices, so that a cancellation or a higher limit takes effect soon.
+                while let Some(left) = self.throttle_time(&mut bucket) {
+                    sleep(left.min(POLL_INTERVAL)).await;
+                    if !continues(copy) {
+                        return Ok(false);
+                    }
+                }
+                if !continues(copy) {
+                    return Ok(false);
+                }
+            }
+            if is_short {
+                let lock = self.maintenance.acquire(1).await;
+                if !continues(copy) {
+                    return Ok(false);
+                }
+                if copy.finish(LAST_PASS_BYTES_MAX).await? {
+                    self.shard.node.drives.note_switched(partition.id, partition.drive().id, to.id);
+                    partition.assign_drive(DriveLease::new(to.clone()));
+                    return Ok(true);
+                }
+                drop(lock);
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// The time until the bytes copied so far are paid for. The shards that are copying share the limit.
+    fn throttle_time(&self, bucket: &mut TokenBucket) -> Option<Duration> {
+        let limit = self.images.settings().drives.move_bytes_per_second;
+        let rate = limit as f64 / self.shard.node.drives.moves_in_progress().max(1) as f64;
+        bucket.refill(rate, 0.0, Instant::now().since_origin());
+        Some(bucket.time_until(0.0, rate)).filter(|left| !left.is_zero() && limit < i64::MAX as u64)
+    }
+}
+
+impl ReplicaObserver for Relocator {
+    fn hosting_started(self: Rc<Self>) {
+        if self.shard.node.drives.is_several() {
+            task::spawn(Class::Background, self.run_relocation_loop()).detach();
+        }
+    }
+}

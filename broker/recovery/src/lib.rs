@@ -1,0 +1,28 @@
+//! Recovery of replicas: everything that makes a replica complete other than the Raft log.
+//!
+//! Lives on: every shard, in [`Recovery`]. It learns of failures as an observer of the data path,
+//! and serves the reads that fail there.
+//!
+//! | module | job |
+//! |---|---|
+//! | `copy` | copies batches from another replica, for the four modules below |
+//! | `catch_up` | a replica that needs entries which the leader's Raft log no longer holds |
+//! | `reassignment` | fills the replicas that reassignments add, and responds to their driver |
+//! | `repair` | rewrites corrupt or missing segments |
+//! | `offline` | isolates a replica whose files fail, and rebuilds it |
+//! | `drives` | failed drives, refills, and relocations between drives |
+//! | `peer_reads` | serves consumers from another replica meanwhile |
+#![forbid(unsafe_code)]
+
+mod catch_up;
+mod copy;
+mod drives;
+mod offline;
+mod parts;
+mod peer_reads;
+mod reassignment;
+mod repair;
+
+pub use copy::{CopyError, RemoteLogSource, RemoteMark};
+pub use drives::{DriveContents, Leftovers, Need};
+pub use parts::Recovery;

@@ -1,0 +1,204 @@
+//! Background work while replicas are offline: reporting, transferring leadership, and keeping
+//! spill logs small.
+//!
+//! Lives on: every shard. Nothing runs while all replicas are online.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::{ClusterShard, Peers};
+use context::{Images, ShardContext};
+use futures_util::future::join_all;
+use metadata::{NodeId, OfflineSet, PartitionId};
+use replica::{
+    Backlog, Checkpointer, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver, Spills,
+    replica_of,
+};
+use rpc::PeerId;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
+
+use super::announcer::OfflineAnnouncer;
+use crate::copy::CheckpointedEnds;
+
+/// The pause between two rounds while a replica is offline.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The least pause between two attempts to transfer leadership: a group accepts no writes during
+/// one.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Looks after the offline replicas of a shard.
+pub(crate) struct OfflineMonitor {
+    /// Notified when a replica goes offline or online.
+    changed: Notify,
+    announcer: Rc<OfflineAnnouncer>,
+    shard: ShardContext,
+    images: Images,
+    raft: Rc<Raft>,
+    backlog: Rc<Backlog>,
+    spills: Rc<Spills>,
+    disk: Rc<DiskState>,
+    checkpointer: Rc<Checkpointer>,
+    leadership: Rc<LeaderTracker>,
+    peers: Rc<Peers>,
+}
+
+impl OfflineMonitor {
+    pub(crate) fn new(
+        cluster: &ClusterShard,
+        announcer: &Rc<OfflineAnnouncer>,
+    ) -> Rc<OfflineMonitor> {
+        let replicas = &cluster.replicas;
+        let part = Rc::new(OfflineMonitor {
+            changed: Notify::new(),
+            announcer: announcer.clone(),
+            shard: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            raft: replicas.raft.clone(),
+            backlog: replicas.backlog.clone(),
+            spills: replicas.spills.clone(),
+            disk: replicas.disk.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+            leadership: replicas.leadership.clone(),
+            peers: cluster.peers.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    async fn run_report_loop(self: Rc<Self>) {
+        let (mut reported, mut next_transfer) = (OfflineSet::new(), Instant::now());
+        let mut trimming: Option<task::Task<()>> = None;
+        loop {
+            let partitions = self.spills.partitions();
+            self.shard.metrics.replicas_offline.set(partitions.len() as u64);
+            self.shard
+                .metrics
+                .spill_bytes
+                .set(partitions.iter().map(|it| it.flush_log().bytes()).sum());
+            let offline = offline_set(&partitions);
+            if offline != reported {
+                reported = offline;
+                self.announcer.report(reported.clone());
+            }
+            if partitions.is_empty() {
+                trimming = None;
+                self.changed.notified().await;
+                continue;
+            }
+            drop(partitions);
+            if Instant::now() >= next_transfer && self.transfer_leadership(&reported) {
+                next_transfer = Instant::now() + TRANSFER_INTERVAL;
+            }
+            trimming.get_or_insert_with(|| {
+                task::spawn(Class::Background, self.clone().run_trim_loop())
+            });
+            let _ = timeout(INTERVAL, self.changed.notified()).await;
+        }
+    }
+
+    /// Transfers groups to voters with fewer offline replicas in them; returns whether there were any.
+    fn transfer_leadership(&self, offline: &OfflineSet) -> bool {
+        let image = self.images.current();
+        let mut any = false;
+        for group in offline.values().copied().collect::<BTreeSet<_>>() {
+            if self.leadership.leads_in_image(&image, group)
+                && let Some(to) =
+                    image.better_leader_among(group, |node| self.disk.has_space_to_lead(node))
+            {
+                any = true;
+                match self.raft.transfer_leadership(group, replica_of(to)) {
+                    Ok(()) => {
+                        tracing::info!(%group, to = to.0, "moving leadership off an offline replica")
+                    }
+                    Err(error) => tracing::debug!(%group, %error, "leadership transfer failed"),
+                }
+            }
+        }
+        any
+    }
+
+    /// Drops spilled batches that other replicas have in checkpointed segments. A spill log of one
+    /// segment is kept whole, so that a short outage is repaired without the network.
+    async fn run_trim_loop(self: Rc<Self>) {
+        self.checkpointer.wait_checkpoints_pruned().await;
+        loop {
+            sleep(INTERVAL).await;
+            let is_large = |partition: &Rc<Partition>| {
+                let spill = partition.flush_log();
+                spill.bytes() > u64::from(spill.config().segment_bytes)
+            };
+            let large: Vec<_> = self.spills.partitions().into_iter().filter(is_large).collect();
+            let ids: Vec<_> = large.iter().map(|partition| partition.id).collect();
+            let stored = self.checkpointed_by_peers(&ids).await;
+            for partition in large {
+                // A rebuild in progress reads the spill log.
+                if partition.is_offline()
+                    && partition.log.is_offline()
+                    && let Some(offset) = stored.get(&partition.id)
+                {
+                    self.trim(&partition, *offset).await;
+                }
+            }
+        }
+    }
+
+    async fn trim(&self, partition: &Partition, offset: i64) {
+        let spill = partition.flush_log();
+        spill.delete_before(offset.min(spill.end_offset()));
+        match spill.retention().run(wall_clock_ms()).await {
+            Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),
+            Ok(_) => {}
+            Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),
+        }
+    }
+
+    /// For each partition, the offset below which every responding in-sync replica has checkpointed
+    /// its segments. Partitions without such a replica are left out.
+    async fn checkpointed_by_peers(
+        &self,
+        partitions: &[PartitionId],
+    ) -> BTreeMap<PartitionId, i64> {
+        let image = self.images.current();
+        let mut requests: BTreeMap<PeerId, Vec<PartitionId>> = BTreeMap::new();
+        for placement in partitions.iter().filter_map(|id| image.placement_by_id(*id)) {
+            for peer in self.peers.other_replicas(placement.id) {
+                if placement.in_sync.contains(&NodeId(peer.node)) {
+                    requests.entry(peer).or_default().push(placement.id);
+                }
+            }
+        }
+        let calls = requests.iter().map(|(peer, ids)| async move {
+            self.peers.call_remote(*peer, CheckpointedEnds(ids.clone()), CALL_TIMEOUT).await.ok()
+        });
+        let mut stored = BTreeMap::new();
+        for (ids, ends) in requests.values().zip(join_all(calls).await) {
+            for (id, end) in ids.iter().zip(ends.unwrap_or_default()) {
+                if let Some(end) = end {
+                    let lowest = stored.entry(*id).or_insert(end);
+                    *lowest = end.min(*lowest);
+                }
+            }
+        }
+        stored
+    }
+}
+
+impl ReplicaObserver for OfflineMonitor {
+    fn hosting_started(self: Rc<Self>) {
+        task::spawn(Class::Latency, self.run_report_loop()).detach();
+    }
+
+    fn spill_changed(self: Rc<Self>, _: &Partition) {
+        self.changed.notify_one();
+    }
+}
+
+/// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
+fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
+    let states = partitions.iter().map(|partition| partition.state.borrow());
+    states.filter(|state| !state.is_adding()).map(|state| (state.id(), state.group())).collect()
+}

@@ -1,0 +1,157 @@
+//! Decides which failures take a replica offline, and finds failed files of idle partitions.
+//!
+//! Lives on: every shard.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::ShardContext;
+use local_store::log::{FileCheck, LogError, PARTITION_METADATA};
+use metadata::PartitionId;
+use replica::{
+    CheckpointFailure, Checkpointer, Pace, Partition, Partitions, ReplicaObserver, ReplicaShard,
+    Spills,
+};
+use runtime::Mutant;
+use runtime::sync::Semaphore;
+use runtime::task::{self, Class};
+use runtime::time::sleep;
+
+/// Partitions whose files are checked per checkpoint interval, and the shortest such interval.
+const CHECKS_PER_ROUND: usize = 256;
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Takes replicas offline.
+pub(crate) struct OfflineReplicas {
+    /// Online replicas whose files are being probed after an error.
+    probing: RefCell<BTreeSet<PartitionId>>,
+    shard: ShardContext,
+    partitions: Partitions,
+    maintenance: Semaphore,
+    spills: Rc<Spills>,
+    checkpointer: Rc<Checkpointer>,
+}
+
+impl OfflineReplicas {
+    pub(crate) fn new(replicas: &ReplicaShard) -> Rc<OfflineReplicas> {
+        let part = Rc::new(OfflineReplicas {
+            probing: RefCell::default(),
+            shard: replicas.shard.clone(),
+            partitions: replicas.partitions.clone(),
+            maintenance: replicas.maintenance.clone(),
+            spills: replicas.spills.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    /// Takes an online replica offline. The caller holds the maintenance lock.
+    pub(crate) fn take_offline(&self, partition: &Rc<Partition>, cause: &dyn Display) {
+        if partition.is_offline()
+            || !self.partitions.still_has(partition)
+            || Mutant::NeverOffline.is_on()
+        {
+            return;
+        }
+        tracing::error!(
+            dir = %partition.log.dir().display(), %cause,
+            "replica is offline; it is rebuilt automatically once its files work again"
+        );
+        self.spills.begin(partition);
+        self.shard.metrics.replica_failures.add(1);
+    }
+
+    /// Takes a follower offline whose log cannot be continued up to `offset` right now.
+    pub(crate) async fn skip_offline(
+        &self,
+        partition: &Rc<Partition>,
+        offset: i64,
+        cause: &dyn Display,
+    ) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.acquire(1).await;
+        // Secures what this replica already has.
+        self.checkpointer.checkpoint(Pace::Urgent).await?;
+        if self.partitions.still_has(partition)
+            && partition.state.borrow().high_watermark() < offset
+        {
+            self.take_offline(partition, cause);
+            self.spills.skip_to(partition, offset);
+        }
+        Ok(())
+    }
+
+    /// Handles ENOSPC on the segments of a replica. Returns whether the replica should go offline: if
+    /// another drive has space for its spill log, it need not hold up the rest of its shard.
+    pub(crate) fn isolates_full_drive(&self, partition: &Partition) -> bool {
+        let own = partition.drive();
+        let other = self.shard.node.drives.for_spill(&own);
+        let isolates = !partition.is_offline() && other.id != own.id && !other.is_full();
+        if isolates {
+            own.set_full(true);
+        }
+        isolates
+    }
+
+    /// Finds failed files of partitions that are neither read nor written, in round-robin order.
+    async fn run_check_loop(self: Rc<Self>) {
+        let mut pending = Vec::new();
+        loop {
+            if pending.is_empty() {
+                pending = self.partitions.ids();
+            }
+            for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
+                if let Some(partition) = self.partitions.get(id).filter(|it| !it.is_offline())
+                    && let Err(error) = FileCheck::of(&partition.log).open_one().await
+                {
+                    self.clone().file_error(&partition, &error);
+                }
+            }
+            sleep(self.shard.node.config.checkpoint_interval.max(CHECK_INTERVAL_MIN)).await;
+        }
+    }
+}
+
+impl ReplicaObserver for OfflineReplicas {
+    fn hosting_started(self: Rc<Self>) {
+        task::spawn(Class::Background, self.run_check_loop()).detach();
+    }
+
+    fn write_failed(self: Rc<Self>, partition: &Rc<Partition>, error: &LogError) {
+        match error {
+            _ if error.is_disk_full() && !self.isolates_full_drive(partition) => {}
+            LogError::Deleted { .. } => {
+                let topic = partition.id.topic;
+                let cause = format!("{PARTITION_METADATA} must name `topic_id: {topic}`");
+                self.take_offline(partition, &cause);
+            }
+            _ => self.take_offline(partition, error),
+        }
+    }
+
+    /// Takes the replica offline if a probe of its files
+    /// fails too. Without the probe, a race with a deletion could cause a failover.
+    fn file_error(self: Rc<Self>, partition: &Partition, error: &LogError) {
+        let Some(partition) = self.partitions.get(partition.id) else { return };
+        if !error.is_file_failure()
+            || partition.is_offline()
+            || !self.probing.borrow_mut().insert(partition.id)
+        {
+            return;
+        }
+
+        let probe = async move {
+            if let Err(error) = FileCheck::of(&partition.log).probe().await
+                && error.is_file_failure()
+            {
+                let _lock = self.maintenance.acquire(1).await;
+                self.take_offline(&partition, &error);
+            }
+            self.probing.borrow_mut().remove(&partition.id);
+        };
+        task::spawn(Class::Background, probe).detach();
+    }
+}

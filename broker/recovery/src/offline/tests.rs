@@ -1,0 +1,109 @@
+//! One shard whose partition 0 loses its directory at a chosen moment.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::checkpoint_path;
+use local_store::checkpoint::Checkpoint;
+use local_store::log::FileCheck;
+use metadata::PartitionId;
+use record::BatchBuilder;
+use runtime::fs;
+
+use cluster::ClusterShard;
+use replica::fixture::{Bench, TOPIC, on_a_shard};
+use replica::{AppendError, AppendPart, OfflineCheckpoint, Origin, Partition};
+
+use super::Rebuilder;
+use crate::Recovery;
+
+const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+
+async fn replace_dir_by_file(partition: &Partition) {
+    let dir = partition.log.dir();
+    fs::rename(&**dir, dir.with_extension("moved")).await.unwrap();
+    fs::write_atomic(&**dir, b"").await.unwrap();
+}
+
+async fn restore_dir(partition: &Partition) {
+    let dir = partition.log.dir();
+    fs::remove_file(&**dir).await.unwrap();
+    fs::rename(dir.with_extension("moved"), &**dir).await.unwrap();
+}
+
+async fn checkpoint(bench: &Bench) {
+    bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
+}
+
+async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
+    let mut batch = BatchBuilder::new();
+    batch.push(1, None, Some(b"v"), &[]).unwrap();
+    let records = Bytes::copy_from_slice(batch.finish().unwrap());
+    let part = AppendPart { slot: 0, partition: ID, records, missing: None };
+    let origin = Origin::Client { api_version: 9, all: true };
+    let mut responses = bench.shard.appender().append(vec![part], origin, Some(time_limit)).await;
+    responses.remove(0).1.unwrap_err().error
+}
+
+/// The timestamps of all batches, which the tests use as record numbers.
+async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
+    let freed = partition.state.borrow_mut().evict_cache(usize::MAX);
+    bench.shard.tail_shrank(freed);
+    let bytes = bench.shard.reader().read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
+    record::batches(&bytes).map(|batch| batch.unwrap().header.max_timestamp).collect()
+}
+
+#[test]
+fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
+    on_a_shard(|bench| async move {
+        let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let (shard, partition) = (&bench.shard, bench.shard.partition(ID).unwrap());
+        bench.write(0, 10).await;
+        checkpoint(&bench).await;
+        for timestamp in [11, 12] {
+            bench.write(0, timestamp).await;
+            bench.write(1, 99).await;
+        }
+        shard.flusher().flush_throttled().await.unwrap();
+        assert_eq!(timestamps(&bench, &partition).await, [10, 11, 12]);
+        bench.write(0, 13).await;
+        replace_dir_by_file(&partition).await;
+
+        checkpoint(&bench).await;
+        let spill = partition.flush_log();
+        assert_eq!((spill.log_start_offset(), spill.end_offset()), (1, 4));
+        assert!(matches!(append(&bench, Duration::ZERO).await, AppendError::Offline));
+        let stored = Checkpoint::load(&checkpoint_path(&shard.node.config.data_dir, 0)).await;
+        let logs = stored.unwrap().unwrap().logs.into_values();
+        let ends = logs.map(|log| (log.state.end_offset, OfflineCheckpoint::matches(&log.blob)));
+        assert_eq!(ends.collect::<Vec<_>>(), [(4, true), (2, false)]);
+
+        assert!(FileCheck::of(&partition.log).probe().await.is_err());
+        restore_dir(&partition).await;
+        bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+        assert!(!partition.is_offline());
+        assert_eq!(timestamps(&bench, &partition).await, [10, 11, 12, 13]);
+        assert!(fs::exists(&**spill.dir()).await.unwrap(), "the last checkpoint needs it");
+        checkpoint(&bench).await;
+        assert!(!fs::exists(&**spill.dir()).await.unwrap());
+    });
+}
+
+#[test]
+fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
+    on_a_shard(|bench| async move {
+        let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let partition = bench.shard.partition(ID).unwrap();
+        for timestamp in 0..3 {
+            bench.write(0, timestamp).await;
+            bench.shard.flusher().flush_throttled().await.unwrap();
+            replace_dir_by_file(&partition).await;
+            checkpoint(&bench).await;
+            assert!(partition.is_offline());
+            restore_dir(&partition).await;
+            bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+        }
+        assert_eq!(timestamps(&bench, &partition).await, [0, 1, 2]);
+    });
+}

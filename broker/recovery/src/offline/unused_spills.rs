@@ -1,0 +1,130 @@
+//! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive that
+//! fails while it holds one.
+//!
+//! Runs on shard 0, at startup and when a drive comes back. The spill log of a partition's only
+//! replica may hold the last copy of its records. It is kept as a stray unless the replica has them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use context::{Images, Router, ShardContext, Sharded, private_dir};
+use futures_util::future::join_all;
+use local_store::log::{Log, LogError, LogStore, ReadRequest, RenameReason, last_batch_in};
+use metadata::{METADATA_SHARD, PartitionId};
+use record::BatchHeader;
+use replica::{
+    Checkpointer, Membership, Partitions, ReplicaObserver, ReplicaShard, ShardMoves, Spills,
+    is_deleted, partition_of_spill,
+};
+use runtime::fs;
+use runtime::task::Class;
+
+/// Disposes of unused spill logs.
+pub(crate) struct UnusedSpills {
+    shard: ShardContext,
+    images: Images,
+    partitions: Partitions,
+    membership: Membership,
+    log_store: Rc<LogStore>,
+    spills: Rc<Spills>,
+    checkpointer: Rc<Checkpointer>,
+    moves: Rc<ShardMoves>,
+}
+
+impl Sharded for UnusedSpills {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+impl UnusedSpills {
+    pub(crate) fn new(replicas: &ReplicaShard) -> Rc<UnusedSpills> {
+        let part = replicas.shard.router.register(UnusedSpills {
+            shard: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            membership: replicas.membership.clone(),
+            log_store: replicas.log_store.clone(),
+            spills: replicas.spills.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+            moves: replicas.moves.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    /// Cleans up one drive in the background.
+    pub(crate) fn clean_up(self: &Rc<Self>, drive: &Path) {
+        let dir = private_dir(drive);
+        self.spawn(Class::Background, |this| async move {
+            if let Err(error) = this.dispose_of_unused(&dir).await {
+                tracing::warn!(%error, "failed to remove unused spill logs");
+            }
+        });
+    }
+
+    async fn dispose_of_unused(self: &Rc<Self>, dir: &Path) -> Result<(), LogError> {
+        self.log_store.resume_deletions(dir).await?;
+        let entries = fs::read_dir(dir).await.unwrap_or_default().into_iter();
+        let spills =
+            entries.filter_map(|it| Some((partition_of_spill(&it.name)?, dir.join(it.name))));
+        let spills: Vec<_> = spills.collect();
+        if spills.is_empty() {
+            return Ok(());
+        }
+        self.checkpointer.wait_checkpoints_pruned().await;
+        let used = self.shards().map(|to| self.on(to, |there| async move { there.used_spills() }));
+        let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
+        for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {
+            let is_obsolete = self.is_obsolete(id, &spill).await?;
+            let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+            self.log_store.dispose_of(&[spill], reason).await?;
+        }
+        Ok(())
+    }
+
+    fn used_spills(&self) -> Vec<PathBuf> {
+        self.spills.dirs().into_iter().chain(self.moves.departed_spills()).collect()
+    }
+
+    async fn is_obsolete(self: &Rc<Self>, id: PartitionId, spill: &Path) -> Result<bool, LogError> {
+        let Some(last) = last_batch_in(spill).await? else { return Ok(true) };
+        let image = self.images.current();
+        let Some(placement) = image.placement_by_id(id) else {
+            return Ok(is_deleted(&image, id.topic));
+        };
+        if self.membership.has_other_replicas(id) {
+            return Ok(!image.may_have_lost_topics());
+        }
+        Ok(self.on(placement.shard, move |there| there.is_in_replica(id, last)).await)
+    }
+
+    /// Whether the replica has this batch, or its log start offset has passed it.
+    async fn is_in_replica(self: Rc<Self>, id: PartitionId, batch: BatchHeader) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        let (start, end) = (partition.state.borrow().log_start_offset(), batch.next_offset());
+        let is_synced = partition.is_offline()
+            && partition.drive().is_online()
+            && end <= partition.log.synced_state().end_offset;
+        end <= start || is_synced || has_batch(&partition.flush_log(), &batch).await
+    }
+}
+
+impl ReplicaObserver for UnusedSpills {
+    fn hosting_started(self: Rc<Self>) {
+        if self.shard.id == METADATA_SHARD {
+            for drive in self.shard.node.drives.online() {
+                self.clean_up(&drive.path);
+            }
+        }
+    }
+}
+
+/// Whether `log` has exactly this batch.
+pub(crate) async fn has_batch(log: &Log, batch: &BatchHeader) -> bool {
+    let offset = batch.base_offset;
+    let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+    let read = log.read(request).await;
+    read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|found| found == *batch))
+}

@@ -1,0 +1,88 @@
+//! Creates and owns the parts of one shard. The layers below hold them only weakly.
+
+use std::any::Any;
+use std::rc::Rc;
+
+use cluster::ClusterShard;
+use replica::Hook;
+use runtime::task::{self, Class};
+
+use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
+use crate::copy::{
+    Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogCopier, RemoteLogSource,
+};
+use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
+use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
+use crate::peer_reads::PeerReads;
+use crate::reassignment::{AddingReplicas, SealResponder};
+use crate::repair::Repairer;
+
+/// The recovery parts of one shard.
+pub struct Recovery {
+    /// Deletes what replicas have left behind on drives.
+    pub leftovers: Rc<Leftovers>,
+    /// Lists what the node needs on a drive.
+    pub drive_contents: Rc<DriveContents>,
+    /// For tiered storage to fill.
+    pub remote_logs: Hook<dyn RemoteLogSource>,
+    offers: Rc<SnapshotOffers>,
+    adding: Rc<AddingReplicas>,
+    announcer: Rc<OfflineAnnouncer>,
+    /// Keeps alive the parts that only events and peer calls reach.
+    #[cfg_attr(not(test), expect(dead_code, reason = "it only owns them"))]
+    driven: Vec<Rc<dyn Any>>,
+}
+
+impl Recovery {
+    /// Creates the parts, and registers their observers and peer calls; before any partition opens.
+    pub fn new(cluster: &ClusterShard) -> Recovery {
+        let replicas = &cluster.replicas;
+        let offline = OfflineReplicas::new(replicas);
+        let reads = PeerReads::new(cluster);
+        let copier = Copier::new(cluster, &reads);
+        let throttle = CopyThrottle::new(replicas);
+        let offers = SnapshotOffers::new(replicas);
+        let paged = PagedCalls::new(cluster);
+        let repairer = Repairer::new(cluster, &copier);
+        let partition_copier =
+            PartitionCopier::new(replicas, &copier, &throttle, &offers, &offline, &repairer);
+        let adding = AddingReplicas::new(cluster, &partition_copier, &paged);
+        let announcer = OfflineAnnouncer::new(cluster);
+        let unused_spills = UnusedSpills::new(replicas);
+        let leftovers = Leftovers::new(replicas, &unused_spills);
+        Recovery {
+            driven: vec![
+                CopySource::new(cluster, &throttle),
+                StateSource::new(cluster),
+                CatchUp::new(cluster, &offers, &partition_copier, &paged, &offline),
+                SealResponder::new(cluster, &adding, &offers),
+                OfflineMonitor::new(cluster, &announcer),
+                Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
+                DriveFailures::new(replicas, &offline),
+                Relocator::new(replicas, &leftovers),
+                RemoteLogCopier::wire(cluster, &partition_copier.remote_logs),
+                partition_copier.clone(),
+                offers.clone(),
+            ],
+            drive_contents: DriveContents::new(replicas),
+            remote_logs: partition_copier.remote_logs.clone(),
+            leftovers,
+            offers,
+            adding,
+            announcer,
+        }
+    }
+
+    /// Starts the tasks that only a node of a cluster needs, once its peers are started. The others
+    /// start when the shard hosts its partitions.
+    pub fn start_cluster_tasks(&self) {
+        task::spawn(Class::Latency, self.offers.clone().run_count_loop()).detach();
+        task::spawn(Class::Background, self.adding.clone().run_copy_loop()).detach();
+        self.announcer.start();
+    }
+
+    #[cfg(test)]
+    pub(crate) fn part<T: 'static>(&self) -> Rc<T> {
+        self.driven.iter().find_map(|part| part.clone().downcast().ok()).expect("a listed part")
+    }
+}

@@ -1,0 +1,13 @@
+//! The replicas' side of a reassignment. The metadata leader drives it, and
+//! `broker/cluster/src/reassignment` describes the protocol.
+//!
+//! | file | job |
+//! |---|---|
+//! | `copying.rs` | copies partitions to the adding replicas, in rounds |
+//! | `sealing.rs` | serves the calls of the driver: progress, seals and the last round |
+
+mod copying;
+mod sealing;
+
+pub(crate) use copying::AddingReplicas;
+pub(crate) use sealing::SealResponder;

@@ -1,0 +1,251 @@
+//! Rewrites corrupt or missing segments from other replicas.
+//!
+//! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
+//! task that runs while repairs are pending. Meanwhile consumers are served from another replica
+//! (`peer_reads.rs`). The repair queue is in memory only: after a restart, a reader or the
+//! scrubber finds the corruption again. `storage/local_store/src/log/repair.rs` describes how files are
+//! replaced.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches, log_start_of_peers};
+use context::ShardContext;
+use local_store::log::{ReadRequest, RepairChunk};
+use metadata::PartitionId;
+use replica::{Checkpointer, DiskState, Partition, Partitions, ReplicaObserver, SegmentErrors};
+use rpc::PeerId;
+use runtime::Mutant;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep, timeout};
+
+use crate::copy::{Copier, CopyBuffer, CopyError, Destination};
+
+/// Maximum number of segments awaiting repair on a shard; others are found again later.
+const REPAIRS_MAX: usize = 1024;
+/// The backoff after a round with a failure doubles within this range. Newly found corruption ends
+/// the wait.
+const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(30);
+/// The pause after each chunk, as a multiple of its copy time; producers have priority.
+const PAUSE: u32 = 3;
+
+/// State that is kept between failed attempts to repair one segment.
+#[derive(Default)]
+struct Attempts {
+    /// The offsets that could not be fetched. They are tried first: a repair writes whole segments,
+    /// which is wasted as long as no replica has these.
+    unavailable: Option<Range<i64>>,
+    /// The error that no replica has a valid copy has been logged.
+    is_reported: bool,
+}
+
+/// Rewrites corrupt segments from other replicas.
+pub(crate) struct Repairer {
+    /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
+    corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
+    /// Notified when another corrupt segment is found.
+    found: Notify,
+    copier: Rc<Copier>,
+    shard: ShardContext,
+    partitions: Partitions,
+    disk: Rc<DiskState>,
+    segment_errors: Rc<SegmentErrors>,
+    checkpointer: Rc<Checkpointer>,
+    peers: Rc<Peers>,
+}
+
+impl Repairer {
+    pub(crate) fn new(cluster: &ClusterShard, copier: &Rc<Copier>) -> Rc<Repairer> {
+        let replicas = &cluster.replicas;
+        let part = Rc::new(Repairer {
+            corrupt: RefCell::default(),
+            found: Notify::new(),
+            copier: copier.clone(),
+            shard: replicas.shard.clone(),
+            partitions: replicas.partitions.clone(),
+            disk: replicas.disk.clone(),
+            segment_errors: replicas.segment_errors.clone(),
+            checkpointer: replicas.checkpointer.clone(),
+            peers: cluster.peers.clone(),
+        });
+        replicas.observers.add(&part);
+        part
+    }
+
+    /// Schedules the repair of the segment with this base offset, if the partition has other
+    /// replicas.
+    pub(crate) fn schedule_repair(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
+        let mut corrupt = self.corrupt.borrow_mut();
+        if corrupt.len() >= REPAIRS_MAX
+            || self.peers.other_replicas(id).is_empty()
+            || Mutant::DamageStays.is_on()
+        {
+            return;
+        }
+        if corrupt.is_empty() {
+            task::spawn(Class::Background, self.clone().repair_all()).detach();
+        }
+        if corrupt.insert((id, base_offset)) {
+            self.found.notify_one();
+        }
+        self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
+    }
+
+    /// Repairs segments until the queue is empty. There is no await between removing the last one
+    /// and returning.
+    async fn repair_all(self: Rc<Self>) {
+        let mut pause = RETRY_AFTER.start;
+        let mut failed: BTreeMap<(PartitionId, i64), Attempts> = BTreeMap::new();
+        for round in 0.. {
+            let corrupt = self.corrupt.borrow().clone();
+            failed.retain(|segment, _| corrupt.contains(segment));
+            if corrupt.is_empty() {
+                return;
+            }
+            let mut has_failed = false;
+            for (partition, base_offset) in corrupt {
+                if !self.corrupt.borrow().contains(&(partition, base_offset)) {
+                    continue;
+                }
+                let attempts = failed.entry((partition, base_offset)).or_default();
+                match self.repair(partition, base_offset, round, attempts).await {
+                    Ok(done) => {
+                        *attempts = Attempts::default();
+                        let mut corrupt = self.corrupt.borrow_mut();
+                        corrupt.retain(|(id, base)| *id != partition || !done.contains(base));
+                        self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
+                    }
+                    Err(error) => {
+                        let partition = self.partitions.get(partition).map(|it| it.name());
+                        if !matches!(error, CopyError::Corrupt { .. }) {
+                            tracing::warn!(partition, base_offset, %error, "failed to repair a segment; will retry");
+                        } else if !std::mem::replace(&mut attempts.is_reported, true) {
+                            tracing::error!(
+                                partition, base_offset, %error,
+                                "cannot repair a segment; start a replica with a valid copy, or \
+                                 delete the records"
+                            );
+                        }
+                        has_failed = true;
+                    }
+                }
+            }
+            if has_failed && !self.corrupt.borrow().is_empty() {
+                let _ = timeout(pause, self.found.notified()).await;
+                pause = RETRY_AFTER.end.min(pause * 2);
+            }
+        }
+    }
+
+    /// Repairs one segment, trying a different replica first in each round. Does nothing if the
+    /// segment, the partition or its other replicas are gone. Returns the base offsets that no
+    /// longer need repair.
+    async fn repair(
+        &self,
+        id: PartitionId,
+        base_offset: i64,
+        round: usize,
+        attempts: &mut Attempts,
+    ) -> Result<Range<i64>, CopyError> {
+        let nothing_to_do = Ok(base_offset..base_offset + 1);
+        let source = self.peers.other_replicas(id).into_iter().cycle().nth(round);
+        let (Some(partition), Some(source)) = (self.partitions.get(id), source) else {
+            return nothing_to_do;
+        };
+        if !partition.files.are_usable() {
+            return nothing_to_do;
+        }
+        if !self.checkpointer.is_settled() {
+            return Err(CopyError::TooEarly);
+        }
+        let began = Instant::now();
+        // Records that all other replicas have deleted cannot be repaired.
+        let start_elsewhere = log_start_of_peers(&self.peers, id).await;
+        if let Some(start) = start_elsewhere {
+            partition.log.retention().request_log_start(start);
+        }
+        let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
+        if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {
+            self.fetch_repair_chunk(&partition, offsets, source).await?;
+        }
+        let Some(repair) = partition.log.begin_repair(base_offset).await? else {
+            return nothing_to_do;
+        };
+        self.checkpointer.checkpoint_now().await?;
+        if !self.partitions.still_has(&partition) {
+            return nothing_to_do;
+        }
+        let done = repair.offsets();
+        let fetch = async |offsets: Range<i64>| {
+            let chunk = self.fetch_repair_chunk(&partition, offsets.clone(), source).await;
+            attempts.unavailable = chunk.is_err().then_some(offsets);
+            chunk
+        };
+        let bytes = repair.run(fetch).await?;
+        self.shard.metrics.segments_repaired.add(1);
+        tracing::warn!(
+            dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
+            "a corrupt segment was repaired from another replica; check this node's disk"
+        );
+        self.segment_errors.repair_if_corrupt(&partition);
+        Ok(done)
+    }
+
+    /// Fetches the first chunk of batches in `offsets`.
+    async fn fetch_repair_chunk(
+        &self,
+        partition: &Partition,
+        offsets: Range<i64>,
+        source: PeerId,
+    ) -> Result<RepairChunk, CopyError> {
+        if self.disk.is_full() {
+            return Err(CopyError::NoSpace);
+        }
+        let began = Instant::now();
+        let epoch = partition.state.borrow().epochs().epoch_of(offsets.start).unwrap_or(0);
+        let mut copied = CopyBuffer::at(offsets.start, epoch);
+        let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
+        let destination = Destination::repairing(partition);
+        let bytes = match self.copier.fetch_chunk_for(&destination, source, ask, &mut copied).await
+        {
+            Err(error @ CopyError::Corrupt { .. }) => {
+                read_local_chunk(partition, &offsets, &mut copied).await.ok_or(error)?
+            }
+            bytes => bytes?,
+        };
+        if bytes == 0 {
+            // Never replace valid local batches with an empty response.
+            return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
+        }
+        sleep(began.elapsed() * PAUSE).await;
+        let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
+        Ok(RepairChunk { batches, aborted })
+    }
+}
+
+impl ReplicaObserver for Repairer {
+    fn corruption_found(self: Rc<Self>, id: PartitionId, base_offset: i64) {
+        self.schedule_repair(id, base_offset);
+    }
+}
+
+/// Takes from this replica what is corrupt on the others: they may be corrupt in different places.
+/// Not for a compacted log, where a local record could outlive a tombstone that they have dropped.
+async fn read_local_chunk(
+    partition: &Partition,
+    offsets: &Range<i64>,
+    copied: &mut CopyBuffer,
+) -> Option<usize> {
+    if partition.log.config().compact {
+        return None;
+    }
+    let (offset, offset_end) = (offsets.start, offsets.end);
+    let request = ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end };
+    let read = partition.log.read(request).await.ok()?;
+    copied.take(&read.bytes, offset_end).ok()?;
+    (copied.end > offset).then_some(read.bytes.len())
+}
