@@ -127,7 +127,6 @@ pub use mirrored::{
 pub use observers::{Observers, ReplicaObserver};
 pub use obsolete_files::is_deleted;
 pub use pace::Pace;
-pub use pace::Pace;
 pub use partition::{
     ActiveProducer, PeerCompaction, Preceding, ProducerStates, Purge, SequenceError, SourceOffsets,
     TxnGuard,

@@ -152,7 +152,6 @@ mod tests {
 
     use runtime::time;
 
-    use super::*;
     use crate::fixture::on_a_shard;
 
     #[test]
