@@ -7,7 +7,7 @@ use coordinator_runtime::MarkerError;
 use group_coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
-use remote_catalog::CustodyError;
+use tiering::CustodyError;
 use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
 use security::ResourceType;
 use share::ShareGroupError;

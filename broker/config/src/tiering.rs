@@ -97,7 +97,7 @@ impl TopicOverrides {
     /// Tiering is turned off only together with the consent to delete the remote segments.
     pub fn check_tiering_change(&self, before: &TopicOverrides) -> Result<(), InvalidConfig> {
         let deletes = self.value("remote.log.delete.on.disable") == Some(Value::Boolean(true));
-        if !before.is_tiered() || self.is_tiered() || deletes {
+        if !before.may_have_cold_log() || self.is_tiered() || deletes {
             return Ok(());
         }
         rule(
@@ -108,7 +108,7 @@ impl TopicOverrides {
     }
 
     pub(crate) fn check_tiering(&self, broker: &BrokerValues) -> Result<(), InvalidConfig> {
-        if !self.is_tiered() {
+        if !self.may_have_cold_log() {
             return Ok(());
         }
         if !broker.boolean(SYSTEM_KEY) {

@@ -87,6 +87,11 @@ impl TopicConfig {
         self.key_schema.is_some() || self.value_schema.is_some()
     }
 
+    /// Whether old records may move out of the local log and stay readable (`remote.storage.enable`).
+    pub fn wants_cold_log(&self) -> bool {
+        self.tiering.is_enabled
+    }
+
     pub fn resolve(overrides: &TopicOverrides, broker: &BrokerValues) -> TopicConfig {
         let view = View { overrides, broker };
         let policy = view.list("cleanup.policy");

@@ -62,8 +62,9 @@ pub struct NodeContext {
     /// How long compaction keeps expired tombstones and markers for an absent replica. Only the
     /// simulator changes it.
     pub replica_absence_ms_max: AtomicI64,
-    /// The object store of tiered storage, if it is on. Set before the shards start.
-    pub remote_store: OnceLock<Arc<dyn remote_log::ObjectStore>>,
+    /// Where a feature keeps the records before the local logs; only that feature knows its type.
+    /// Set before the shards start, if the node has one.
+    pub cold_store: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     /// The error that terminated the node.
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
@@ -113,7 +114,7 @@ impl NodeContext {
             is_recovering_alone: AtomicBool::new(false),
             relay_nodes_min: AtomicUsize::new(RELAY_NODES_MIN),
             replica_absence_ms_max: AtomicI64::new(REPLICA_ABSENCE_MS_MAX),
-            remote_store: OnceLock::new(),
+            cold_store: OnceLock::new(),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
             space: OnceLock::new(),

@@ -79,9 +79,9 @@ impl<'a> Lookup<'a> {
             let state = partition.state.borrow();
             let start = offset.max(state.earliest_offset());
             // A scrape does not read the object store; the segment's newest record stands in.
-            let remote = state.remote_segments().filter(|_| start < state.log_start_offset());
-            if let Some(segment) = remote.and_then(|remote| remote.find(start)) {
-                return Next::Record { timestamp: segment.max_timestamp };
+            let cold = state.cold_log().filter(|_| start < state.log_start_offset());
+            if let Some(timestamp) = cold.and_then(|cold| cold.max_timestamp_near(start)) {
+return Next::Record { timestamp };
             }
             (start, state.high_watermark())
         };

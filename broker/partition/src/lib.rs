@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod admission;
+mod cold_log;
 mod fences;
 mod lifecycle;
 mod partition_state;
@@ -18,6 +19,7 @@ mod transactions;
 mod wake;
 
 pub use admission::{BatchSource, TxnGuard};
+pub use cold_log::{ColdLog, DecodeColdLog};
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
 pub use producer::{ActiveProducer, BatchSequence, SequenceError};
 pub use producer_budget::ProducerBudget;

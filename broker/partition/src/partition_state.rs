@@ -24,9 +24,9 @@ use config::TopicConfig;
 use local_store::log::{AbortedTransaction, LeaderEpochs};
 use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
-use remote_log::RemoteLog;
 use runtime::Mutant;
 
+use crate::cold_log::ColdLog;
 use crate::admission::{self, BatchSource};
 use crate::lifecycle::Lifecycle;
 use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
@@ -63,8 +63,8 @@ pub struct StoredLog {
     pub epochs: LeaderEpochs,
     /// Idempotent producers at `end`.
     pub producers: ProducerStates,
-    /// The uploaded segments.
-    pub remote: Option<Box<RemoteLog>>,
+    /// The records before the local log.
+    pub cold_log: Option<Box<dyn ColdLog>>,
     /// How often the replica has moved between shards of this node.
     pub shard_moves: u64,
 }
@@ -96,7 +96,7 @@ pub struct PartitionState {
     epochs: LeaderEpochs,
     shard_moves: u64,
     purge: Purge,
-    remote: Option<Box<RemoteLog>>,
+    cold_log: Option<Box<dyn ColdLog>>,
     /// The leader epoch in the metadata image, even if another node leads.
     known_epoch: i32,
     /// How often leadership was lost, and the high watermark at the last loss.
@@ -123,7 +123,7 @@ impl PartitionState {
             end,
             epochs,
             producers,
-            remote,
+            cold_log,
             shard_moves,
         } = stored;
         assert!(
@@ -142,7 +142,7 @@ impl PartitionState {
             lifecycle: Lifecycle::Follower,
             shard_moves,
             purge: Purge::default(),
-            remote,
+            cold_log,
             known_epoch: 0,
             lost: (0, 0),
             log_start_offset,
@@ -159,9 +159,9 @@ impl PartitionState {
             leader_epoch: self.leader_epoch,
             log_start_offset: start,
             end: start,
-            epochs: self.remote_end().map(|_| self.epochs.clone()).unwrap_or_default(),
+            epochs: self.cold_end().map(|_| self.epochs.clone()).unwrap_or_default(),
             producers: ProducerStates::default(),
-            remote: self.remote.clone(),
+            cold_log: self.cold_log().map(ColdLog::duplicate),
             shard_moves: self.shard_moves,
         };
         PartitionState {
@@ -284,8 +284,8 @@ impl PartitionState {
 
     /// Applies a log start offset from the Raft log.
     pub fn commit_log_start(&mut self, to: i64) -> Wake {
-        if let Some(remote) = &mut self.remote {
-            remote.advance_start(to);
+        if let Some(cold_log) = &mut self.cold_log {
+            cold_log.advance_start(to);
             self.epochs.truncate_from_start(self.earliest_offset());
         }
         self.advance_log_start(to);
@@ -452,9 +452,9 @@ impl PartitionState {
         &mut self.purge
     }
 
-    /// The remote log, which has events of its own. Creates an empty one if there is none.
-    pub fn remote_mut(&mut self) -> &mut RemoteLog {
-        self.remote.get_or_insert_default()
+    /// The cold log, which has events of its own. Begins with `empty` if there is none.
+    pub fn cold_log_mut(&mut self, empty: fn() -> Box<dyn ColdLog>) -> &mut dyn ColdLog {
+        &mut **self.cold_log.get_or_insert_with(empty)
     }
 
     fn assert_offsets_in_order(&self) {

@@ -9,7 +9,7 @@ use runtime::task::{self, Class};
 
 use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
 use crate::copy::{
-    Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogCopier, RemoteLogSource,
+    Copier, CopySource, CopyThrottle, PartitionCopier,  RemoteLogSource,
 };
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
@@ -60,7 +60,6 @@ impl Recovery {
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 DriveFailures::new(replicas, &offline),
                 Relocator::new(replicas, &leftovers),
-                RemoteLogCopier::wire(cluster, &partition_copier.remote_logs),
                 partition_copier.clone(),
                 offers.clone(),
             ],

@@ -61,7 +61,7 @@ impl Adopter {
             || has_replicas != partition.log.config().has_replicas;
         if is_reconfigured {
             partition.log.set_config(self.logs.log_config(&topic.config, has_replicas));
-            if topic.config.tiering.is_enabled && !state.config().tiering.is_enabled {
+            if topic.config.wants_cold_log() && !state.config().wants_cold_log() {
                 // A later leader with older metadata would take the uploads for leftovers.
                 partition.created_at.set(image.index);
             }

@@ -18,6 +18,7 @@ use raft_group::{
 use record::BatchHeader;
 use runtime::Mutant;
 
+use crate::cold_logs::ColdLogs;
 use crate::acknowledgement::Acknowledger;
 use crate::backlog::Backlog;
 use crate::disk_state::DiskState;
@@ -53,6 +54,7 @@ pub struct Applier {
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) disk: Rc<DiskState>,
     pub(crate) observers: Observers,
+pub(crate) cold_logs: Hook<dyn ColdLogs>,
     pub(crate) events: Hook<dyn ClusterEvents>,
     pub(crate) acknowledger: Rc<Acknowledger>,
     pub(crate) producers: Rc<ProducerLimiter>,
@@ -158,9 +160,10 @@ impl Applier {
                 }
                 news
             }
-            ItemKind::Remote => {
+            ItemKind::ColdLog => {
                 drop(state);
-                self.observers.notify(|it| it.remote_change_committed(partition, &item.body));
+                let owner = self.cold_logs.get().expect("a node that lacks the feature cannot host its partitions");
+owner.apply(partition, &item.body);
                 false
             }
             ItemKind::LogStart => {

@@ -1,7 +1,7 @@
 //! The hook by which a feature serves the offsets below the start of the local log.
 //!
-//! Lives on: the shard that owns the partition. It is called only for a partition with remote
-//! segments, or after a local read has failed.
+//! Lives on: the shard that owns the partition. It is called only for a partition with records in
+//! its cold log, or after a local read has failed.
 
 use std::rc::Rc;
 
@@ -12,13 +12,13 @@ use crate::read::{Read, ReadError, ReadLimits, ReadPart};
 use crate::read_budget::ReadBudget;
 use crate::shard::Partition;
 
-/// Reads remote segments.
+/// Reads the records that a [`partition::ColdLog`] describes.
 pub trait ColdReader {
     /// The part with the offset of the next record, if its own lies in a hole between segments.
     fn skip_hole(self: Rc<Self>, part: &ReadPart) -> Option<ReadPart>;
 
     /// Reads a partition whose local read `failed` because its records are deleted or corrupt.
-    /// Returns that error unless the offset is in a remote segment.
+    /// Returns that error unless the offset is in the cold log.
     fn read(
         self: Rc<Self>,
         part: &ReadPart,

@@ -6,13 +6,13 @@
 //!
 //! | offset | size | field |
 //! |--:|--:|---|
-//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the remote log |
+//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log |
 //! | 1 | 1 | durability: 0 disk, 1 memory |
 //! | 2 | 2 | reserved, zero |
 //! | 4 | 4 | partition index |
 //! | 8 | 16 | topic id |
 //! | 24 | 4 | length of the body |
-//! | 28 | n | body: one record batch as stored, an i64 offset, or a `RemoteChange` in postcard |
+//! | 28 | n | body: one record batch as stored, an i64 offset, or bytes of the cold log's owner |
 //!
 //! Invariant: the leader assigns a batch's base offset and stores it in the batch. A reader checks
 //! that offset and never computes it.
@@ -30,8 +30,8 @@ pub enum ItemKind {
     Batch,
     /// The body is the new log start offset (DeleteRecords, retention).
     LogStart,
-    /// The body is a `remote_log::RemoteChange` (tiered storage).
-    Remote,
+    /// The body is for [`crate::ColdLogs::apply`].
+    ColdLog,
 }
 
 /// One item of an entry; `body` is a slice of the entry's payload, no copy.
@@ -69,7 +69,7 @@ pub fn item_header(
     h[0] = match kind {
         ItemKind::Batch => 0,
         ItemKind::LogStart => 1,
-        ItemKind::Remote => 2,
+        ItemKind::ColdLog => 2,
     };
     h[1] = memory as u8;
     h[4..8].copy_from_slice(&partition.index.to_le_bytes());
@@ -97,7 +97,7 @@ impl Items {
         let kind = match h[0] {
             0 => ItemKind::Batch,
             1 => ItemKind::LogStart,
-            2 => ItemKind::Remote,
+            2 => ItemKind::ColdLog,
             _ => return Err(malformed),
         };
         let memory = h[1] == 1;

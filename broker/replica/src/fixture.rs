@@ -142,7 +142,7 @@ async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>
     let directory = TopicId([1; 16]);
     let identity = Identity { cluster_id: "c".to_owned(), node_id: 1, directory };
     node.identity.set(identity).unwrap();
-    let mut stream = read_stream(dir, context.id.0, &node.config).await.unwrap();
+    let mut stream = read_stream(dir, context.id.0, &node.config, |_| Ok(None)).await.unwrap();
     assert!(stream.reader.next().await.unwrap().is_none());
     let wal = Wal::start(stream.reader, wal_options(&node.config)).await.unwrap();
     let shard =

@@ -36,13 +36,13 @@ fn the_blob_of_an_offline_replica_keeps_its_bytes() {
     let encoded = postcard::to_allocvec(&segments.encode()[..]).unwrap();
     let bytes = [&[0, 1, 0xff, 9][..], &encoded, &[10, 2, 0, 0]].concat();
     assert_eq!(OfflineCheckpoint::new(9, segments, 5, vec![0, 0]).encode(), bytes);
-    assert_eq!(PartitionExtra::check(&bytes), Ok(()));
+    assert_eq!(PartitionExtra::check(&bytes, |_| Ok(None)), Ok(()));
 }
 
 #[test]
 fn unreadable_producer_state_is_an_error() {
-    assert_eq!(PartitionExtra::check(&[0, 0]), Ok(()));
+    assert_eq!(PartitionExtra::check(&[0, 0], |_| Ok(None)), Ok(()));
     for blob in [&[][..], &[0, 2, 1, 2], &[0, 1, 0xff, 9, 1, 0, 10, 2, 0, 0]] {
-        assert!(matches!(PartitionExtra::check(blob), Err(FormatError::Malformed(_))), "{blob:?}");
+        assert!(matches!(PartitionExtra::check(blob, |_| Ok(None)), Err(FormatError::Malformed(_))), "{blob:?}");
     }
 }

@@ -130,7 +130,7 @@ impl OffsetLookup {
                 self.segment_errors.report(&partition, &error);
                 LookupError::Storage
             })?;
-            if partition.state.borrow().remote_end().is_some()
+            if partition.state.borrow().cold_end().is_some()
                 && let Some(cold) = self.cold_reader.get()
             {
                 found = cold.find_timestamp(&partition, timestamp, found).await?;
@@ -214,10 +214,10 @@ fn special(state: &PartitionState, timestamp: i64, limit: i64) -> Option<FoundOf
         timestamp::EARLIEST => Some(stored(state.earliest_offset())),
         timestamp::EARLIEST_LOCAL => Some(stored(state.log_start_offset())),
         timestamp::LATEST_TIERED => {
-            Some(state.remote_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
+            Some(state.cold_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
         }
-        timestamp::EARLIEST_PENDING_UPLOAD if state.config().tiering.is_enabled => {
-            Some(stored(state.remote_end().unwrap_or(state.log_start_offset())))
+        timestamp::EARLIEST_PENDING_UPLOAD if state.config().wants_cold_log() => {
+            Some(stored(state.cold_end().unwrap_or(state.log_start_offset())))
         }
         timestamp::EARLIEST_PENDING_UPLOAD => Some(FoundOffset::NONE),
         _ => None,

@@ -19,9 +19,6 @@ pub trait ReplicaObserver {
     /// A partition was opened or reset. It is not among the shard's partitions yet.
     fn partition_created(self: Rc<Self>, partition: &Rc<Partition>) {}
 
-    /// A change of the part of a partition's log that is in the object store was committed.
-    fn remote_change_committed(self: Rc<Self>, partition: &Rc<Partition>, change: &[u8]) {}
-
     /// The config of a partition's topic has changed, or whether it has other replicas.
     fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {}
 

@@ -3,8 +3,7 @@
 //! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
 
 use metadata::{Extensions, FormatError};
-use partition::{PartitionState, ProducerStates, StoredPurge};
-use remote_log::RemoteLog;
+use partition::{ColdLog, DecodeColdLog, PartitionState, ProducerStates, StoredPurge};
 use serde::{Deserialize, Serialize};
 
 use crate::replica_drives::{DRIVES_TAG, ReplicaDrives};
@@ -12,9 +11,7 @@ use crate::spill::OfflineCheckpoint;
 
 const SHARD_MOVES_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
-const REMOTE_TAG: u16 = 1;
 const PURGE_TAG: u16 = 20;
-const BEGUN_END_TAG: u16 = 24;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +29,9 @@ pub(crate) struct PartitionExtra {
     /// A tagged field.
     #[serde(skip)]
     pub drives: Option<ReplicaDrives>,
-    /// The uploaded segments, in the fields [`REMOTE_TAG`] and [`BEGUN_END_TAG`].
+    /// The fields of the [`ColdLog`], which only its owner reads. It has the tags 1 and 24.
     #[serde(skip)]
-    pub remote: Option<Box<RemoteLog>>,
+    pub sections: Extensions,
     /// The field [`PURGE_TAG`], from format version 7 on.
     #[serde(skip)]
     pub purge: Option<StoredPurge>,
@@ -52,13 +49,13 @@ impl PartitionExtra {
             shard_moves: state.shard_moves(),
             added_by: state.added_by(),
             drives: None,
-            remote: state.remote().cloned().map(Box::new),
+            sections: state.cold_log().map(ColdLog::encode).unwrap_or_default(),
             purge: state.purge().stored(),
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut extensions = Extensions::default();
+        let mut extensions = self.sections.clone();
         if let Some(drives) = &self.drives {
             extensions = extensions.with(DRIVES_TAG, drives);
         }
@@ -67,12 +64,6 @@ impl PartitionExtra {
         }
         if let Some(reassignment) = &self.added_by {
             extensions = extensions.with(ADDED_BY_TAG, reassignment);
-        }
-        if let Some(remote) = &self.remote {
-            extensions = extensions.with(REMOTE_TAG, remote);
-        }
-        if let Some(end) = self.remote.as_ref().and_then(|remote| remote.begun_end()) {
-            extensions = extensions.with(BEGUN_END_TAG, &end);
         }
         if let Some(purge) = &self.purge {
             extensions = extensions.with(PURGE_TAG, purge);
@@ -85,12 +76,8 @@ impl PartitionExtra {
         extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
         extra.added_by = extensions.take(ADDED_BY_TAG)?;
         extra.drives = extensions.take(DRIVES_TAG)?;
-        extra.remote = extensions.take(REMOTE_TAG)?;
-        if let Some(end) = extensions.take(BEGUN_END_TAG)? {
-            extra.remote.get_or_insert_default().begin(end);
-        }
         extra.purge = extensions.take(PURGE_TAG)?;
-        extensions.finish()?;
+        extra.sections = extensions;
         Ok(extra)
     }
 
@@ -106,8 +93,10 @@ impl PartitionExtra {
     }
 
     /// Checks that a partition can be opened from the blob of an online or offline replica.
-    pub fn check(blob: &[u8]) -> Result<(), FormatError> {
-        let extra = PartitionExtra::decode_any(blob)?;
+    pub fn check(blob: &[u8], decode_cold_log: DecodeColdLog) -> Result<(), FormatError> {
+let mut extra = PartitionExtra::decode_any(blob)?;
+decode_cold_log(&mut extra.sections)?;
+extra.sections.finish()?;
         let restored = ProducerStates::restore(&extra.producers, 0);
         restored.map(drop).map_err(|error| FormatError::Malformed(error.to_string()))
     }
@@ -145,19 +134,15 @@ mod tests {
     }
 
     #[test]
-    fn a_remote_log_is_field_1() {
-        let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0]].concat();
-        let extra = PartitionExtra::decode(&blob).unwrap();
-        assert_eq!(extra.remote.as_ref().map(|it| (it.version(), it.start())), Some((3, 4)));
-        assert_eq!(extra.encode(), blob);
-    }
-
-    #[test]
-    fn the_end_of_the_begun_uploads_is_field_24() {
-        let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0, 24, 1, 18]].concat();
-        let extra = PartitionExtra::decode(&blob).unwrap();
-        assert_eq!(extra.remote.as_ref().and_then(|it| it.begun_end()), Some(9));
-        assert_eq!(extra.encode(), blob);
+    fn the_fields_of_a_cold_log_are_carried_and_need_their_owner() {
+        let blob = [&[0, 0], &[1, 4, 3, 8, 0, 0][..], &[6, 1, 3], &[24, 1, 18]].concat();
+        assert_eq!(PartitionExtra::decode(&blob).unwrap().encode(), blob);
+        assert_eq!(PartitionExtra::check(&blob, |_| Ok(None)), Err(FormatError::UnknownField(1)));
+        let owner: DecodeColdLog = |fields| {
+            fields.take::<[u8; 4]>(1)?;
+            fields.take::<i64>(24).map(|_| None)
+        };
+        assert_eq!(PartitionExtra::check(&blob, owner), Ok(()));
     }
 
     #[test]
@@ -176,6 +161,6 @@ mod tests {
     fn a_truncated_blob_or_an_unknown_field_is_an_error() {
         assert!(matches!(PartitionExtra::decode(&GOLDEN[..4]), Err(FormatError::Malformed(_))));
         let extended = [GOLDEN, &[99, 0]].concat();
-        assert_eq!(PartitionExtra::decode(&extended), Err(FormatError::UnknownField(99)));
+        assert_eq!(PartitionExtra::check(&extended, |_| Ok(None)), Err(FormatError::UnknownField(99)));
     }
 }

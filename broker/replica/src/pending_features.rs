@@ -19,20 +19,6 @@ impl ReplicaObserver for PendingFeatures {
             );
         }
     }
-
-    fn partition_created(self: Rc<Self>, partition: &Rc<Partition>) {
-        self.config_changed(partition);
-    }
-
-    fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {
-        let Some(shard) = self.0.upgrade() else { return };
-        shard.tiering().track(&partition.state.borrow());
-    }
-
-    fn remote_change_committed(self: Rc<Self>, partition: &Rc<Partition>, change: &[u8]) {
-        let Some(shard) = self.0.upgrade() else { return };
-        shard.tiering().apply(partition, change);
-    }
 }
 
 impl ReplicaShard {

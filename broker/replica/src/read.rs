@@ -2,7 +2,7 @@
 //!
 //! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
 //! copied. Older offsets come from segments, in one buffer per partition, or from another replica
-//! if the local segments are unreadable. Offsets before the local log come from remote segments.
+//! if the local segments are unreadable. Offsets before the local log come from the cold reader.
 //!
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
@@ -98,7 +98,7 @@ pub struct Read {
     pub has_more: bool,
     /// The next records are in files, which the budget did not allow to be read.
     pub is_deferred: bool,
-    /// The records are on their way from the object store, which wakes the partition's fetches.
+    /// The cold reader is loading the records, and then wakes the partition's fetches.
     pub is_loading: bool,
 }
 
@@ -175,7 +175,7 @@ impl PartitionReader {
             }
             let partition = self.partitions.get(part.partition);
             let cold =
-                partition.as_ref().filter(|it| it.state.borrow().remote_segments().is_some());
+                partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
             let cold = cold.and_then(|_| self.cold_reader.get());
             let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
             let result = match self.read_part(partition, part, budget, limits).await {
@@ -396,7 +396,8 @@ fn end_offset(batches: &[Bytes]) -> Option<i64> {
     Some(last.next_offset())
 }
 
-pub(crate) fn empty_read(state: &PartitionState) -> Read {
+/// A read without records, with the offsets of `state`.
+pub fn empty_read(state: &PartitionState) -> Read {
     let off = i64::from(Mutant::HighWatermarkTooHigh.is_on())
         - i64::from(Mutant::HighWatermarkTooLow.is_on());
     Read {
@@ -429,7 +430,10 @@ fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError
 
 /// KIP-595's truncation check, as in Kafka's `Partition.readRecords`: an unknown epoch is out of
 /// range; only a known epoch that ends before the fetch offset diverges.
-pub(crate) fn diverging(
+///
+/// # Errors
+/// [`ReadError::OutOfRange`].
+pub fn diverging(
     state: &PartitionState,
     part: &ReadPart,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {

@@ -11,6 +11,7 @@ use context::data_dir;
 use local_store::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
 use local_store::wal::{WalError, WalOptions, WalReader};
 use metadata::METADATA_GROUP;
+use partition::DecodeColdLog;
 use raft_group::{GroupCheckpoint, RaftOptions, RecoveredGroup, RecoveryError, StreamReplay};
 use runtime::fs::WriteBackend;
 
@@ -111,10 +112,11 @@ pub async fn read_stream(
     dir: &Path,
     stream: u16,
     config: &NodeConfig,
+    decode_cold_log: DecodeColdLog,
 ) -> Result<RecoveredStream, StreamError> {
     let file = data_dir::checkpoint_path(dir, stream);
     let Some(checkpoint) = Checkpoint::load(&file).await? else {
-        return replay(dir, stream, config, Checkpoint::default()).await.map_err(
+        return replay(dir, stream, config, decode_cold_log, Checkpoint::default()).await.map_err(
             |error| match error {
                 StreamError::Wal(cause @ WalError::MissingFile { .. }) => {
                     StreamError::MissingCheckpoint { file, cause }
@@ -123,18 +125,19 @@ pub async fn read_stream(
             },
         );
     };
-    replay(dir, stream, config, checkpoint).await
+    replay(dir, stream, config, decode_cold_log, checkpoint).await
 }
 
 async fn replay(
     dir: &Path,
     stream: u16,
     config: &NodeConfig,
+    decode_cold_log: DecodeColdLog,
     mut checkpoint: Checkpoint,
 ) -> Result<RecoveredStream, StreamError> {
     let version = |reason: String| StreamError::Version { stream, reason };
     for (name, log) in &checkpoint.logs {
-        PartitionExtra::check(&log.blob).map_err(|e| version(format!("partition {name}: {e}")))?;
+        PartitionExtra::check(&log.blob, decode_cold_log).map_err(|e| version(format!("partition {name}: {e}")))?;
     }
     let mut groups = Vec::new();
     let mut metadata = None;
@@ -168,7 +171,7 @@ mod tests {
         crate::fixture::on_a_shard(|bench| async move {
             bench.write(0, 1).await;
             let (config, dir) = (&bench.shard.node.config, &bench.shard.node.config.data_dir);
-            let error = async || read_stream(dir, 0, config).await.err().unwrap().to_string();
+            let error = async || read_stream(dir, 0, config, |_| Ok(None)).await.err().unwrap().to_string();
             let file = data_dir::checkpoint_path(dir, 0);
             runtime::fs::write_atomic(&file, &[7; 30]).await.unwrap();
             let corrupt = error().await;

@@ -69,7 +69,7 @@ impl Retention<'_> {
         let mut last_check = Instant::now();
         loop {
             let mut interval =
-                pause_between_passes(self.shard, self.shard.node.config.retention_check_interval);
+                pause_between_passes(&self.shard.partitions, self.shard.node.config.retention_check_interval);
             if self.shard.disk.is_full() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }
@@ -117,7 +117,7 @@ impl Retention<'_> {
         let mut followed = Vec::new();
         for partition in self.shard.owned() {
             let expired = self.retention_start(&partition).await;
-            if !partition.state.borrow().is_tiered()
+            if !partition.state.borrow().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
                 expired
@@ -136,9 +136,9 @@ impl Retention<'_> {
 
     /// The log start offset that retention calls for, if a segment has expired.
     async fn retention_start(self, partition: &Partition) -> Option<i64> {
-        // Remote segments are older, and expire first (`remote/retention.rs`).
-        let has_remote = partition.state.borrow().remote_end().is_some();
-        if !partition.files.are_usable() || has_remote {
+        // The cold log is older, and its owner expires it first.
+        let has_cold = partition.state.borrow().cold_end().is_some();
+        if !partition.files.are_usable() || has_cold {
             return None;
         }
         let start = partition.log.retention().expired_until(self.shard.clock_ms()).await;

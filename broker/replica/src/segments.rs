@@ -18,12 +18,14 @@ use local_store::log::{
     LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, Proof,
     RenameReason, Surplus, TimestampHit, first_record,
 };
-use metadata::{PartitionId, PartitionPlacement, Topic};
-use partition::{PartitionState, Purge, StoredLog};
+use metadata::{Extensions, PartitionId, PartitionPlacement, Topic};
+use partition::{ColdLog, PartitionState, Purge, StoredLog};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 
+use crate::cold_logs::ColdLogs;
+use crate::hook::Hook;
 use crate::backlog::Backlog;
 use crate::extent_replay::ExtentReplay;
 use crate::extents::ExtentQueues;
@@ -67,6 +69,7 @@ pub struct LogOpener {
     pub(crate) traffic: Rc<TrafficCounters>,
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) observers: Observers,
+pub(crate) cold_logs: Hook<dyn ColdLogs>,
     pub(crate) spills: Rc<Spills>,
     pub(crate) producers: Rc<ProducerLimiter>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
@@ -145,7 +148,7 @@ impl LogOpener {
             end: log_state.end_offset,
             epochs,
             producers,
-            remote: extra.remote,
+            cold_log: self.decode_cold_log(extra.sections),
             shard_moves: extra.shard_moves,
         };
         let mut state =
@@ -180,6 +183,11 @@ impl LogOpener {
         }
         self.extent_replay.partition_opened(&partition);
         partition
+    }
+
+    fn decode_cold_log(&self, mut fields: Extensions) -> Option<Box<dyn ColdLog>> {
+        let decoded = self.cold_logs.get().map_or(Ok(None), |owner| owner.decode(&mut fields));
+        decoded.and_then(|cold| fields.finish().map(|()| cold)).expect("recovery has checked the checkpoint")
     }
 
     /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an offline
@@ -334,10 +342,10 @@ impl Partition {
         let mut cached = None;
         for batch in candidates {
             if cached.is_none() {
-                cached = first_record(batch, fits).await.ok().flatten().map(found);
+                cached = first_record(batch, fits).await.ok().flatten().map(FoundOffset::from);
             }
         }
-        let stored = self.log.offset_for_timestamp(timestamp).await?.map(found);
+        let stored = self.log.offset_for_timestamp(timestamp).await?.map(FoundOffset::from);
         Ok(stored.into_iter().chain(cached).min_by_key(|found| found.offset))
     }
 
@@ -350,17 +358,19 @@ impl Partition {
         let mut cached = None;
         if let Some((largest, batch)) = newest {
             let hit = first_record(batch, move |timestamp, _| timestamp == largest).await;
-            cached = hit.ok().flatten().map(found);
+            cached = hit.ok().flatten().map(FoundOffset::from);
         }
-        let stored = self.log.offset_of_max_timestamp().await?.map(found);
+        let stored = self.log.offset_of_max_timestamp().await?.map(FoundOffset::from);
         let both = stored.into_iter().chain(cached);
         Ok(both.max_by_key(|found| (found.timestamp, Reverse(found.offset))))
     }
 }
 
-pub(crate) fn found(hit: TimestampHit) -> FoundOffset {
+impl From<TimestampHit> for FoundOffset {
+fn from(hit: TimestampHit) -> FoundOffset {
     let TimestampHit { timestamp, offset, leader_epoch } = hit;
     FoundOffset::new(offset, timestamp, leader_epoch)
+}
 }
 
 /// The largest timestamp of these batches and the first batch that has it. Reads only headers, so

@@ -115,11 +115,6 @@ impl ReplicaShard {
         StrayDirs { shard: self }
     }
 
-    /// Uploads, reads and deletes remote segments.
-    pub fn tiering(self: &Rc<Self>) -> crate::Tiering<'_> {
-        crate::Tiering { shard: self }
-    }
-
     /// Begins and ends transactions on partitions.
     pub fn transactions(self: &Rc<Self>) -> TransactionWriter<'_> {
         TransactionWriter { shard: self }

@@ -18,8 +18,8 @@ use crate::shard::ReplicaShard;
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 /// The pause between two passes over this shard's partitions, for a configured `period`.
-pub(crate) fn pause_between_passes(shard: &Rc<ReplicaShard>, period: Duration) -> Duration {
-    let partitions = u32::try_from(shard.partitions.count()).unwrap_or(u32::MAX);
+pub fn pause_between_passes(partitions: &crate::Partitions, period: Duration) -> Duration {
+    let partitions = u32::try_from(partitions.count()).unwrap_or(u32::MAX);
     period.max(PAUSE_PER_PARTITION * partitions)
 }
 
@@ -30,7 +30,7 @@ pub(crate) async fn sleep_for_setting(
 ) {
     let started = Instant::now();
     loop {
-        let pause = pause_between_passes(shard, period(&shard.settings()));
+        let pause = pause_between_passes(&shard.partitions, period(&shard.settings()));
         let remaining = pause.saturating_sub(started.elapsed());
         if timeout(remaining, shard.images.next()).await.is_err() {
             return;

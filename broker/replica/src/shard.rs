@@ -12,7 +12,7 @@ use std::time::Duration;
 use config::NodeConfig;
 use context::drives::DriveLease;
 use context::{
-    ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
+    ImageSubscriber, Images,  NodeContext, Router, ShardContext, Sharded,
 };
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
@@ -31,6 +31,7 @@ use crate::apply::Applier;
 use crate::backlog::Backlog;
 use crate::checkpointing::Checkpointer;
 use crate::cleaner_buffer::CleanerBuffer;
+use crate::cold_logs::ColdLogs;
 use crate::cold_reader::ColdReader;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
@@ -58,7 +59,6 @@ use crate::reassigned_replicas::ReassignedReplicas;
 use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
-use crate::remote::TieringState;
 use crate::retention::RetentionQueue;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
@@ -180,6 +180,8 @@ pub struct ReplicaShard {
     pub lookups: Rc<OffsetLookup>,
     /// Serves the offsets below the local logs.
     pub cold_reader: Hook<dyn ColdReader>,
+    /// Interprets the partitions' descriptions of those offsets.
+    pub cold_logs: Hook<dyn ColdLogs>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// Serves the reads that fail on this replica.
@@ -218,8 +220,6 @@ pub struct ReplicaShard {
 
     pub(crate) scratch: RefCell<Scratch>,
     pub(crate) large_batches: LargeBatches,
-    /// Rate-limits the log line about unreadable segments.
-    pub(crate) unreadable_segment_log: LogRateLimiter,
 
     pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
@@ -227,7 +227,6 @@ pub struct ReplicaShard {
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
-    pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
 }
 
@@ -273,6 +272,7 @@ impl ReplicaShard {
         );
         let events = Hook::default();
         let cold_reader = Hook::default();
+let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
         let aborts = Rc::new(AbortLookup {
             partitions: partitions.clone(),
@@ -321,13 +321,13 @@ impl ReplicaShard {
         );
         let moves = Rc::new(ShardMoves::default());
         let applier = Rc::new(
-            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
         );
         let extent_replay = Rc::new(
             part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
         );
         let logs = Rc::new(
-            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
+            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
         );
         let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
         let adopter = Rc::new(
@@ -358,13 +358,11 @@ impl ReplicaShard {
             pending: Default::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
-            unreadable_segment_log: LogRateLimiter::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
             retention: RetentionQueue::default(),
             append_check: Hook::default(),
             segment_flush: backlog.clone(),
-            tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),
             shard,
             images,
@@ -379,6 +377,7 @@ impl ReplicaShard {
             reader,
             lookups,
             cold_reader,
+            cold_logs,
             tail,
             raft,
             wal,
@@ -392,7 +391,6 @@ impl ReplicaShard {
             disk,
             events,
         });
-        replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
         let pending =
             || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
         replicas.observers.add(replicas.pending.get_or_init(pending));

@@ -14,7 +14,7 @@ use local_store::log::{ReadBatches, ReadRequest};
 const SKIP_BYTES_MIN: usize = 64 << 10;
 
 /// The batches collected for one partition of a fetch.
-pub(crate) struct StoredRead {
+pub struct StoredRead {
     /// The consumer's limits; `offset` advances with the batches that were accepted or skipped.
     request: ReadRequest,
     records: Vec<Bytes>,

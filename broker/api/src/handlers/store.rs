@@ -10,7 +10,7 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{CLEAN, CONFIRM, FORCE, OBJECT, OBJECTS_MAX, OPERATION, RESOURCE_TYPE};
-use remote_catalog::{CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
+use tiering::{CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
 use security::Operation;
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};

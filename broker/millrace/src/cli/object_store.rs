@@ -43,7 +43,7 @@ pub(super) fn start(node: &NodeContext) -> Result<(), String> {
             let threads = node.metrics.shards.len().div_ceil(SHARDS_PER_THREAD);
             let store = SideStore::start(options, threads).map_err(|e| e.to_string())?;
             tracing::info!(url = ?store, "tiered storage is on");
-            let _ = node.remote_store.set(Arc::new(store));
+            tiering::attach_store(node, Arc::new(store));
         }
         (false, None) => {}
         (true, None) | (false, Some(_)) => tracing::warn!(

@@ -38,6 +38,7 @@ use runtime::{Mutant, fs};
 
 use super::BootError;
 use crate::node::shard::Shard;
+use crate::node::shard::DECODE_COLD_LOG;
 
 /// The marker file, next to the WAL streams.
 const MARKER: &str = "goes-on-alone";
@@ -150,7 +151,7 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for (stream, dir) in super::drives::locate_streams(config).await? {
-        let stream = recovery::read_stream(&dir, stream, config).await?;
+        let stream = recovery::read_stream(&dir, stream, config, DECODE_COLD_LOG).await?;
         if let Some(stored) = stream.metadata
             && stored.index > writer.applied_index()
         {

@@ -171,10 +171,7 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
     let stop = async move {
         requested.await;
         shard.node.set_ready(false);
-        if shard.node.remote_store.get().is_some() && shard.image().remote_directory.is_some() {
-            let flush = |there: Rc<Shard>| async move { there.catalog.flush().await };
-            join_all(shard.shards().map(|to| shard.on(to, flush))).await;
-        }
+        shard.tiering.catalog.flush_all_shards().await;
         join_all(shard.shards().map(|to| {
             shard.on(
                 to,

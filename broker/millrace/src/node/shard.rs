@@ -13,7 +13,8 @@ use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
 use recovery::Recovery;
-use remote_catalog::CatalogWriter;
+use tiering::TieringShard;
+use partition::DecodeColdLog;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
@@ -22,6 +23,9 @@ use server::Server;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
+
+/// Reads the features' fields of a checkpoint, before a shard exists.
+pub const DECODE_COLD_LOG: DecodeColdLog = tiering::decode_remote_log;
 
 /// The services of one core. It owns them; they reach the layers above through weak references.
 pub struct Shard {
@@ -37,7 +41,7 @@ pub struct Shard {
     pub transactions: Rc<TransactionShard>,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
-    pub catalog: Rc<CatalogWriter>,
+    pub tiering: TieringShard,
     pub schemas: Rc<SchemaValidator>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
@@ -51,7 +55,8 @@ impl Shard {
         let recovery = Recovery::new(&cluster);
         let groups = GroupShard::new(&cluster);
         let transactions = start_transactions(&cluster);
-        let api = ApiShard::new(&groups, &recovery);
+        let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
+let api =  ApiShard::new(&groups, &recovery);
         let shard = router.register(Shard {
             id: replicas.id,
             count: replicas.count,
@@ -63,7 +68,7 @@ impl Shard {
             cluster,
             recovery,
             monitor: MonitorShard::new(&groups),
-            catalog: CatalogWriter::new(&groups),
+            tiering,
             groups,
             transactions,
             api,
@@ -83,7 +88,7 @@ impl Shard {
         shard.replicas.subscribe(&shard.api.share.coordinators);
         shard.replicas.subscribe(&shard.api.links);
         shard.replicas.subscribe(&shard.api);
-        shard.replicas.subscribe(&shard.catalog);
+        shard.replicas.subscribe(&shard.tiering.catalog);
         shard.replicas.subscribe(&shard);
         shard
     }
@@ -94,7 +99,7 @@ impl Shard {
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
         self.replicas.start_pending_features();
-        self.catalog.start();
+        self.tiering.catalog.start();
         resolve_connection_overrides(self);
     }
 

@@ -7,10 +7,10 @@ use config::TopicConfig;
 use local_store::log::LeaderEpochs;
 use metadata::{PartitionId, RaftGroupId};
 use record::BatchHeader;
-use remote_log::RemoteLog;
 use runtime::Mutant;
 
 use super::{PartitionState, ReadStart};
+use crate::cold_log::ColdLog;
 use crate::lifecycle::Lifecycle::{Adding, Follower, Leader, SealedFollower, SealedLeader};
 use crate::producer::{SequenceCheck, SequenceError};
 use crate::producer_state::ProducerStates;
@@ -213,41 +213,26 @@ impl PartitionState {
         unflushed.map(|aborted| aborted.first_offset).fold(self.last_stable_offset(), i64::min)
     }
 
-    /// The uploaded segments; `None` unless the partition has ever had one.
-    pub fn remote(&self) -> Option<&RemoteLog> {
-        self.remote.as_deref()
+    /// The records before the local log; `None` unless a feature has ever kept some.
+    pub fn cold_log(&self) -> Option<&dyn ColdLog> {
+        self.cold_log.as_deref()
     }
 
-    /// The remote log, if it has segments.
-    pub fn remote_segments(&self) -> Option<&RemoteLog> {
-        self.remote.as_deref().filter(|remote| remote.end().is_some())
-    }
-
-    /// The log start offset that clients see: the first offset in either tier.
+    /// The log start offset that clients see: the first offset of the cold or the local log.
     pub fn earliest_offset(&self) -> i64 {
+        let cold = self.cold_log().and_then(ColdLog::offsets);
         // A replica that is catching up may know a start beyond its own end.
-        let remote = self.remote_segments().map(|it| it.start().min(self.high_watermark()));
-        remote.unwrap_or(self.log_start_offset())
+        cold.map_or(self.log_start_offset(), |it| it.start.min(self.high_watermark()))
     }
 
-    /// The offset after the last uploaded record, if any is retained.
-    pub fn remote_end(&self) -> Option<i64> {
-        self.remote.as_ref()?.end()
+    /// The offset after the last record of the cold log, if it has any.
+    pub fn cold_end(&self) -> Option<i64> {
+        Some(self.cold_log()?.offsets()?.end)
     }
 
-    /// See [`RemoteLog::begun_end`].
-    pub fn begun_end(&self) -> Option<i64> {
-        self.remote.as_ref()?.begun_end()
-    }
-
-    /// Whether the partition has remote segments or may get some. Its log start offset then moves
-    /// only through the Raft log, even on a sole replica.
-    pub fn is_tiered(&self) -> bool {
-        self.config.tiering.is_enabled || self.remote_end().is_some()
-    }
-
-    /// The number of committed changes of the remote log.
-    pub fn remote_version(&self) -> u64 {
-        self.remote.as_ref().map_or(0, |remote| remote.version())
+    /// Whether the cold log has records or may get some. The log start offset then moves only
+    /// through the Raft log, even on a sole replica.
+    pub fn may_have_cold_log(&self) -> bool {
+        self.config.wants_cold_log() || self.cold_end().is_some()
     }
 }

@@ -87,7 +87,7 @@ impl Copier {
         let (before, format) = (copied.end, self.images.current().format_version());
         let mut failed: Option<CopyError> = None;
         let id = ask.partition();
-        let is_tiered = self.partitions.get(id).is_some_and(|it| it.state.borrow().is_tiered());
+        let is_tiered = self.partitions.get(id).is_some_and(|it| it.state.borrow().may_have_cold_log());
         let mut others = self.peers.other_replicas(id);
         others.retain(|other| *other != peer);
         let mut is_confirmed = true;

@@ -51,8 +51,8 @@ impl RemoteMark {
     /// The mark of the local replica.
     pub fn of(partition: &Partition) -> RemoteMark {
         let state = partition.state.borrow();
-        let mark = state.remote().map(|it| RemoteMark { version: it.version(), start: it.start() });
-        mark.unwrap_or_default()
+        let (version, start) = state.cold_log().map(partition::ColdLog::progress).unwrap_or_default();
+RemoteMark { version, start }
     }
 
     /// Whether the partition was ever tiered.

@@ -70,7 +70,7 @@ impl Refill {
         let target = drives.move_of(partition.id).map(|it| drives.find(Some(it.to)));
         let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
         // Records that are in the object store are not lost with the segments.
-        let remote_end = partition.state.borrow().remote_end();
+        let remote_end = partition.state.borrow().cold_end();
         let lost = remote_end.unwrap_or(0).max(log_start).min(spill_start)..spill_start;
         let can_restart = has_source || lost.is_empty();
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {

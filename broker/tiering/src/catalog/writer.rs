@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cluster::{Change, MetadataWriter};
 use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
 use coordinator_runtime::GroupShard;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
 use remote_log::{Layout, encode_object};
 use replica::{Checkpointer, Partitions};
@@ -117,7 +117,16 @@ steward,
     }
 
     /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
-    pub async fn flush(&self) {
+    pub fn flush_all_shards(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.bucket().is_some() {
+                let flush = |there: Rc<Self>| async move { there.flush().await };
+                join_all(self.shards().map(|to| self.on(to, flush))).await;
+            }
+        })
+    }
+
+    async fn flush(&self) {
         let is_admitted = !self.store.is_on_probation();
         if let Some(bucket) = self.bucket().filter(|_| is_admitted) {
             let finish = async {

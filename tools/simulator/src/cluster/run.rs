@@ -334,7 +334,7 @@ impl Cluster {
             context.replica_absence_ms_max.store(ms, std::sync::atomic::Ordering::Relaxed);
         }
         if self.has(Feature::Tiered) {
-            let _ = context.remote_store.set(Arc::new(self.store.clone()));
+            tiering::attach_store(&context, Arc::new(self.store.clone()));
         }
         self.incarnations.borrow_mut()[index] = Some(context.clone());
         self.starts.borrow_mut()[index] += 1;

@@ -216,7 +216,7 @@ fn configs(
 }
 
 fn is_tiered(topic: &CatalogTopic) -> bool {
-    config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect()).is_tiered()
+    config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect()).may_have_cold_log()
 }
 
 /// Whether the partition's uploads reach a retention limit, so that older ones may have been

@@ -16,6 +16,7 @@ use replica::{RecoveredStream, recovery};
 use runtime::{Mutant, fs};
 
 use crate::node::boot::BootError;
+use crate::node::shard::DECODE_COLD_LOG;
 
 #[derive(Default)]
 struct Candidate {
@@ -89,7 +90,7 @@ impl CopyChoice {
                 continue;
             }
             let drive = candidate.drive.clone();
-            match recovery::read_stream(&drive, self.stream, config).await {
+            match recovery::read_stream(&drive, self.stream, config, DECODE_COLD_LOG).await {
                 Ok(read) if Some(end(&read)) > reached => best = Some((drive, read)),
                 Ok(_) => {}
                 Err(error) => self.reject(&drive, error.into()),

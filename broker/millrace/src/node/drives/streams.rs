@@ -21,6 +21,7 @@ use super::copy_choice::{CopyChoice, Superseded, check_superseded};
 use super::inspection::is_shortage;
 use super::survey::StreamCopies;
 use crate::node::boot::BootError;
+use crate::node::shard::DECODE_COLD_LOG;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a copy could not be made.
@@ -56,7 +57,7 @@ impl Streams {
     ) -> Result<(RecoveredStream, Option<MountedMirror>), BootError> {
         let (config, dir) = (&node.config, &node.config.data_dir);
         let Some(all) = &self.copies else {
-            return Ok((recovery::read_stream(dir, stream, config).await?, None));
+            return Ok((recovery::read_stream(dir, stream, config, DECODE_COLD_LOG).await?, None));
         };
         let copies = all.get(&stream).cloned().unwrap_or_else(|| {
             let drives = ranked(node, stream, &[]).into_iter().map(|it| it.path.clone()).collect();

@@ -62,7 +62,7 @@ impl Site {
             let (config, _) = NodeConfig::from_properties(&self.properties(index, shards))
                 .expect("the site's configuration");
             let context = NodeContext::new(config, shards, |_| ());
-            let _ = context.remote_store.set(Arc::new(self.store.clone()));
+            tiering::attach_store(&context, Arc::new(self.store.clone()));
             let shared = context.clone();
             node.start(shards, move |shard| shard_main(shard, shared.clone()));
             context

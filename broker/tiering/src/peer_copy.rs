@@ -4,28 +4,29 @@
 //! Lives on: the shards that own the partition. The source's description of the partition carries
 //! a [`RemoteMark`], and the list is fetched only if the mark is newer than this replica's.
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, Method, PeerCall, Peers};
+use cluster::{ Method, PeerCall, Peers};
 use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use metadata::{FormatVersion, PartitionId};
 use remote_log::{RemoteUpdate, SegmentName};
-use replica::{Hook, Partition, ReplicaShard};
+use replica::{Partition, Partitions};
 use rpc::PeerId;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
+use recovery::{CopyError, RemoteLogSource, RemoteMark};
+use context::Images;
 
-use super::error::CopyError;
-use super::partition::RemoteLogSource;
-use super::state::RemoteMark;
+use crate::scheduler::Scheduler;
+use crate::state::RemoteState;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks for the remote segments after the caller's last one.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RemoteSegments {
+struct RemoteSegments {
     id: PartitionId,
     last: Option<SegmentName>,
 }
@@ -37,11 +38,11 @@ impl PeerCall for RemoteSegments {
 }
 
 impl RemoteSegments {
-    pub(crate) async fn serve(
+    async fn serve(
         self,
         part: Rc<RemoteLogCopier>,
     ) -> Option<(RemoteUpdate, Vec<(i32, i64)>)> {
-        let partition = part.replicas.partitions.get(self.id)?;
+        let partition = part.partitions.get(self.id)?;
         let state = partition.state.borrow();
         let epochs = state.epochs().entries().iter().map(|it| (it.epoch, it.start_offset));
         let epochs = epochs.take_while(|(_, start)| *start < state.log_start_offset());
@@ -52,7 +53,7 @@ impl RemoteSegments {
 /// Asks for [`remote_log::RemoteLog::begun_end`], which a mark does not cover. From format
 /// version 7 on.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct BegunEnd(PartitionId);
+struct BegunEnd(PartitionId);
 
 impl PeerCall for BegunEnd {
     const METHOD: Method = Method::BegunEnd;
@@ -60,30 +61,23 @@ impl PeerCall for BegunEnd {
 }
 
 impl BegunEnd {
-    pub(crate) async fn serve(self, part: Rc<RemoteLogCopier>) -> Option<i64> {
-        part.replicas.partitions.get(self.0).and_then(|it| it.state.borrow().begun_end())
+    async fn serve(self, part: Rc<RemoteLogCopier>) -> Option<i64> {
+        part.partitions.get(self.0).and_then(|it| it.state.borrow().begun_end())
     }
 }
 
 /// Exchanges the lists of remote segments.
 pub(crate) struct RemoteLogCopier {
-    replicas: Rc<ReplicaShard>,
-    peers: Rc<Peers>,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub peers: Rc<Peers>,
+    pub scheduler: Rc<Scheduler>,
 }
 
 impl RemoteLogCopier {
-    pub(crate) fn wire(
-        cluster: &ClusterShard,
-        hook: &Hook<dyn RemoteLogSource>,
-    ) -> Rc<RemoteLogCopier> {
-        let part = Rc::new(RemoteLogCopier {
-            replicas: cluster.replicas.clone(),
-            peers: cluster.peers.clone(),
-        });
-        cluster.peers.register(&part, RemoteSegments::serve);
-        cluster.peers.register(&part, BegunEnd::serve);
-        hook.set(Rc::downgrade(&part) as Weak<dyn RemoteLogSource>);
-        part
+    pub fn register_calls(self: &Rc<Self>) {
+        self.peers.register(self, RemoteSegments::serve);
+        self.peers.register(self, BegunEnd::serve);
     }
 }
 
@@ -99,14 +93,14 @@ impl RemoteLogSource for RemoteLogCopier {
 }
 
 async fn copy_remote_log(
-    shard: &RemoteLogCopier,
+    part: &RemoteLogCopier,
     source: PeerId,
     partition: &Rc<Partition>,
     mark: RemoteMark,
 ) -> Result<LeaderEpochs, CopyError> {
-    let is_tiered = mark.is_set() || partition.state.borrow().is_tiered();
-    if is_tiered && shard.replicas.images.current().format_version() >= FormatVersion::V7 {
-        let response = shard.peers.call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
+    let is_tiered = mark.is_set() || partition.state.borrow().may_have_cold_log();
+    if is_tiered && part.images.current().format_version() >= FormatVersion::V7 {
+        let response = part.peers.call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
         let silent = || CopyError::Invalid("the source did not describe its uploads".to_owned());
         if let Some(end) = response.ok_or_else(silent)? {
             partition.state.borrow_mut().remote_mut().begin(end);
@@ -118,12 +112,13 @@ async fn copy_remote_log(
     }
     let last = partition.state.borrow().remote().and_then(|it| it.segments().back().copied());
     let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
-    if let Some(Some((update, starts))) = shard.peers.call(source, call, CALL_TIMEOUT).await {
-        shard.replicas.tiering().adopt(partition, update);
+    if let Some(Some((update, starts))) = part.peers.call(source, call, CALL_TIMEOUT).await {
+        partition.state.borrow_mut().remote_mut().adopt(update);
+part.scheduler.track(&partition.state.borrow());
         starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
     }
     // A source that has restarted since its description may know less than it did.
-    match RemoteMark::of(partition).includes(mark) && shard.replicas.partitions.still_has(partition)
+    match RemoteMark::of(partition).includes(mark) && part.partitions.still_has(partition)
     {
         true => Ok(epochs),
         false => Err(CopyError::Invalid("the source did not send its remote segments".to_owned())),
