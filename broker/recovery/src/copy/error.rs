@@ -1,6 +1,6 @@
 //! Why copying batches from another replica stopped.
 
-use replica::{CheckpointFailure, Partition};
+use replica::CheckpointFailure;
 use rpc::{CallError, CallFailure};
 
 /// Why a copy stopped. It resumes with the next attempt or snapshot offer.

@@ -11,7 +11,7 @@ use context::drives::Drive;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    FUTURE_DIR_SUFFIX, Log, LogError, LogStore, RenameReason, last_batch_in, rename_dirs,
+    FUTURE_DIR_SUFFIX, Log, LogError, LogStore, Proof, RenameReason, last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
 use replica::{Checkpointer, Membership, Partition, Partitions, ReplicaShard, partition_of};
@@ -94,7 +94,9 @@ impl Leftovers {
                 let dir = [drive.join(&future.name)];
                 match self.is_source_lost(&future.name).await {
                     true => self.log_store.dispose_of(&dir, RenameReason::Stray).await?,
-                    false => drop(rename_dirs(&dir, RenameReason::Deletion).await?),
+                    false => {
+                        drop(rename_dirs(&dir, RenameReason::Deletion(Proof::Redundant)).await?)
+                    }
                 }
             }
             self.log_store.resume_deletions(drive).await
@@ -188,7 +190,11 @@ impl Leftovers {
             false => !continues(&own, &dir).await || !has_last_batch(&partition.log, &dir).await?,
         };
         let is_last_copy = is_last_copy || has_more_than(&dir, &partition.log).await?;
-        let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
+        let reason = if is_last_copy {
+            RenameReason::Stray
+        } else {
+            RenameReason::Deletion(Proof::Redundant)
+        };
         self.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
     }
 
@@ -216,7 +222,10 @@ impl Leftovers {
         if self.images.current().is_adding_replica(id, image.node) {
             return Ok(());
         }
-        self.log_store.rename_topic_dirs(&dirs, RenameReason::Deletion).await.map(drop)
+        self.log_store
+            .rename_topic_dirs(&dirs, RenameReason::Deletion(Proof::Unassigned))
+            .await
+            .map(drop)
     }
 }
 

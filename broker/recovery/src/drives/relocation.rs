@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use context::drives::{Drive, DriveLease};
 use context::{Images, ShardContext};
+use limiter::TokenBucket;
 use local_store::log::{LogError, LogStore, Relocation};
 use replica::{Checkpointer, Partition, Partitions, ReplicaObserver, ReplicaShard, Spills};
 use runtime::sync::Semaphore;

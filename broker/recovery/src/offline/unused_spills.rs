@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use context::{Images, Router, ShardContext, Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogError, LogStore, ReadRequest, RenameReason, last_batch_in};
+use local_store::log::{Log, LogError, LogStore, Proof, ReadRequest, RenameReason, last_batch_in};
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
@@ -78,7 +78,11 @@ impl UnusedSpills {
         let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
         for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {
             let is_obsolete = self.is_obsolete(id, &spill).await?;
-            let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+            let reason = if is_obsolete {
+                RenameReason::Deletion(Proof::Redundant)
+            } else {
+                RenameReason::Stray
+            };
             self.log_store.dispose_of(&[spill], reason).await?;
         }
         Ok(())
