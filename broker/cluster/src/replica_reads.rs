@@ -16,7 +16,8 @@ pub const CHUNK_BYTES: usize = 128 << 10;
 /// Timeout for one replica when there are others to try.
 pub(crate) const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A request for the committed batches from an offset on. The response is empty at the end of the log.
+/// A request for the committed batches from an offset on. The response is empty at the end of the
+/// log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ReadBatches {
     /// The partition's topic.

@@ -26,7 +26,7 @@ use crate::{Coordinator, CoordinatorRuntime};
 
 /// Bytes per read.
 const READ_BYTES: usize = 1 << 20;
-const PEER_READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+const PEER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between attempts while segments cannot be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Attempts before corrupt records are skipped. Meanwhile a disk may recover or a replica return.

@@ -2,8 +2,8 @@
 //!
 //! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
 //! task that runs while repairs are pending. Meanwhile consumers are served from another replica
-//! (`peer_reads.rs`). The repair queue is in memory only: after a restart, a reader or the
-//! scrubber finds the corruption again. `storage/local_store/src/log/repair.rs` describes how files are
+//! (`peer_reads.rs`). The repair queue is in memory only: after a restart, a reader or the scrubber
+//! finds the corruption again. `storage/local_store/src/log/repair.rs` describes how files are
 //! replaced.
 
 use std::cell::RefCell;

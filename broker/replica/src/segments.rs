@@ -191,7 +191,7 @@ impl LogOpener {
         if *placement.replicas == [self.shard.node.node_id()] {
             surplus.begins_at(end, &replayed);
         } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
-            // A stale replica may have stopped before it set its segments aside (`rebuild.rs`).
+            // A stale replica may have stopped before it set its segments aside.
             surplus.may_begin_at(0, &[]);
         } else {
             surplus.may_begin_at(end, &replayed);

@@ -5,9 +5,9 @@
 //! reassignment continues or can be cancelled.
 //!
 //! 1. **Copy** (`broker/recovery`): each adding replica repeatedly copies the leader's committed
-//!    batches, as a lagging replica does. The copy is paced, handles one large
-//!    partition or a few small ones at a time per shard, and obeys the replication throttle. The partition
-//!    accepts writes meanwhile.
+//!    batches, as a lagging replica does. The copy is paced, handles one large partition or a few
+//!    small ones at a time per shard, and obeys the replication throttle. The partition accepts
+//!    writes meanwhile.
 //! 2. **Seal**: when all replicas of the new group have nearly caught up, the metadata leader
 //!    (`driver.rs`) commits `SealReassignment`. The old group's leader stops accepting batches and commits
 //!    a barrier entry, which no replica passes until its image has the seal. Any later leader of

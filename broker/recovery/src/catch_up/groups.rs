@@ -23,7 +23,6 @@ use crate::offline::OfflineReplicas;
 /// The pause after each chunk, as a multiple of its copy time, by attempt. Later attempts run
 /// unpaced.
 const PAUSES: [u32; 3] = [3, 1, 1];
-
 /// Longest wait for the metadata that a copy needs.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between attempts, and their number before the leader has to offer a snapshot again.
@@ -220,7 +219,10 @@ impl CatchUp {
         end: i64,
         error: &CopyError,
     ) -> Result<bool, CopyError> {
-        let unavailable = matches!(error, CopyError::Call(CallError::Failed(failure)) if failure.code == UNAVAILABLE);
+        let unavailable = matches!(
+            error,
+            CopyError::Call(CallError::Failed(failure)) if failure.code == UNAVAILABLE
+        );
         match self.partitions.get(id) {
             Some(partition)
                 if unavailable && self.images.current().offline.contains(leader, id) =>

@@ -17,7 +17,8 @@ use runtime::time::sleep;
 
 /// The time between two counts of the groups that catch up.
 const COUNT_INTERVAL: Duration = Duration::from_millis(100);
-/// For this many counts after the node is ready, a replica that lags may still await its offer.
+/// Counts after this node's start within which a leader offers a snapshot to a replica that needs
+/// one.
 const OFFER_CHECKS: u64 = 20;
 
 /// What a lagging replica knows of its group.
@@ -98,7 +99,8 @@ impl SnapshotOffers {
         })
     }
 
-    /// Keeps the gauge of the groups that catch up current; runs as long as the shard.
+    /// Publishes how many groups are catching up, which the readiness check waits for; runs as long
+    /// as the shard.
     pub(crate) async fn run_count_loop(self: Rc<Self>) {
         let mut checks_since_start = 0;
         loop {

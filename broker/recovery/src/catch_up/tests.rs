@@ -18,7 +18,9 @@ use runtime::shards::ShardId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::describe::{GroupState, MetadataSnapshot};
+use super::describe::{
+    DescribeGroup, DescribePartition, GroupState, MetadataSnapshot, SnapshotMetadata,
+};
 use super::groups::newest_satisfied;
 use super::{CatchUp, SnapshotOffers};
 use crate::Recovery;
@@ -131,6 +133,9 @@ fn check<T: Debug + Serialize + DeserializeOwned>(bytes: &[u8], expected: &str) 
 
 #[test]
 fn the_copied_state_keeps_its_bytes() {
+    assert!(encode(&SnapshotMetadata).is_empty());
+    assert_eq!(encode(&DescribeGroup(7)), [7][..]);
+    assert_eq!(encode(&DescribePartition(ID)), encode(&(ID.topic, ID.index)));
     check::<MetadataSnapshot>(b"\x09\x01\x07", "MetadataSnapshot { index: 9, records: [7] }");
     check::<GroupState>(
         b"\x01\x02\x01TTTTTTTTTTTTTTTT\x06\x08\x0a\x01\x07",

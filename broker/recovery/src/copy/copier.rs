@@ -97,7 +97,8 @@ impl Copier {
                     destination.check(&chunk, NodeId(source.node))?;
                     let error = match copied.take(&chunk.batches, ask.end) {
                         _ if copied.end > before => None,
-                        // The records may be in the object store, and a gap would hide them for good.
+                        // The records may be in the object store, and a gap would hide them for
+                        // good.
                         Ok(()) if chunk.batches.is_empty() && is_tiered => {
                             Some(format!("received no batch at offset {}", ask.offset))
                         }
@@ -140,7 +141,8 @@ impl Copier {
     async fn read_chunk(&self, peer: PeerId, ask: ReadBatches) -> Result<Chunk, CallError> {
         let id = ask.partition();
         let is_compacted = self.partitions.get(id).is_some_and(|it| it.log.config().compact);
-        // Before version 7, an attempt that an older node rejects is worth it only for compacted logs.
+        // Before version 7, an attempt that an older node rejects is worth it only for compacted
+        // logs.
         if is_compacted || self.images.current().format_version() >= FormatVersion::V7 {
             match self.call(peer, CopyBatches(ask)).await {
                 Err(CallError::Failed(failure)) if failure.code == CallFailure::UNKNOWN_METHOD => {}
@@ -265,7 +267,8 @@ impl Copier {
             return Vec::new();
         };
         let query = AbortQuery { offsets, must_be_stable: false };
-        // An offline replica copies from its own spill log. Any other local index is being replaced.
+        // An offline replica copies from its own spill log. Any other local index is being
+        // replaced.
         let spilled = match partition.is_offline() {
             true => self.aborts.in_replica(partition, &query).await,
             false => Err(ReadError::Storage),

@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `copier.rs` | [`Copier`]: fetches one validated chunk, from another replica if its source fails |
+//! | `copier.rs` | [`Copier`]: fetches one validated chunk, from any replica that has it |
 //! | `buffer.rs` | holds fetched batches until they are written |
 //! | `destination.rs` | whether a chunk may continue a compacted log |
 //! | `source.rs` | the calls of a copy, and the side that serves them |
@@ -14,6 +14,7 @@
 //! | `writer.rs` | writes copied batches past the Raft log and the tail cache |
 //! | `skip_delays.rs` | when a copy may continue past records that no replica can supply |
 //! | `state.rs` | the state of a partition, as its source describes it |
+//! | `remote_log.rs` | copies the list of remote segments |
 //! | `throttle.rs` | the replication throttle |
 //! | `error.rs` | why a copy stopped |
 

@@ -40,9 +40,9 @@ const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// Gives a replica the list of remote segments that its source has; implemented by tiered storage.
 pub trait RemoteLogSource {
-    /// Brings the partition's remote log up to the source's `mark`. This must precede a reset to the
-    /// source's local start, whose checkpoint would otherwise record the uploaded records as deleted.
-    /// Returns the leader epochs of the records that the copy leaves out.
+    /// Brings the partition's remote log up to the source's `mark`. This must precede a reset to
+    /// the source's local start, whose checkpoint would otherwise record the uploaded records as
+    /// deleted. Returns the leader epochs of the records that the copy leaves out.
     fn copy_remote_log<'a>(
         &'a self,
         source: PeerId,
@@ -248,8 +248,8 @@ impl PartitionCopier {
             first_offset = start,
             last_offset = gap.last_offset(),
             "copy skipped records that are corrupt on the source and on no other available \
-         replica; consumers get an error for them until a valid replica returns or they are \
-         deleted"
+             replica; consumers get an error for them until a valid replica returns or they are \
+             deleted"
         );
         self.repairer.schedule_repair(partition.id, start);
         Ok(0)

@@ -1,4 +1,5 @@
-//! Decides when a copy may continue past a range that is corrupt on its source and available nowhere else.
+//! Decides when a copy may continue past a range that is corrupt on its source and available
+//! nowhere else.
 //!
 //! Lives on: the shard that receives the copy. The range is stored as missing (`writer.rs`),
 //! never as a gap, and is queued for repair.

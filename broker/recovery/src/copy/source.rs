@@ -118,7 +118,8 @@ impl CopySource {
         let gone = || CallFailure::new(UNAVAILABLE, "the partition does not exist here");
         let partition = self.partitions.get(PartitionId { topic, index }).ok_or_else(gone)?;
         let purged = || partition.state.borrow().purge().offset();
-        // A copied log reflects the tombstones that its source purged before it is compacted itself.
+        // A copied log reflects the tombstones that its source purged before it is compacted
+        // itself.
         let compacted = compacted_offset(&partition.log).max(purged());
         let mut response = self.read(ask).await?;
         if !self.partitions.still_has(&partition) {

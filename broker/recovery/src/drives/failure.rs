@@ -61,7 +61,6 @@ impl DriveFailures {
                 self.log_store.note_strays_changed();
             }
             self.move_spills().await;
-
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -96,8 +95,8 @@ impl DriveFailures {
         }
     }
 
-    /// Restarts the spill logs of failed drives on other drives, at their last sync. The WAL has what
-    /// follows, and other replicas have what precedes.
+    /// Restarts the spill logs of failed drives on other drives, at their last sync. The WAL has
+    /// what follows, and other replicas have what precedes.
     async fn move_spills(&self) {
         let mut partitions = self.spills.partitions();
         partitions.retain(|partition| self.must_move_spill(partition));
@@ -115,8 +114,8 @@ impl DriveFailures {
         }
     }
 
-    /// The only replica of a partition keeps a spill log with records for as long as it need not write
-    /// to it, because the drive may come back.
+    /// The only replica of a partition keeps a spill log with records for as long as it need not
+    /// write to it, because the drive may come back.
     fn must_move_spill(&self, partition: &Partition) -> bool {
         let Some(spill) = partition.files.spill().filter(|it| !it.drive.is_online()) else {
             return false;

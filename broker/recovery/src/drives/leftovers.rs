@@ -124,7 +124,8 @@ impl Leftovers {
         Some(PartitionId { topic: self.images.current().topic(topic)?.id, index })
     }
 
-    /// Notes the directories on `drive` that are named like a replica of this shard on another drive.
+    /// Notes the directories on `drive` that are named like a replica of this shard on another
+    /// drive.
     pub(crate) async fn find_on(&self, drive: &Arc<Drive>) {
         let listed = fs::read_dir(&drive.path).await.unwrap_or_default();
         for entry in listed.iter().filter(|entry| entry.is_dir) {

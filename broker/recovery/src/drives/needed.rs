@@ -1,8 +1,8 @@
 //! What the node needs on a drive besides the replicas that it lists there. A drive may be removed
 //! once it has none of either, and no strays.
 //!
-//! Runs on any shard, on request. The shards are asked first and the drive is listed afterwards, so a
-//! directory that a shard has just given up counts until it is gone.
+//! Runs on any shard, on request. The shards are asked first and the drive is listed afterwards, so
+//! a directory that a shard has just given up counts until it is gone.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -107,7 +107,8 @@ impl DriveContents {
     }
 }
 
-/// Whether a directory with a partition's name belongs to a topic, or has batches without naming one.
+/// Whether a directory with a partition's name belongs to a topic, or has batches without naming
+/// one.
 async fn may_hold_records(dir: &Path) -> bool {
     match owner_of_dir(dir).await {
         Ok(DirOwner::Unfinished) => false,

@@ -46,8 +46,8 @@ impl Refill {
         })
     }
 
-    /// Assigns the replica to another drive if that is due. The caller then writes a checkpoint before
-    /// it reopens the log.
+    /// Assigns the replica to another drive if that is due. The caller then writes a checkpoint
+    /// before it reopens the log.
     pub(crate) fn prepare_rebuild(&self, partition: &Partition) -> Readiness {
         let drives = &self.shard.node.drives;
         let Some(spill) = partition.files.spill().filter(|_| drives.is_several()) else {
@@ -96,7 +96,8 @@ impl Refill {
         if drive.is_retired() || (has_gap && drive.is_online() && !discards) {
             return if is_last { Readiness::Lost } else { Readiness::Waiting };
         }
-        // On a full drive the copy would only use up the reserve, unless it replaces expired segments.
+        // On a full drive the copy would only use up the reserve, unless it replaces expired
+        // segments.
         let lacks_space = drive.is_full() && has_source && synced_end >= log_start;
         if drive.is_online() && !lacks_space { Readiness::Ready } else { Readiness::Waiting }
     }
@@ -112,7 +113,8 @@ impl Refill {
         )
     }
 
-    /// Restarts the segments at `start`: on the requested drive, else on the replacement, else anywhere.
+    /// Restarts the segments at `start`: on the requested drive, else on the replacement, else
+    /// anywhere.
     fn restart_elsewhere(&self, partition: &Partition, start: i64) {
         let old = partition.drive();
         let drive = self.shard.node.drives.place(partition.id, Some(&old.path));

@@ -190,7 +190,8 @@ impl Relocator {
         }
     }
 
-    /// The time until the bytes copied so far are paid for. The shards that are copying share the limit.
+    /// The time until the bytes copied so far are paid for. The shards that are copying share the
+    /// limit.
     fn throttle_time(&self, bucket: &mut TokenBucket) -> Option<Duration> {
         let limit = self.images.settings().drives.move_bytes_per_second;
         let rate = limit as f64 / self.shard.node.drives.moves_in_progress().max(1) as f64;

@@ -2,8 +2,8 @@
 //!
 //! Lives on: the metadata shard. Each announcement holds the complete set, so a later one corrects
 //! any that was lost. It is a call rather than a one-way message because older versions tolerate
-//! only unknown calls. In a large cluster, the relay of leaders takes the place
-//! of repeating an empty set.
+//! only unknown calls. In a large cluster, the relay of leaders takes the place of repeating an
+//! empty set.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -99,7 +99,6 @@ impl OfflineAnnouncer {
             if offline.is_empty() && is_repeated && (is_starting || self.relay.relays(true)) {
                 continue;
             }
-
             let others = image.live_nodes().filter(|(node, _)| node.0 != image.node.0);
             let calls = others.map(|(node, _)| {
                 let peer = PeerId { node: node.0, shard: METADATA_SHARD };

@@ -100,7 +100,8 @@ impl OfflineMonitor {
         }
     }
 
-    /// Transfers groups to voters with fewer offline replicas in them; returns whether there were any.
+    /// Transfers groups to voters with fewer offline replicas in them; returns whether there were
+    /// any.
     fn transfer_leadership(&self, offline: &OfflineSet) -> bool {
         let image = self.images.current();
         let mut any = false;

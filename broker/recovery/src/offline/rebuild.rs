@@ -171,7 +171,8 @@ impl Rebuilder {
         }
     }
 
-    /// Works on one replica for about [`SLICE_MAX`], and brings it online if it is complete by then.
+    /// Works on one replica for about [`SLICE_MAX`], and brings it online if it is complete by
+    /// then.
     pub(crate) async fn rebuild(&self, partition: &Rc<Partition>) -> Result<(), CopyError> {
         let log = &partition.log;
         log.reopen().await;
@@ -202,8 +203,8 @@ impl Rebuilder {
         self.go_online(partition).await
     }
 
-    /// Restarts the segments at the log start offset if the batches that would follow them are gone.
-    /// Returns whether it did; the next round then checkpoints that and reopens the log.
+    /// Restarts the segments at the log start offset if the batches that would follow them are
+    /// gone. Returns whether it did; the next round then checkpoints that and reopens the log.
     async fn discard_expired(&self, partition: &Partition) -> Result<bool, CopyError> {
         let (end, spill_start) =
             (partition.log.end_offset(), partition.flush_log().log_start_offset());
@@ -242,7 +243,8 @@ impl Rebuilder {
                 match self.copier.fetch_from_any(partition.id, &mut copied, spill_end).await {
                     Ok(Fetched::Bytes(_)) => {}
                     Err(stale @ CopyError::Stale { .. }) => {
-                        // The source has all these offsets, and the next attempt takes them from it.
+                        // The source has all these offsets, and the next attempt takes them from
+                        // it.
                         spill.delete_before(spill_end);
                         return Err(stale);
                     }

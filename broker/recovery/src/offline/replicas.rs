@@ -84,8 +84,8 @@ impl OfflineReplicas {
         Ok(())
     }
 
-    /// Handles ENOSPC on the segments of a replica. Returns whether the replica should go offline: if
-    /// another drive has space for its spill log, it need not hold up the rest of its shard.
+    /// Handles ENOSPC on the segments of a replica. Returns whether the replica should go offline:
+    /// if another drive has space for its spill log, it need not hold up the rest of its shard.
     pub(crate) fn isolates_full_drive(&self, partition: &Partition) -> bool {
         let own = partition.drive();
         let other = self.shard.node.drives.for_spill(&own);
@@ -132,8 +132,8 @@ impl ReplicaObserver for OfflineReplicas {
         }
     }
 
-    /// Takes the replica offline if a probe of its files
-    /// fails too. Without the probe, a race with a deletion could cause a failover.
+    /// Takes the replica offline if a probe of its files fails too. Without the probe, a race with
+    /// a deletion could cause a failover.
     fn file_error(self: Rc<Self>, partition: &Partition, error: &LogError) {
         let Some(partition) = self.partitions.get(partition.id) else { return };
         if !error.is_file_failure()
@@ -142,7 +142,6 @@ impl ReplicaObserver for OfflineReplicas {
         {
             return;
         }
-
         let probe = async move {
             if let Err(error) = FileCheck::of(&partition.log).probe().await
                 && error.is_file_failure()

@@ -1,8 +1,9 @@
-//! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive that
-//! fails while it holds one.
+//! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive
+//! that fails while it holds one.
 //!
 //! Runs on shard 0, at startup and when a drive comes back. The spill log of a partition's only
-//! replica may hold the last copy of its records. It is kept as a stray unless the replica has them.
+//! replica may hold the last copy of its records. It is kept as a stray unless the replica has
+//! them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -17,7 +17,7 @@
 //!   are queued too.
 //! - A referenced batch is durable, and stays in place until a checkpoint covers it.
 //! - A referenced batch counts as flushed only when its log's synced state includes it. A replica
-//!   that goes offline therefore never has to read one back (`offline/backfill.rs`).
+//!   that goes offline therefore never has to read one back (`spill/backfill.rs`).
 //!
 //! | file | job |
 //! |---|---|
