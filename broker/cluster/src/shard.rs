@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use context::{NodeContext, Router, ShardMetrics, Sharded};
 use metadata::Image;
-use replica::{Raft, ReplicaShard};
+use replica::ReplicaShard;
 use runtime::shards::ShardId;
 
 use crate::balancing::{Balancer, LoadMeter};
@@ -75,7 +75,6 @@ pub struct ClusterShard {
     pub(crate) isr: Rc<IsrTracker>,
     pub(crate) raft_receiver: Rc<RaftReceiver>,
     pub(crate) peer_failures: Rc<PeerFailures>,
-    pub(crate) raft: Rc<Raft>,
 }
 
 impl ClusterShard {
@@ -129,7 +128,6 @@ impl ClusterShard {
             transfers,
             leaders,
             quorum,
-            raft: replicas.raft.clone(),
         })
     }
 

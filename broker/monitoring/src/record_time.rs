@@ -81,7 +81,7 @@ impl<'a> Lookup<'a> {
             // A scrape does not read the object store; the segment's newest record stands in.
             let cold = state.cold_log().filter(|_| start < state.log_start_offset());
             if let Some(timestamp) = cold.and_then(|cold| cold.max_timestamp_near(start)) {
-return Next::Record { timestamp };
+                return Next::Record { timestamp };
             }
             (start, state.high_watermark())
         };

@@ -26,8 +26,8 @@ use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 
-use crate::cold_log::ColdLog;
 use crate::admission::{self, BatchSource};
+use crate::cold_log::ColdLog;
 use crate::lifecycle::Lifecycle;
 use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
 use crate::producer_state::{MissingBatch, ProducerStates};

@@ -8,9 +8,7 @@ use replica::Hook;
 use runtime::task::{self, Class};
 
 use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
-use crate::copy::{
-    Copier, CopySource, CopyThrottle, PartitionCopier,  RemoteLogSource,
-};
+use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;

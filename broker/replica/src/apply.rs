@@ -18,9 +18,9 @@ use raft_group::{
 use record::BatchHeader;
 use runtime::Mutant;
 
-use crate::cold_logs::ColdLogs;
 use crate::acknowledgement::Acknowledger;
 use crate::backlog::Backlog;
+use crate::cold_logs::ColdLogs;
 use crate::disk_state::DiskState;
 use crate::entry::{self, Item, ItemKind};
 use crate::events::ClusterEvents;
@@ -54,7 +54,7 @@ pub struct Applier {
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) disk: Rc<DiskState>,
     pub(crate) observers: Observers,
-pub(crate) cold_logs: Hook<dyn ColdLogs>,
+    pub(crate) cold_logs: Hook<dyn ColdLogs>,
     pub(crate) events: Hook<dyn ClusterEvents>,
     pub(crate) acknowledger: Rc<Acknowledger>,
     pub(crate) producers: Rc<ProducerLimiter>,
@@ -162,8 +162,11 @@ impl Applier {
             }
             ItemKind::ColdLog => {
                 drop(state);
-                let owner = self.cold_logs.get().expect("a node that lacks the feature cannot host its partitions");
-owner.apply(partition, &item.body);
+                let owner = self
+                    .cold_logs
+                    .get()
+                    .expect("a node that lacks the feature cannot host its partitions");
+                owner.apply(partition, &item.body);
                 false
             }
             ItemKind::LogStart => {

@@ -43,6 +43,9 @@ fn the_blob_of_an_offline_replica_keeps_its_bytes() {
 fn unreadable_producer_state_is_an_error() {
     assert_eq!(PartitionExtra::check(&[0, 0], |_| Ok(None)), Ok(()));
     for blob in [&[][..], &[0, 2, 1, 2], &[0, 1, 0xff, 9, 1, 0, 10, 2, 0, 0]] {
-        assert!(matches!(PartitionExtra::check(blob, |_| Ok(None)), Err(FormatError::Malformed(_))), "{blob:?}");
+        assert!(
+            matches!(PartitionExtra::check(blob, |_| Ok(None)), Err(FormatError::Malformed(_))),
+            "{blob:?}"
+        );
     }
 }

@@ -136,7 +136,9 @@ pub use partition_load::PartitionLoad;
 pub use partition_table::Partitions;
 pub use partitions::ImageInstaller;
 pub use producer_bound::ProducerLimiter;
-pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult, diverging, empty_read};
+pub use read::{
+    PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult, diverging, empty_read,
+};
 pub use read_budget::ReadBudget;
 pub use read_fallback::ReadFallback;
 pub use reassigned_replicas::ReassignedReplicas;
@@ -148,11 +150,11 @@ pub use segment_errors::SegmentErrors;
 pub use segment_flush::Flusher;
 pub use segments::LogOpener;
 pub use settings::pause_between_passes;
-pub use stored_read::StoredRead;
 pub use shard::{Partition, Raft, ReplicaShard};
 pub use shard_moves::ShardMoves;
 pub use spill::{OfflineCheckpoint, Spill, Spills, partition_of_spill};
 pub use stored_metadata::StoredMetadata;
+pub use stored_read::StoredRead;
 pub use stray_dirs::{ReassignedDirs, StrayDirs, partition_of};
 pub use stray_list::{Stray, delete_stray, list_strays};
 pub use tail_bytes::TailBytes;

@@ -94,9 +94,9 @@ impl PartitionExtra {
 
     /// Checks that a partition can be opened from the blob of an online or offline replica.
     pub fn check(blob: &[u8], decode_cold_log: DecodeColdLog) -> Result<(), FormatError> {
-let mut extra = PartitionExtra::decode_any(blob)?;
-decode_cold_log(&mut extra.sections)?;
-extra.sections.finish()?;
+        let mut extra = PartitionExtra::decode_any(blob)?;
+        decode_cold_log(&mut extra.sections)?;
+        extra.sections.finish()?;
         let restored = ProducerStates::restore(&extra.producers, 0);
         restored.map(drop).map_err(|error| FormatError::Malformed(error.to_string()))
     }
@@ -161,6 +161,9 @@ mod tests {
     fn a_truncated_blob_or_an_unknown_field_is_an_error() {
         assert!(matches!(PartitionExtra::decode(&GOLDEN[..4]), Err(FormatError::Malformed(_))));
         let extended = [GOLDEN, &[99, 0]].concat();
-        assert_eq!(PartitionExtra::check(&extended, |_| Ok(None)), Err(FormatError::UnknownField(99)));
+        assert_eq!(
+            PartitionExtra::check(&extended, |_| Ok(None)),
+            Err(FormatError::UnknownField(99))
+        );
     }
 }

@@ -174,8 +174,7 @@ impl PartitionReader {
                 yield_if_slice_used().await;
             }
             let partition = self.partitions.get(part.partition);
-            let cold =
-                partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
+            let cold = partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
             let cold = cold.and_then(|_| self.cold_reader.get());
             let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
             let result = match self.read_part(partition, part, budget, limits).await {

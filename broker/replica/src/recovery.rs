@@ -137,7 +137,8 @@ async fn replay(
 ) -> Result<RecoveredStream, StreamError> {
     let version = |reason: String| StreamError::Version { stream, reason };
     for (name, log) in &checkpoint.logs {
-        PartitionExtra::check(&log.blob, decode_cold_log).map_err(|e| version(format!("partition {name}: {e}")))?;
+        PartitionExtra::check(&log.blob, decode_cold_log)
+            .map_err(|e| version(format!("partition {name}: {e}")))?;
     }
     let mut groups = Vec::new();
     let mut metadata = None;
@@ -171,7 +172,8 @@ mod tests {
         crate::fixture::on_a_shard(|bench| async move {
             bench.write(0, 1).await;
             let (config, dir) = (&bench.shard.node.config, &bench.shard.node.config.data_dir);
-            let error = async || read_stream(dir, 0, config, |_| Ok(None)).await.err().unwrap().to_string();
+            let error =
+                async || read_stream(dir, 0, config, |_| Ok(None)).await.err().unwrap().to_string();
             let file = data_dir::checkpoint_path(dir, 0);
             runtime::fs::write_atomic(&file, &[7; 30]).await.unwrap();
             let corrupt = error().await;

@@ -24,12 +24,12 @@ use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 
-use crate::cold_logs::ColdLogs;
-use crate::hook::Hook;
 use crate::backlog::Backlog;
+use crate::cold_logs::ColdLogs;
 use crate::extent_replay::ExtentReplay;
 use crate::extents::ExtentQueues;
 use crate::files::compacted_offset;
+use crate::hook::Hook;
 use crate::lookups::FoundOffset;
 use crate::observers::Observers;
 use crate::partition_extra::PartitionExtra;
@@ -69,7 +69,7 @@ pub struct LogOpener {
     pub(crate) traffic: Rc<TrafficCounters>,
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) observers: Observers,
-pub(crate) cold_logs: Hook<dyn ColdLogs>,
+    pub(crate) cold_logs: Hook<dyn ColdLogs>,
     pub(crate) spills: Rc<Spills>,
     pub(crate) producers: Rc<ProducerLimiter>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
@@ -187,7 +187,9 @@ impl LogOpener {
 
     fn decode_cold_log(&self, mut fields: Extensions) -> Option<Box<dyn ColdLog>> {
         let decoded = self.cold_logs.get().map_or(Ok(None), |owner| owner.decode(&mut fields));
-        decoded.and_then(|cold| fields.finish().map(|()| cold)).expect("recovery has checked the checkpoint")
+        decoded
+            .and_then(|cold| fields.finish().map(|()| cold))
+            .expect("recovery has checked the checkpoint")
     }
 
     /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an offline
@@ -199,7 +201,7 @@ impl LogOpener {
         if *placement.replicas == [self.shard.node.node_id()] {
             surplus.begins_at(end, &replayed);
         } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
-            // A stale replica may have stopped before it set its segments aside (`rebuild.rs`).
+            // A stale replica may have stopped before it set its segments aside.
             surplus.may_begin_at(0, &[]);
         } else {
             surplus.may_begin_at(end, &replayed);
@@ -367,10 +369,10 @@ impl Partition {
 }
 
 impl From<TimestampHit> for FoundOffset {
-fn from(hit: TimestampHit) -> FoundOffset {
-    let TimestampHit { timestamp, offset, leader_epoch } = hit;
-    FoundOffset::new(offset, timestamp, leader_epoch)
-}
+    fn from(hit: TimestampHit) -> FoundOffset {
+        let TimestampHit { timestamp, offset, leader_epoch } = hit;
+        FoundOffset::new(offset, timestamp, leader_epoch)
+    }
 }
 
 /// The largest timestamp of these batches and the first batch that has it. Reads only headers, so

@@ -11,9 +11,7 @@ use std::time::Duration;
 
 use config::NodeConfig;
 use context::drives::DriveLease;
-use context::{
-    ImageSubscriber, Images,  NodeContext, Router, ShardContext, Sharded,
-};
+use context::{ImageSubscriber, Images, NodeContext, Router, ShardContext, Sharded};
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
@@ -272,7 +270,7 @@ impl ReplicaShard {
         );
         let events = Hook::default();
         let cold_reader = Hook::default();
-let cold_logs = Hook::default();
+        let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
         let aborts = Rc::new(AbortLookup {
             partitions: partitions.clone(),

@@ -24,6 +24,7 @@ pub struct StoredRead {
 }
 
 impl StoredRead {
+    /// A read that has no batches yet.
     pub fn new(request: ReadRequest) -> StoredRead {
         StoredRead { request, records: Vec::new(), bytes: 0, last_empty: None, is_done: false }
     }

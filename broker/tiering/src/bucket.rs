@@ -7,7 +7,6 @@
 //! Segments and catalogs are written and deleted only while this history of the cluster owns the
 //! directory (`metadata::Standing`). Reading is always allowed.
 
-
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -241,12 +240,7 @@ impl Bucket {
     }
 
     /// Reports an object of a committed segment that cannot be used.
-    pub fn report_unreadable(
-        &self,
-        partition: &str,
-        key: &str,
-        error: &dyn std::error::Error,
-    ) {
+    pub fn report_unreadable(&self, partition: &str, key: &str, error: &dyn std::error::Error) {
         self.store.shard.metrics.remote_corrupt_objects.add(1);
         if self.store.health.corruption_log.is_due(LOG_INTERVAL) {
             tracing::error!(

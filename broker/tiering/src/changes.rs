@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::FormatVersion;
-use remote_log::RemoteChange;
-use runtime::time::sleep;
 use context::Images;
+use metadata::FormatVersion;
 use partition::PartitionState;
+use remote_log::RemoteChange;
 use replica::{ItemKind, LogStartProposer, Observers, Partition, Partitions};
+use runtime::time::sleep;
 
 use crate::state::RemoteState;
 
@@ -32,7 +32,6 @@ impl Changes {
         if let Some(offset) = released {
             self.release_local(partition, offset);
         }
-        
     }
 
     /// Gives up the local records before `offset`; the retention task deletes their segments.
@@ -132,6 +131,8 @@ impl Changes {
     /// Whether this shard still leads the partition in that epoch.
     pub fn leads_in(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
         let state = partition.state.borrow();
-        state.leads() && state.leader_epoch() == leader_epoch && self.partitions.still_has(partition)
+        state.leads()
+            && state.leader_epoch() == leader_epoch
+            && self.partitions.still_has(partition)
     }
 }

@@ -19,12 +19,12 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use context::{Images, ShardContext};
 use metadata::FormatVersion;
 use partition::PartitionState;
 use remote_log::{Layout, SegmentName, StoreError};
-use runtime::{Mutant, task};
-use context::{Images, ShardContext};
 use replica::{Partition, PartitionReader, Partitions, Raft};
+use runtime::{Mutant, task};
 
 use crate::bucket::Bucket;
 use crate::changes::Changes;
@@ -203,7 +203,8 @@ impl Collector {
             let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
             listed.map(|it| it.name).filter(|name| !present.contains(name)).collect()
         };
-        if let Some(first) = absent.iter().position(|name| self.releaser.can_rewind(partition, *name))
+        if let Some(first) =
+            absent.iter().position(|name| self.releaser.can_rewind(partition, *name))
             && self.releaser.rewind(partition, leader_epoch, absent[first]).await
         {
             absent.truncate(first);

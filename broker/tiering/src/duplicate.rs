@@ -19,7 +19,7 @@ use crate::state::RemoteState;
 /// Reads a partition's batches from either tier, past the caches.
 pub(crate) struct OwnRecords<'a> {
     reader: &'a PartitionReader,
-reindexer: &'a Reindexer,
+    reindexer: &'a Reindexer,
     partition: &'a Rc<Partition>,
     bucket: &'a Bucket,
     dir: &'a str,
@@ -30,7 +30,7 @@ reindexer: &'a Reindexer,
 impl<'a> OwnRecords<'a> {
     pub fn new(
         reader: &'a PartitionReader,
-reindexer: &'a Reindexer,
+        reindexer: &'a Reindexer,
         partition: &'a Rc<Partition>,
         bucket: &'a Bucket,
         dir: &'a str,

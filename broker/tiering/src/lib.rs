@@ -61,7 +61,9 @@ mod store;
 mod upload;
 mod window;
 
-pub use catalog::{CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
+pub use catalog::{
+    CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, unknown_objects,
+};
 pub use shard::TieringShard;
 pub use state::decode_remote_log;
 pub use store::attach_store;

@@ -31,7 +31,11 @@ impl MemoryPlan {
         let parts = blocks.clamp(1, PARTS_MAX);
         let part_bytes = (blocks / parts).clamp(1, PART_BLOCKS_MAX) * BLOCK_BYTES;
         let cache_bytes = share.saturating_sub(parts * part_bytes);
-        MemoryPlan { parts, part_bytes, cache_bytes: cache_bytes.min(node.config.remote.cache_bytes) }
+        MemoryPlan {
+            parts,
+            part_bytes,
+            cache_bytes: cache_bytes.min(node.config.remote.cache_bytes),
+        }
     }
 }
 

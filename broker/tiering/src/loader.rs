@@ -10,11 +10,11 @@ use bytes::Bytes;
 use context::{Images, MemoryReservation, MemoryShare, ShardContext};
 use metadata::PartitionId;
 use remote_log::{Block, RemoteLog, RemoteSegment, SegmentIndex, SegmentName, StoreError};
+use replica::{Partition, Partitions};
 use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::Instant;
-use replica::{Partition, Partitions};
 
 use crate::cache::{Cache, Key, Lookup, Miss, Need};
 use crate::limits::{BLOCK_BYTES, Throttle};
@@ -125,9 +125,8 @@ impl Loader {
         let found = blocks.borrow_mut().get(key, block.bytes as usize, need, depth, Instant::now());
         if found.must_load {
             let transfer = self.downloads.begin(block.bytes as usize);
-            let fetch = async move |loader: &Loader| {
-                loader.fetch_block(id, name, block, transfer).await
-            };
+            let fetch =
+                async move |loader: &Loader| loader.fetch_block(id, name, block, transfer).await;
             self.load(key, fetch, |caches| &caches.blocks);
         }
         found
@@ -195,9 +194,9 @@ impl Loader {
                 partition.waiters.borrow_mut().wake_fetches();
             }
             caches.loaded.notify_waiters();
-};
-// Consumers wait for it.
-task::spawn(Class::Latency, load).detach();
+        };
+        // Consumers wait for it.
+        task::spawn(Class::Latency, load).detach();
     }
 
     async fn fetch_index(
@@ -238,7 +237,8 @@ task::spawn(Class::Latency, load).detach();
     ) -> Result<Bytes, Miss> {
         let (bucket, dir) = self.store.locate(id).ok_or(Miss::Failed)?;
         let key = name.part_key(&dir, block.part);
-        let rate = || self.images.settings().remote.fetch_bytes_per_second / self.shard.count as u64;
+        let rate =
+            || self.images.settings().remote.fetch_bytes_per_second / self.shard.count as u64;
         self.read_throttle.admit(block.bytes as usize, rate).await;
         let report = |error: &dyn std::error::Error, miss| {
             if let Some(partition) = self.listing(id, name) {

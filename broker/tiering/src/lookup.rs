@@ -4,12 +4,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::Images;
 use local_store::log::first_record;
 use remote_log::{Block, RemoteSegment};
+use replica::{FoundOffset, LookupError, Partition, timestamp};
 use runtime::task;
 use runtime::time::timeout;
-use context::Images;
-use replica::{FoundOffset, LookupError, Partition, timestamp};
 
 use crate::cache::{Miss, Need, RETRY_AFTER};
 use crate::loader::Loader;
@@ -92,7 +92,8 @@ impl TimestampSearch {
         let may_match =
             |it: &Block| it.max_timestamp >= at_least || it.is_lost() && index.is_rebuilt;
         for nth in blocks.filter(|nth| may_match(&index.blocks[*nth])) {
-            let block = self.wait_for(|| self.loader.block(id, &index, nth, Need::Awaited, 1).value).await;
+            let block =
+                self.wait_for(|| self.loader.block(id, &index, nth, Need::Awaited, 1).value).await;
             let block = block.inspect_err(|_| self.loader.doubt(id, &index))?;
             let batches = record::batches(&block).map_while(Result::ok);
             for batch in batches.filter(|batch| batch.header.max_timestamp >= at_least) {
@@ -108,7 +109,6 @@ impl TimestampSearch {
     /// Polls the cache until the entry is loaded. Gives up while the store fails, or a request
     /// for many partitions would wait for a timeout in each.
     async fn wait_for<T>(&self, poll: impl Fn() -> Result<T, Miss>) -> Result<T, Miss> {
-        
         loop {
             match poll() {
                 Err(Miss::Pending) if !self.store.health.has_just_failed(RETRY_AFTER) => {

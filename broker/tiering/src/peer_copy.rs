@@ -7,17 +7,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ Method, PeerCall, Peers};
+use cluster::{Method, PeerCall, Peers};
+use context::Images;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use metadata::{FormatVersion, PartitionId};
+use recovery::{CopyError, RemoteLogSource, RemoteMark};
 use remote_log::{RemoteUpdate, SegmentName};
 use replica::{Partition, Partitions};
 use rpc::PeerId;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
-use recovery::{CopyError, RemoteLogSource, RemoteMark};
-use context::Images;
 
 use crate::scheduler::Scheduler;
 use crate::state::RemoteState;
@@ -38,10 +38,7 @@ impl PeerCall for RemoteSegments {
 }
 
 impl RemoteSegments {
-    async fn serve(
-        self,
-        part: Rc<RemoteLogCopier>,
-    ) -> Option<(RemoteUpdate, Vec<(i32, i64)>)> {
+    async fn serve(self, part: Rc<RemoteLogCopier>) -> Option<(RemoteUpdate, Vec<(i32, i64)>)> {
         let partition = part.partitions.get(self.id)?;
         let state = partition.state.borrow();
         let epochs = state.epochs().entries().iter().map(|it| (it.epoch, it.start_offset));
@@ -114,12 +111,11 @@ async fn copy_remote_log(
     let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
     if let Some(Some((update, starts))) = part.peers.call(source, call, CALL_TIMEOUT).await {
         partition.state.borrow_mut().remote_mut().adopt(update);
-part.scheduler.track(&partition.state.borrow());
+        part.scheduler.track(&partition.state.borrow());
         starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
     }
     // A source that has restarted since its description may know less than it did.
-    match RemoteMark::of(partition).includes(mark) && part.partitions.still_has(partition)
-    {
+    match RemoteMark::of(partition).includes(mark) && part.partitions.still_has(partition) {
         true => Ok(epochs),
         false => Err(CopyError::Invalid("the source did not send its remote segments".to_owned())),
     }

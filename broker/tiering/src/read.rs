@@ -10,12 +10,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use context::ShardContext;
+use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use remote_log::{Aborted, RemoteLog};
-use context::ShardContext;
-use futures_util::future::LocalBoxFuture;
-use replica::{ColdReader, FoundOffset, LookupError, Partition, Partitions, Read, ReadBudget, ReadError, ReadLimits, ReadPart, StoredRead, diverging, empty_read};
+use replica::{
+    ColdReader, FoundOffset, LookupError, Partition, Partitions, Read, ReadBudget, ReadError,
+    ReadLimits, ReadPart, StoredRead, diverging, empty_read,
+};
 
 use crate::cache::{Miss, Need};
 use crate::loader::{LoadedIndex, Loader};
@@ -52,7 +55,8 @@ impl ColdReader for RemoteReader {
         })
     }
 
-    fn read(self: Rc<Self>,
+    fn read(
+        self: Rc<Self>,
         part: &ReadPart,
         budget: ReadBudget,
         limits: &ReadLimits,
@@ -108,12 +112,17 @@ impl ColdReader for RemoteReader {
             self.shard.node.memory.note_batch(read.bytes);
         }
         partition.load.count_out(read.bytes);
-Ok(read)
-}
+        Ok(read)
+    }
 
-fn find_timestamp(self: Rc<Self>, partition: &Partition, wanted: i64, local: Option<FoundOffset>) -> LocalBoxFuture<'_, Result<Option<FoundOffset>, LookupError>> {
-Box::pin(async move { self.search.find_timestamp(partition, wanted, local).await })
-}
+    fn find_timestamp(
+        self: Rc<Self>,
+        partition: &Partition,
+        wanted: i64,
+        local: Option<FoundOffset>,
+    ) -> LocalBoxFuture<'_, Result<Option<FoundOffset>, LookupError>> {
+        Box::pin(async move { self.search.find_timestamp(partition, wanted, local).await })
+    }
 }
 
 fn to_local(aborted: Aborted) -> AbortedTransaction {

@@ -9,9 +9,9 @@ use context::{Images, MemoryShare, ShardContext};
 use remote_log::{
     IndexRebuild, Outcomes, Part, SegmentIndex, SegmentName, StoreError, part_numbers,
 };
-use runtime::{Mutant, task};
 use replica::Partition;
 use runtime::sync::Semaphore;
+use runtime::{Mutant, task};
 
 use crate::bucket::Bucket;
 use crate::cache::Miss;
@@ -33,13 +33,23 @@ pub(crate) struct Reindexer {
 
 impl Reindexer {
     /// The index of a segment in a partition's `dir`, without its aborted transactions.
-    pub async fn index_of_parts(&self, bucket: &Bucket, dir: &str, name: SegmentName) -> Result<SegmentIndex, Miss> {
+    pub async fn index_of_parts(
+        &self,
+        bucket: &Bucket,
+        dir: &str,
+        name: SegmentName,
+    ) -> Result<SegmentIndex, Miss> {
         self.read_segment((bucket, dir), name, &mut Outcomes::until(name.end_offset)).await
     }
 
     /// Reads the segment, and then the log after it until the segment's transactions have ended.
-    pub async fn rebuild(&self, partition: &Rc<Partition>, place: (&Bucket, &str), name: SegmentName) -> Result<SegmentIndex, Miss> {
-let mut outcomes = Outcomes::until(name.end_offset);
+    pub async fn rebuild(
+        &self,
+        partition: &Rc<Partition>,
+        place: (&Bucket, &str),
+        name: SegmentName,
+    ) -> Result<SegmentIndex, Miss> {
+        let mut outcomes = Outcomes::until(name.end_offset);
         let _permit = self.rebuilding.acquire(1).await;
         let mut index = self.read_segment(place, name, &mut outcomes).await?;
         let mut offset = name.end_offset;
@@ -50,12 +60,14 @@ let mut outcomes = Outcomes::until(name.end_offset);
                 (state.log_start_offset(), next.map(|next| next.name))
             };
             if offset >= local_start {
-                let scan = self.salvage.scan( partition, offset, &mut outcomes);
+                let scan = self.salvage.scan(partition, offset, &mut outcomes);
                 scan.await.or(Err(Miss::Failed))?;
                 break;
             }
             match next {
-                Some(next) => offset = self.read_segment(place, next, &mut outcomes).await?.name.end_offset,
+                Some(next) => {
+                    offset = self.read_segment(place, next, &mut outcomes).await?.name.end_offset
+                }
                 None => outcomes.lose(offset),
             }
         }
@@ -68,7 +80,12 @@ let mut outcomes = Outcomes::until(name.end_offset);
     }
 
     /// The index is incomplete if the outcomes were settled before the segment's end.
-    async fn read_segment(&self, (bucket, dir): (&Bucket, &str), name: SegmentName, outcomes: &mut Outcomes) -> Result<SegmentIndex, Miss> {
+    async fn read_segment(
+        &self,
+        (bucket, dir): (&Bucket, &str),
+        name: SegmentName,
+        outcomes: &mut Outcomes,
+    ) -> Result<SegmentIndex, Miss> {
         let (shard, mut rebuild) = (&self.shard, IndexRebuild::new(name, BLOCK_BYTES));
         let _memory = shard.node.memory.reserve(MemoryShare::Remote, self.part_bytes);
         let names = bucket.list(&name.dir(dir)).await.or(Err(Miss::Failed))?;

@@ -11,13 +11,13 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::{Images, ShardContext};
 use futures_util::future::try_join_all;
 use metadata::FormatVersion;
 use remote_log::{RemoteChange, SegmentIndex, SegmentName, StoreError};
+use replica::Partition;
 use runtime::Mutant;
 use runtime::time::Instant;
-use context::{Images, ShardContext};
-use replica::Partition;
 
 use crate::bucket::Bucket;
 use crate::changes::Changes;
@@ -72,7 +72,7 @@ impl Releaser {
         for name in names {
             let is_usable = match bucket.read_index(dir, name).await {
                 Ok(Some(index)) => is_intact(bucket, dir, &index).await,
-                Ok(None) => self.is_better_copy( partition, bucket, dir, name).await,
+                Ok(None) => self.is_better_copy(partition, bucket, dir, name).await,
                 Err(error) => Err(error),
             };
             lost = is_usable.map(|is_usable| (!is_usable).then_some(name));
@@ -147,40 +147,40 @@ impl Releaser {
         is_committed
     }
 
-/// Whether the parts of a segment without an index are complete, while a new upload would not be.
-/// Reads rebuild its index.
-async fn is_better_copy(
-    &self,
-    partition: &Rc<Partition>,
-    bucket: &Bucket,
-    dir: &str,
-    name: SegmentName,
-) -> Result<bool, StoreError> {
-    let offsets = name.base_offset.max(local_start(partition))..name.end_offset;
-    if !self.has_lost_records( partition, offsets).await? {
-        return Ok(false);
-    }
-    let index = self.reindexer.index_of_parts(bucket, dir, name).await;
-    let index = index.map_err(|_| StoreError::Failed(format!("{name} cannot be read")))?;
-    Ok(index.lost().next().is_none())
-}
-
-/// Whether no replica can read some of these local records.
-async fn has_lost_records(
-    &self,
-    partition: &Rc<Partition>,
-    mut offsets: Range<i64>,
-) -> Result<bool, StoreError> {
-    while !offsets.is_empty() {
-        match self.salvage.read( partition, offsets.clone()).await {
-            Ok(Salvaged::Batches(read)) => offsets.start = read.next_offset,
-            Ok(Salvaged::LostUntil(_)) => return Ok(true),
-            Err(error) => return Err(StoreError::Failed(error.to_string())),
+    /// Whether the parts of a segment without an index are complete, while a new upload would not be.
+    /// Reads rebuild its index.
+    async fn is_better_copy(
+        &self,
+        partition: &Rc<Partition>,
+        bucket: &Bucket,
+        dir: &str,
+        name: SegmentName,
+    ) -> Result<bool, StoreError> {
+        let offsets = name.base_offset.max(local_start(partition))..name.end_offset;
+        if !self.has_lost_records(partition, offsets).await? {
+            return Ok(false);
         }
-        runtime::task::yield_if_needed().await;
+        let index = self.reindexer.index_of_parts(bucket, dir, name).await;
+        let index = index.map_err(|_| StoreError::Failed(format!("{name} cannot be read")))?;
+        Ok(index.lost().next().is_none())
     }
-    Ok(false)
-}
+
+    /// Whether no replica can read some of these local records.
+    async fn has_lost_records(
+        &self,
+        partition: &Rc<Partition>,
+        mut offsets: Range<i64>,
+    ) -> Result<bool, StoreError> {
+        while !offsets.is_empty() {
+            match self.salvage.read(partition, offsets.clone()).await {
+                Ok(Salvaged::Batches(read)) => offsets.start = read.next_offset,
+                Ok(Salvaged::LostUntil(_)) => return Ok(true),
+                Err(error) => return Err(StoreError::Failed(error.to_string())),
+            }
+            runtime::task::yield_if_needed().await;
+        }
+        Ok(false)
+    }
 }
 
 /// Whether the store has every part of a segment at its full length, and a valid last block.

@@ -3,7 +3,6 @@
 //! The overall limits apply to the remote segments first. Once none is left, `upkeep`
 //! applies them to the local ones. The local limits release only what is uploaded.
 
-
 use std::time::Duration;
 
 use config::TopicConfig;
@@ -61,34 +60,36 @@ impl Limits {
     }
 }
 
-    /// Proposes the log start offset that the topic's limits call for, and returns the local start
-    /// that they call for.
-    pub(crate) fn apply_retention(log_start: &LogStartProposer, store: &Store, partition: &Partition,
-        backlog: &Backlog,
-    ) -> Option<i64> {
-        let (now_ms, state) = (wall_clock_ms(), partition.state.borrow());
-        let (Some(remote), config) = (state.remote_segments(), state.config()) else { return None };
-        let total =
-            Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
-        let expired = total
-            .expired_until(remote.segments().iter(), remote.bytes() + backlog.later_bytes, now_ms)
-            .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start());
-        let tiering = config.tiering;
-        let local = Limits {
-            ms: tiering.local_retention_ms,
-            bytes: tiering.local_retention_bytes,
-            tier: Tier::Local,
-        };
-        let in_both = remote.segments_from(state.log_start_offset());
-        let bytes = in_both.clone().map(|it| u64::from(it.bytes)).sum::<u64>();
-        let released = local.expired_until(in_both, bytes + backlog.later_bytes, now_ms);
-        // Without a store, this node could not read the records back.
-        let may_release = tiering.is_enabled && store.client.is_some();
-        drop(state);
-        if let Some(to) = expired {
-            let _ = log_start.propose_log_start(partition, to);
-        }
-        released.filter(|_| may_release)
+/// Proposes the log start offset that the topic's limits call for, and returns the local start
+/// that they call for.
+pub(crate) fn apply_retention(
+    log_start: &LogStartProposer,
+    store: &Store,
+    partition: &Partition,
+    backlog: &Backlog,
+) -> Option<i64> {
+    let (now_ms, state) = (wall_clock_ms(), partition.state.borrow());
+    let (Some(remote), config) = (state.remote_segments(), state.config()) else { return None };
+    let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
+    let expired = total
+        .expired_until(remote.segments().iter(), remote.bytes() + backlog.later_bytes, now_ms)
+        .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start());
+    let tiering = config.tiering;
+    let local = Limits {
+        ms: tiering.local_retention_ms,
+        bytes: tiering.local_retention_bytes,
+        tier: Tier::Local,
+    };
+    let in_both = remote.segments_from(state.log_start_offset());
+    let bytes = in_both.clone().map(|it| u64::from(it.bytes)).sum::<u64>();
+    let released = local.expired_until(in_both, bytes + backlog.later_bytes, now_ms);
+    // Without a store, this node could not read the records back.
+    let may_release = tiering.is_enabled && store.client.is_some();
+    drop(state);
+    if let Some(to) = expired {
+        let _ = log_start.propose_log_start(partition, to);
+    }
+    released.filter(|_| may_release)
 }
 
 /// Whether to close an active segment so that it can be uploaded. An append would roll it by size

@@ -11,8 +11,8 @@ use std::rc::Rc;
 use bytes::Bytes;
 use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::Outcomes;
-use runtime::task;
 use replica::{Hook, Partition, PartitionReader, ReadError, ReadFallback};
+use runtime::task;
 
 use crate::limits::BLOCK_BYTES;
 
@@ -34,80 +34,82 @@ pub(crate) struct Salvage {
 }
 
 impl Salvage {
-/// Reads the beginning of `offsets`, which are in the segments.
-pub async fn read(
-    &self,
-    partition: &Rc<Partition>,
-    offsets: Range<i64>,
-) -> Result<Salvaged, ReadError> {
-    let (offset, offset_end) = (offsets.start, offsets.end);
-    let request = ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
-    match self.read_anywhere( partition, request).await {
-        Err(ReadError::Corrupt) if reads_other_batches(partition, offset).await => {}
-        read => return read.map(Salvaged::Batches),
-    }
-    let own = partition.log.resume_point(offset).await.or(Err(ReadError::Storage))?;
-    let others = self.read_fallback.resume_points(partition.id, offset).await?;
-    let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
-    if !partition.files.are_usable() {
-        return Err(ReadError::Storage);
-    }
-    if first.offset > offset {
-        return Ok(Salvaged::LostUntil(first.offset.min(offset_end)));
-    }
-    // The batch is valid, and only the way to it or the bytes after it are not.
-    let request = ReadRequest { offset: first.read_offset, bytes_max: 1, ..request };
-    self.read_anywhere( partition, request).await.map(Salvaged::Batches)
-}
-
-async fn read_anywhere(
-    &self,
-    partition: &Rc<Partition>,
-    request: ReadRequest,
-) -> Result<ReadBatches, ReadError> {
-    let read = match self.reader.read_segments(partition, request).await {
-        Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-            self.read_fallback.read(partition.id, request, failed).await?
+    /// Reads the beginning of `offsets`, which are in the segments.
+    pub async fn read(
+        &self,
+        partition: &Rc<Partition>,
+        offsets: Range<i64>,
+    ) -> Result<Salvaged, ReadError> {
+        let (offset, offset_end) = (offsets.start, offsets.end);
+        let request =
+            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
+        match self.read_anywhere(partition, request).await {
+            Err(ReadError::Corrupt) if reads_other_batches(partition, offset).await => {}
+            read => return read.map(Salvaged::Batches),
         }
-        read => read?,
-    };
-    // An empty read is never a gap here: skipping it would drop records from both tiers.
-    if read.next_offset > request.offset { Ok(read) } else { Err(ReadError::Storage) }
-}
-
-/// Passes the local batches from `offset` on to `outcomes` until that is settled. Its transactions
-/// must be below the last stable offset.
-pub async fn scan(
-    &self,
-    partition: &Rc<Partition>,
-    mut offset: i64,
-    outcomes: &mut Outcomes,
-) -> Result<(), ReadError> {
-    while !outcomes.is_settled_at(offset) && offset < partition.state.borrow().high_watermark() {
-        let (start, flushed_end) = (offset, partition.log.end_offset());
-        let chunks: Vec<Bytes> = match offset < flushed_end {
-            true => match self.read( partition, offset..flushed_end).await? {
-                Salvaged::Batches(read) => vec![read.bytes],
-                Salvaged::LostUntil(end) => {
-                    outcomes.lose(std::mem::replace(&mut offset, end));
-                    Vec::new()
-                }
-            },
-            false => {
-                self.reader.read_committed_batches(partition.id, offset, READ_BYTES).await?
-            }
-        };
-        for batch in chunks.iter().flat_map(|it| record::batches(it).map_while(Result::ok)) {
-            outcomes.apply(&batch.header, batch.bytes());
-            offset = batch.header.next_offset();
-        }
-        if offset <= start {
+        let own = partition.log.resume_point(offset).await.or(Err(ReadError::Storage))?;
+        let others = self.read_fallback.resume_points(partition.id, offset).await?;
+        let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
+        if !partition.files.are_usable() {
             return Err(ReadError::Storage);
         }
-        task::yield_now().await;
+        if first.offset > offset {
+            return Ok(Salvaged::LostUntil(first.offset.min(offset_end)));
+        }
+        // The batch is valid, and only the way to it or the bytes after it are not.
+        let request = ReadRequest { offset: first.read_offset, bytes_max: 1, ..request };
+        self.read_anywhere(partition, request).await.map(Salvaged::Batches)
     }
-    Ok(())
-}
+
+    async fn read_anywhere(
+        &self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<ReadBatches, ReadError> {
+        let read = match self.reader.read_segments(partition, request).await {
+            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+                self.read_fallback.read(partition.id, request, failed).await?
+            }
+            read => read?,
+        };
+        // An empty read is never a gap here: skipping it would drop records from both tiers.
+        if read.next_offset > request.offset { Ok(read) } else { Err(ReadError::Storage) }
+    }
+
+    /// Passes the local batches from `offset` on to `outcomes` until that is settled. Its transactions
+    /// must be below the last stable offset.
+    pub async fn scan(
+        &self,
+        partition: &Rc<Partition>,
+        mut offset: i64,
+        outcomes: &mut Outcomes,
+    ) -> Result<(), ReadError> {
+        while !outcomes.is_settled_at(offset) && offset < partition.state.borrow().high_watermark()
+        {
+            let (start, flushed_end) = (offset, partition.log.end_offset());
+            let chunks: Vec<Bytes> = match offset < flushed_end {
+                true => match self.read(partition, offset..flushed_end).await? {
+                    Salvaged::Batches(read) => vec![read.bytes],
+                    Salvaged::LostUntil(end) => {
+                        outcomes.lose(std::mem::replace(&mut offset, end));
+                        Vec::new()
+                    }
+                },
+                false => {
+                    self.reader.read_committed_batches(partition.id, offset, READ_BYTES).await?
+                }
+            };
+            for batch in chunks.iter().flat_map(|it| record::batches(it).map_while(Result::ok)) {
+                outcomes.apply(&batch.header, batch.bytes());
+                offset = batch.header.next_offset();
+            }
+            if offset <= start {
+                return Err(ReadError::Storage);
+            }
+            task::yield_now().await;
+        }
+        Ok(())
+    }
 }
 
 async fn reads_other_batches(partition: &Partition, corrupt: i64) -> bool {
@@ -121,4 +123,3 @@ async fn reads_other_batches(partition: &Partition, corrupt: i64) -> bool {
     }
     false
 }
-

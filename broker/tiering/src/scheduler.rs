@@ -3,7 +3,6 @@
 //! A check never waits for the store, so the overall retention goes on while it is down. A partition
 //! has at most one job at a time: its orphans are never collected during one of its uploads.
 
-
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,11 +10,14 @@ use context::{Images, ShardContext};
 use local_store::log::Backlog;
 use metadata::{Extensions, FormatError, PartitionId};
 
+use partition::{ColdLog, PartitionState};
 use remote_log::RemoteChange;
+use replica::{
+    Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, Partition,
+    Partitions, ReplicaObserver, pause_between_passes,
+};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
-use partition::{ColdLog, PartitionState};
-use replica::{Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, Partition, Partitions, ReplicaObserver, pause_between_passes};
 
 use crate::changes::Changes;
 use crate::collect::Collector;
@@ -72,7 +74,8 @@ impl Scheduler {
         schedule.partitions.borrow_mut().entry(state.id()).or_insert_with(Progress::new);
         if !schedule.is_running.replace(true) {
             let scheduler = self.clone();
-task::spawn(Class::Background, async move { scheduler.run_check_loop().await }).detach();
+            task::spawn(Class::Background, async move { scheduler.run_check_loop().await })
+                .detach();
         }
     }
 
@@ -146,7 +149,13 @@ task::spawn(Class::Background, async move { scheduler.run_check_loop().await }).
         if uploads
             && partition.log.end_offset() == end
             && upload_start(partition) < end
-            && is_roll_due(&config, &backlog.active, idle, check_interval, runtime::time::wall_clock_ms())
+            && is_roll_due(
+                &config,
+                &backlog.active,
+                idle,
+                check_interval,
+                runtime::time::wall_clock_ms(),
+            )
         {
             match partition.log.roll().await {
                 Ok(()) => self.flush_backlog.schedule_checkpoint(),
@@ -174,7 +183,7 @@ task::spawn(Class::Background, async move { scheduler.run_check_loop().await }).
         if schedule.jobs.get() < JOBS_MAX {
             schedule.jobs.set(schedule.jobs.get() + 1);
             let scheduler = self.clone();
-task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach();
+            task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach();
         }
     }
 
@@ -206,12 +215,15 @@ task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach
 
     async fn run_job(&self, partition: &Rc<Partition>) -> Outcome {
         let (id, epoch) = (partition.id, partition.state.borrow().leader_epoch());
-        let Some((bucket, dir)) = self.store.locate(id).filter(|_| self.changes.leads_in(partition, epoch))
+        let Some((bucket, dir)) =
+            self.store.locate(id).filter(|_| self.changes.leads_in(partition, epoch))
         else {
             return Outcome::Idle;
         };
         if is_clear_due(partition) {
-            self.changes.commit(partition, epoch, |version, _| RemoteChange::Clear { version }).await;
+            self.changes
+                .commit(partition, epoch, |version, _| RemoteChange::Clear { version })
+                .await;
         }
         let mut outcome = Outcome::Idle;
         if let Some(Some(to)) = self.schedule.update(id, |progress| progress.release_to.take())
@@ -220,7 +232,9 @@ task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach
             outcome = Outcome::Failed;
         }
         let mark = Mark::of(partition, &self.images.current());
-        if self.schedule.update(id, |progress| progress.is_collection_due(partition, mark)) == Some(true) {
+        if self.schedule.update(id, |progress| progress.is_collection_due(partition, mark))
+            == Some(true)
+        {
             match self.collector.collect(partition, epoch, &bucket, &dir).await {
                 Ok(is_deferred) => self.collected(id, mark, is_deferred),
                 // Uploads go on without the permission to delete.
@@ -229,7 +243,9 @@ task::spawn(Class::Background, async move { scheduler.run_jobs().await }).detach
         }
         let Some(backlog) = self.backlog(partition).await else { return outcome };
         let is_stable = |end: &i64| *end <= partition.state.borrow().last_stable_offset();
-        let Some(end) = backlog.segment_end.filter(|end| is_stable(end) && is_uploaded(partition, &self.images.current()))
+        let Some(end) = backlog
+            .segment_end
+            .filter(|end| is_stable(end) && is_uploaded(partition, &self.images.current()))
         else {
             return outcome;
         };

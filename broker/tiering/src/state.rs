@@ -106,17 +106,17 @@ pub(crate) fn upload_start(partition: &Partition) -> i64 {
     local_start(partition).max(partition.state.borrow().cold_end().unwrap_or(0))
 }
 
-    /// Whether the partition's closed segments are to be uploaded. The coordinators read only
-    /// local segments.
-    pub(crate) fn is_uploaded(partition: &Partition, image: &Image) -> bool {
-        let state = partition.state.borrow();
-        let topic = image.topic_by_id(partition.id.topic);
-        let tiering = state.config().tiering;
-        tiering.is_enabled
-            && !tiering.is_copy_disabled
-            && !state.config().cleanup_policy.compact
-            && topic.is_some_and(|it| !it.internal && *it.name != *metadata::SCHEMAS_TOPIC)
-    }
+/// Whether the partition's closed segments are to be uploaded. The coordinators read only
+/// local segments.
+pub(crate) fn is_uploaded(partition: &Partition, image: &Image) -> bool {
+    let state = partition.state.borrow();
+    let topic = image.topic_by_id(partition.id.topic);
+    let tiering = state.config().tiering;
+    tiering.is_enabled
+        && !tiering.is_copy_disabled
+        && !state.config().cleanup_policy.compact
+        && topic.is_some_and(|it| !it.internal && *it.name != *metadata::SCHEMAS_TOPIC)
+}
 
 #[cfg(test)]
 mod tests {

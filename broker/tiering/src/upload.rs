@@ -20,11 +20,11 @@ use remote_log::{
     Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
     encode_object,
 };
+use replica::{AbortLookup, AbortQuery, Hook, Partition, ReadError, ReadFallback};
 use runtime::Mutant;
+use runtime::sync::Semaphore;
 use runtime::task::{self, Class, Task};
 use runtime::time::{Instant, sleep};
-use replica::{AbortLookup, AbortQuery, Hook, Partition, ReadError, ReadFallback};
-use runtime::sync::Semaphore;
 
 use crate::changes::Changes;
 use crate::limits::{BLOCK_BYTES, Throttle};
@@ -279,7 +279,7 @@ impl Upload<'_> {
         if !self.uploader.changes.leads_in(self.partition, name.leader_epoch) {
             return Err(ReadError::NotLeader);
         }
-        self.uploader.salvage.read( self.partition, offset..name.end_offset).await
+        self.uploader.salvage.read(self.partition, offset..name.end_offset).await
     }
 
     /// The transactions that were not committed: from the transaction indexes, or from the batches
@@ -294,7 +294,7 @@ impl Upload<'_> {
             }
         }
         let mut outcomes = Outcomes::until(name.end_offset);
-        self.uploader.salvage.scan( self.partition, name.base_offset, &mut outcomes).await?;
+        self.uploader.salvage.scan(self.partition, name.base_offset, &mut outcomes).await?;
         let mut aborted = outcomes.finish();
         aborted.retain(|it| !(it.is_undecided() && Mutant::UndecidedCountsAsCommitted.is_on()));
         Ok(aborted)

@@ -10,8 +10,8 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{CLEAN, CONFIRM, FORCE, OBJECT, OBJECTS_MAX, OPERATION, RESOURCE_TYPE};
-use tiering::{CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
 use security::Operation;
+use tiering::{CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
 use crate::error_codes::KafkaCode;

@@ -37,8 +37,8 @@ use replica::{RecoveredLog, newest_logs, node_of, recovery};
 use runtime::{Mutant, fs};
 
 use super::BootError;
-use crate::node::shard::Shard;
 use crate::node::shard::DECODE_COLD_LOG;
+use crate::node::shard::Shard;
 
 /// The marker file, next to the WAL streams.
 const MARKER: &str = "goes-on-alone";

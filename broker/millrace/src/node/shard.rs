@@ -12,14 +12,14 @@ use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
-use recovery::Recovery;
-use tiering::TieringShard;
 use partition::DecodeColdLog;
+use recovery::Recovery;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
+use tiering::TieringShard;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
@@ -56,7 +56,7 @@ impl Shard {
         let groups = GroupShard::new(&cluster);
         let transactions = start_transactions(&cluster);
         let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
-let api =  ApiShard::new(&groups, &recovery);
+        let api = ApiShard::new(&groups, &recovery);
         let shard = router.register(Shard {
             id: replicas.id,
             count: replicas.count,

@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `copier.rs` | [`Copier`]: fetches one validated chunk, from another replica if its source fails |
+//! | `copier.rs` | [`Copier`]: fetches one validated chunk, from any replica that has it |
 //! | `buffer.rs` | holds fetched batches until they are written |
 //! | `destination.rs` | whether a chunk may continue a compacted log |
 //! | `source.rs` | the calls of a copy, and the side that serves them |
@@ -34,9 +34,7 @@ pub(crate) use destination::Destination;
 pub use error::CopyError;
 pub(crate) use partition::PartitionCopier;
 pub use partition::RemoteLogSource;
-pub(crate) use skip_delays::SkipDelays;
 pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
 pub(crate) use state::PartitionCopy;
 pub use state::RemoteMark;
 pub(crate) use throttle::{CopyThrottle, may_be_throttled};
-pub(crate) use writer::CopyWriter;

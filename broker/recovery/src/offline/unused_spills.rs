@@ -1,8 +1,9 @@
-//! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive that
-//! fails while it holds one.
+//! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive
+//! that fails while it holds one.
 //!
 //! Runs on shard 0, at startup and when a drive comes back. The spill log of a partition's only
-//! replica may hold the last copy of its records. It is kept as a stray unless the replica has them.
+//! replica may hold the last copy of its records. It is kept as a stray unless the replica has
+//! them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use std::rc::Rc;
 
 use context::{Images, Router, ShardContext, Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogError, LogStore, ReadRequest, RenameReason, last_batch_in};
+use local_store::log::{Log, LogError, LogStore, Proof, ReadRequest, RenameReason, last_batch_in};
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
@@ -78,7 +79,11 @@ impl UnusedSpills {
         let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
         for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {
             let is_obsolete = self.is_obsolete(id, &spill).await?;
-            let reason = if is_obsolete { RenameReason::Deletion } else { RenameReason::Stray };
+            let reason = if is_obsolete {
+                RenameReason::Deletion(Proof::Redundant)
+            } else {
+                RenameReason::Stray
+            };
             self.log_store.dispose_of(&[spill], reason).await?;
         }
         Ok(())

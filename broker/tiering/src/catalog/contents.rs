@@ -48,7 +48,8 @@ pub(crate) async fn topics(image: &Image) -> TopicCatalog {
 
 /// One catalog for each Raft group that this shard leads, with the ends of its partitions' uploads.
 pub(crate) async fn offsets(
-    image: &Image, partitions: &Partitions,
+    image: &Image,
+    partitions: &Partitions,
 ) -> BTreeMap<RaftGroupId, (OffsetCatalog, Vec<i64>)> {
     let mut catalogs = BTreeMap::<_, (OffsetCatalog, Vec<i64>)>::new();
     for partition in partitions.owned() {
@@ -71,7 +72,11 @@ pub(crate) async fn offsets(
 }
 
 /// The groups of one coordinator; `None` unless it stays loaded while they are read.
-pub(crate) async fn groups(image: &Image, shard: &GroupShard, coordinator: i32) -> Option<GroupCatalog> {
+pub(crate) async fn groups(
+    image: &Image,
+    shard: &GroupShard,
+    coordinator: i32,
+) -> Option<GroupCatalog> {
     let (mut groups, mut last) = (Vec::new(), None::<Arc<str>>);
     while let Some(group) =
         shard.inspect_partition(coordinator, |it| GroupReader(it).next_group(last.as_deref()))?

@@ -66,10 +66,10 @@ struct View {
 
 pub(crate) struct Custody {
     shard: ShardContext,
-writer: Rc<MetadataWriter>,
-checkpointer: Rc<Checkpointer>,
-store: Rc<Store>,
-steward: Rc<Steward>,
+    writer: Rc<MetadataWriter>,
+    checkpointer: Rc<Checkpointer>,
+    store: Rc<Store>,
+    steward: Rc<Steward>,
     topics: Rc<DeletedTopics>,
     pub other: Rc<OtherHistory>,
     one_at_a_time: Semaphore,
@@ -85,7 +85,13 @@ steward: Rc<Steward>,
 }
 
 impl Custody {
-    pub fn new(checkpointer: &Rc<Checkpointer>, store: &Rc<Store>, steward: &Rc<Steward>, topics: &Rc<DeletedTopics>, other: Rc<OtherHistory>) -> Custody {
+    pub fn new(
+        checkpointer: &Rc<Checkpointer>,
+        store: &Rc<Store>,
+        steward: &Rc<Steward>,
+        topics: &Rc<DeletedTopics>,
+        other: Rc<OtherHistory>,
+    ) -> Custody {
         Custody {
             shard: steward.shard.clone(),
             writer: steward.writer.clone(),
@@ -173,8 +179,7 @@ impl Custody {
         self.blocked_at.set(None);
         if self.admission.replace(Admission::Admitted) != Admission::Admitted {
             for to in self.store.shards() {
-                self.store
-                    .send_to(to, move |there| there.admit(deletion_delay));
+                self.store.send_to(to, move |there| there.admit(deletion_delay));
             }
         }
     }
@@ -348,8 +353,8 @@ impl Custody {
     }
 
     fn report(&self, outcome: Result<(), CustodyError>) {
-        
-        let (problems, gauge) = (&self.shard.node.problems, &self.shard.metrics.remote_store_conflict);
+        let (problems, gauge) =
+            (&self.shard.node.problems, &self.shard.metrics.remote_store_conflict);
         match outcome {
             Ok(()) => {
                 problems.clear(FAILING, SUBJECT);

@@ -37,9 +37,9 @@ pub(crate) struct Absent {
 
 pub(crate) struct DeletedTopics {
     shard: ShardContext,
-writer: Rc<MetadataWriter>,
-store: Rc<Store>,
-steward: Rc<Steward>,
+    writer: Rc<MetadataWriter>,
+    store: Rc<Store>,
+    steward: Rc<Steward>,
     /// The latest deletions that this node has seen; the metadata keeps none below format version 7.
     seen: RefCell<VecDeque<TopicId>>,
     is_check_requested: Cell<bool>,
@@ -50,7 +50,15 @@ steward: Rc<Steward>,
 impl DeletedTopics {
     pub fn new(store: &Rc<Store>, steward: &Rc<Steward>) -> DeletedTopics {
         let (seen, is_check_requested, unknown) = Default::default();
-        DeletedTopics { shard: steward.shard.clone(), writer: steward.writer.clone(), store: store.clone(), steward: steward.clone(), seen, is_check_requested, unknown }
+        DeletedTopics {
+            shard: steward.shard.clone(),
+            writer: steward.writer.clone(),
+            store: store.clone(),
+            steward: steward.clone(),
+            seen,
+            is_check_requested,
+            unknown,
+        }
     }
 
     pub fn note_deletion(&self, topic: TopicId) {
@@ -68,7 +76,6 @@ impl DeletedTopics {
 
     /// Also runs periodically: a leader may have been uploading when its topic was deleted.
     pub async fn run_deletion_loop(&self, bucket: &Bucket) {
-        
         let (interval, mut due) = (self.shard.node.config.remote.task_interval, Instant::now());
         loop {
             sleep(POLL_INTERVAL).await;
@@ -123,7 +130,6 @@ impl DeletedTopics {
     }
 
     fn report(&self, unknown: BTreeSet<TopicId>) {
-        
         let before = self.unknown.replace(unknown.clone());
         for topic in before.difference(&unknown) {
             self.shard.node.problems.clear(UNKNOWN_OBJECTS, &topic.to_string());

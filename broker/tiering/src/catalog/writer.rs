@@ -49,14 +49,14 @@ type Digest = (usize, u32);
 pub struct CatalogWriter {
     groups: Rc<GroupShard>,
     shard: ShardContext,
-images: Images,
-partitions: Partitions,
-checkpointer: Rc<Checkpointer>,
-writer: Rc<MetadataWriter>,
-store: Rc<Store>,
-schedule: Rc<Schedule>,
-pub(super) collector: Rc<Collector>,
-pub(super) steward: Rc<Steward>,
+    images: Images,
+    partitions: Partitions,
+    checkpointer: Rc<Checkpointer>,
+    writer: Rc<MetadataWriter>,
+    store: Rc<Store>,
+    schedule: Rc<Schedule>,
+    pub(super) collector: Rc<Collector>,
+    pub(super) steward: Rc<Steward>,
     /// The digest of each object that this shard wrote last, and when it did.
     written: RefCell<BTreeMap<String, (Digest, Instant)>>,
     one_round: Semaphore,
@@ -76,11 +76,22 @@ struct Update {
 
 impl CatalogWriter {
     /// The caller subscribes it to images.
-    pub(crate) fn new(groups: &Rc<GroupShard>, checkpointer: &Rc<Checkpointer>, writer: &Rc<MetadataWriter>, collector: &Rc<Collector>) -> Rc<CatalogWriter> {
+    pub(crate) fn new(
+        groups: &Rc<GroupShard>,
+        checkpointer: &Rc<Checkpointer>,
+        writer: &Rc<MetadataWriter>,
+        collector: &Rc<Collector>,
+    ) -> Rc<CatalogWriter> {
         let Collector { shard, images, partitions, raft, store, schedule, .. } = &**collector;
-        let steward = Rc::new(Steward { shard: shard.clone(), raft: raft.clone(), writer: writer.clone() });
+        let steward =
+            Rc::new(Steward { shard: shard.clone(), raft: raft.clone(), writer: writer.clone() });
         let topics = Rc::new(DeletedTopics::new(store, &steward));
-        let other = shard.router.register(OtherHistory { shard: shard.clone(), partitions: partitions.clone(), writer: writer.clone(), topics: topics.clone() });
+        let other = shard.router.register(OtherHistory {
+            shard: shard.clone(),
+            partitions: partitions.clone(),
+            writer: writer.clone(),
+            topics: topics.clone(),
+        });
         shard.router.register(CatalogWriter {
             groups: groups.clone(),
             shard: shard.clone(),
@@ -96,14 +107,13 @@ impl CatalogWriter {
             confirmations: Cell::new(0),
             is_reported_as_storeless: Cell::new(false),
             custody: Custody::new(checkpointer, store, &steward, &topics, other),
-steward,
+            steward,
             topics,
         })
     }
 
     /// Starts the background tasks. The shard is on probation until its node is admitted.
     pub fn start(self: &Rc<Self>) {
-        
         if self.store.client.is_some() {
             self.store.begin_probation();
             self.spawn(Class::Background, CatalogWriter::run_write_loop);
@@ -112,7 +122,6 @@ steward,
 
     /// The cluster's directory, if it is named and this node has a store.
     pub(super) fn bucket(&self) -> Option<Bucket> {
-        
         self.store.client.as_ref().and(self.store.bucket())
     }
 
@@ -142,7 +151,7 @@ steward,
 
     async fn run_write_loop(self: Rc<Self>) {
         let bucket = self.wait_for_directory().await;
-        
+
         if self.shard.id == METADATA_SHARD {
             let (one, other) = (bucket.clone(), bucket.clone());
             self.spawn(
@@ -171,7 +180,6 @@ steward,
     /// The first shard that has a tiered partition names the cluster's directory. It writes the
     /// identity object first, so only an operator ever has to write it again.
     async fn wait_for_directory(&self) -> Bucket {
-        
         let mut candidate: Option<String> = None;
         loop {
             if let Some(bucket) = self.store.bucket() {
@@ -235,7 +243,8 @@ steward,
                 encode_object(&topics)
             });
         }
-        for (group, (mut offsets, uploaded_ends)) in contents::offsets(&self.images.current(), &self.partitions).await
+        for (group, (mut offsets, uploaded_ends)) in
+            contents::offsets(&self.images.current(), &self.partitions).await
         {
             offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
                 offsets.written_ms = now_ms;
@@ -248,7 +257,8 @@ steward,
         }
         for coordinator in self.groups.partitions() {
             let current = self.images.current();
-let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await else {
+            let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await
+            else {
                 continue;
             };
             offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
@@ -294,7 +304,6 @@ impl Sharded for CatalogWriter {
 
 impl ImageSubscriber for CatalogWriter {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        
         if self.shard.id != METADATA_SHARD {
             return;
         }
