@@ -98,8 +98,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         request: S::Request,
     ) -> Result<PendingResponse<S>, RuntimeError> {
         let policy = S::policy(&request);
-        if policy.confirms_leadership && !shard.replicas.lookups().still_leads(self.partition).await
-        {
+        if policy.confirms_leadership && !shard.replicas.lookups.still_leads(self.partition).await {
             return Err(RuntimeError::NotCoordinator);
         }
         if matches!(&*self.state.borrow(), State::Loading(_)) {

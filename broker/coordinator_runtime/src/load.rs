@@ -239,5 +239,5 @@ async fn read_local<S: Coordinator>(
     if shard.replicas.partition(partition).is_some_and(|it| !it.state.borrow().leads()) {
         return Err(ReadError::NotLeader);
     }
-    shard.replicas.reader().read_committed_batches(partition, offset, bytes_max).await
+    shard.replicas.reader.read_committed_batches(partition, offset, bytes_max).await
 }

@@ -73,11 +73,11 @@ impl<S: Coordinator> CoordinatorShard<S> {
         let (partition, replicas) = (self.partition, &shard.replicas);
         if let AppendKind::Marker(marker) = batch.kind {
             let markers = vec![(partition, to_txn_marker(marker))];
-            return replicas.transactions().write_markers(markers, UNTIL_DURABLE).await.pop();
+            return replicas.transactions.write_markers(markers, UNTIL_DURABLE).await.pop();
         }
         let part = AppendPart { slot: 0, partition, records: batch.bytes.clone(), missing: None };
         let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
-        let mut results = replicas.appender().append(vec![part], Origin::Coordinator, wait).await;
+        let mut results = replicas.appender.append(vec![part], Origin::Coordinator, wait).await;
         results.pop().map(|(_, result)| result)
     }
 

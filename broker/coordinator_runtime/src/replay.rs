@@ -31,7 +31,7 @@ impl<S: Coordinator> Replay<S> {
             match batch.header.attributes.codec()? {
                 Codec::None => self.records(&batch, batch.records()?)?,
                 codec => {
-                    let mut scratch = shard.scratch();
+                    let mut scratch = shard.scratch.borrow_mut();
                     let plain = scratch.decompressor().decompress(codec, batch.records_bytes())?;
                     self.records(&batch, Records::new(&batch.header, plain))?;
                 }

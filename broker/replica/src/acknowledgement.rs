@@ -15,8 +15,8 @@ use metadata::RaftGroupId;
 use raft_group::RaftIndex;
 use runtime::Mutant;
 
-use crate::append::{AppendPart, AppendResponse, Appended};
 use crate::append_error::AppendError;
+use crate::append_part::{AppendPart, AppendResponse, Appended};
 use crate::membership::Membership;
 use crate::partition_table::Partitions;
 use crate::produce_timeouts::ProduceTimeouts;

@@ -15,31 +15,41 @@
 //! requires (`disk`: synced; `memory`: in the page cache of a majority), and with `acks=all` it is
 //! on `min.insync.replicas` voters. Cost: no allocation per batch beyond the waiter.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use config::{Durability, TopicConfig};
-use metadata::{Offset, PartitionId};
-use partition::{AppendOutcome, BatchSource, MissingBatch};
+use context::{Images, ShardContext};
+use metadata::Offset;
+use partition::{AppendOutcome, BatchSource};
 use raft_group::{ProposeError, WindowFull};
-use record::{BatchHeader, BatchRejection, Stored, Validated};
+use record::{BatchHeader, BatchRejection, Scratch, Stored, Validated};
 use runtime::Mutant;
 use runtime::sync::{Permit, Semaphore};
 use runtime::task::yield_if_needed;
-use runtime::time::Instant;
+use runtime::time::{Instant, wall_clock_ms};
 
-use crate::acknowledgement::Proposal;
-use crate::append_check::{PendingCheck, is_checked, run_check, without_condition};
+use crate::acknowledgement::{Acknowledger, Proposal};
+use crate::append_check::{AppendCheck, PendingCheck, is_checked, run_check, without_condition};
 use crate::append_error::{AppendError, Rejected, will_be_retried};
+use crate::append_part::{AppendPart, AppendResponse, Appended, Origin};
 use crate::append_queue::WaitingParts;
 use crate::append_rules::{is_rejected_by_the_log, validate};
+use crate::backlog::Backlog;
+use crate::disk_state::DiskState;
 use crate::entry::{self, ItemKind};
-use crate::large_batch::{Validation, validate_large};
+use crate::extents::ExtentQueues;
+use crate::hook::Hook;
+use crate::large_batch::{LargeBatches, Validation};
+use crate::leadership::LeaderTracker;
+use crate::partition_table::Partitions;
 use crate::partitions::raft_durability;
+use crate::producer_bound::ProducerLimiter;
+use crate::rejected::RetryTracker;
 use crate::replica_acks::ReplicaAcks;
-use crate::shard::{Partition, ReplicaShard};
+use crate::shard::{Partition, Raft};
 use crate::spill::access::{check_online_replicas, rejects_as_offline};
 use crate::traffic::data_records;
 use crate::waiters::{ProduceJoin, ProduceTicket};
@@ -50,50 +60,6 @@ const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
 /// How long a batch waits for room if its request has no timeout (`acks=0`), and the minimum wait.
 const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const ROOM_WAIT_MIN: Duration = Duration::from_secs(1);
-
-/// One batch for one partition.
-#[derive(Clone, Debug)]
-pub struct AppendPart {
-    /// The caller's number for this part.
-    pub slot: u32,
-    /// The target partition.
-    pub partition: PartitionId,
-    /// Exactly one record batch as sent.
-    pub records: Bytes,
-    /// An earlier batch of the same producer that the connection's shard rejected.
-    pub missing: Option<MissingBatch>,
-}
-
-/// The source of an append.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// A Produce request of this version.
-    Client {
-        /// Determines whether zstd is allowed.
-        api_version: i16,
-        /// The client waits for all in-sync replicas (`acks=all`).
-        all: bool,
-    },
-    /// A coordinator of this node; the batch is trusted.
-    Coordinator,
-}
-
-/// A batch that is in the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
-    /// Offset of its first record; for a duplicate, the offset of the original.
-    pub base_offset: Offset,
-    /// Offset of its last record.
-    pub last_offset: Offset,
-    /// Broker time for LogAppendTime topics and duplicate batches, otherwise -1.
-    pub log_append_time_ms: i64,
-    /// First offset of the log.
-    pub log_start_offset: Offset,
-    pub(crate) proposal: Proposal,
-}
-
-/// The result for one part, with its slot.
-pub type AppendResponse = (u32, Result<Appended, Rejected>);
 
 enum Attempt {
     Done(Appended),
@@ -112,16 +78,28 @@ pub(crate) struct Request<'a> {
 }
 
 /// Appends batches to partitions.
-#[derive(Clone, Copy)]
-pub struct Appender<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct Appender {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) disk: Rc<DiskState>,
+    pub(crate) acknowledger: Rc<Acknowledger>,
+    pub(crate) retries: Rc<RetryTracker>,
+    pub(crate) producers: Rc<ProducerLimiter>,
+    pub(crate) leadership: Rc<LeaderTracker>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) append_check: Hook<dyn AppendCheck>,
+    pub(crate) scratch: Rc<RefCell<Scratch>>,
+    pub(crate) large_batches: Rc<LargeBatches>,
 }
 
-impl Appender<'_> {
+impl Appender {
     /// Appends all parts and, if a timeout is given, waits up to that long for them to commit.
     /// Returns the results in the order of the parts.
     pub fn append(
-        self,
+        &self,
         parts: Vec<AppendPart>,
         origin: Origin,
         time_limit: Option<Duration>,
@@ -135,14 +113,14 @@ impl Appender<'_> {
 
     /// Like [`Appender::append`], with the checks of each part's source.
     pub(crate) async fn append_from(
-        self,
+        &self,
         parts: Vec<AppendPart>,
         origin: Origin,
         source_of: impl Fn(&AppendPart) -> BatchSource,
         mut time_limit: Option<Duration>,
     ) -> Vec<AppendResponse> {
         let join = ProduceJoin::new();
-        let (now_ms, producer_clock_ms) = (self.shard.clock_ms(), self.shard.producers.clock_ms());
+        let (now_ms, producer_clock_ms) = (wall_clock_ms(), self.producers.clock_ms());
         let request =
             Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
         let mut responses = Vec::with_capacity(parts.len());
@@ -171,26 +149,26 @@ impl Appender<'_> {
             }
             time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
         }
-        self.shard.producers().bound_producers();
+        self.producers.bound_producers();
         // While one part waited for room, earlier parts may have been lost with the leadership. The
         // join is then complete, but the results must still be checked.
         if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.shard.acknowledger.wait(&join, time_limit).await;
-            self.shard.acknowledger().check_acknowledged(&parts, &mut responses);
+            self.acknowledger.wait(&join, time_limit).await;
+            self.acknowledger.check_acknowledged(&parts, &mut responses);
         }
         responses
     }
 
     /// Appends a part if there is room and no earlier batch is waiting on its partition.
     fn append_now(
-        self,
+        &self,
         part: &AppendPart,
         request: &Request<'_>,
     ) -> Option<Result<Appended, Rejected>> {
-        self.shard.disk.report_if_wal_is_full();
-        let partition = self.shard.partition(part.partition);
+        self.disk.report_if_wal_is_full();
+        let partition = self.partitions.get(part.partition);
         if let Some(partition) = &partition
             && partition.append_lock.try_acquire(1).is_none()
         {
@@ -201,7 +179,7 @@ impl Appender<'_> {
 
     /// Appends a part that no earlier batch is waiting before, if it need not wait itself.
     pub(crate) fn append_first_in_queue(
-        self,
+        &self,
         partition: Option<Rc<Partition>>,
         part: &AppendPart,
         request: &Request<'_>,
@@ -218,7 +196,7 @@ impl Appender<'_> {
 
     /// Appends a part once there is room. `lock` is its partition's append lock.
     pub(crate) async fn append_with_lock(
-        self,
+        &self,
         part: &AppendPart,
         request: &Request<'_>,
         mut lock: Option<Permit>,
@@ -227,13 +205,13 @@ impl Appender<'_> {
         let mut large = None;
         loop {
             while self.waits_for_flush() {
-                self.shard.flusher().room().await;
+                self.backlog.room().await;
             }
-            let partition = self.shard.partition(part.partition);
+            let partition = self.partitions.get(part.partition);
             // Checked first to avoid validating the batch again. On a full disk it is rejected.
-            let may_wait = !self.shard.disk.is_full() || request.origin == Origin::Coordinator;
+            let may_wait = !self.disk.is_full() || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
-                self.shard.raft.window_closed().await;
+                self.raft.window_closed().await;
                 continue;
             }
             let validation = large.as_deref().map_or(Validation::Bounded, Validation::Done);
@@ -242,12 +220,12 @@ impl Appender<'_> {
                 Some(pace) => {
                     let _alone = pace.acquire(1).await;
                     yield_if_needed().await;
-                    self.try_append(self.shard.partition(part.partition), part, request, validation)
+                    self.try_append(self.partitions.get(part.partition), part, request, validation)
                 }
             };
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
-                Ok(Attempt::NoRoom) => self.shard.raft.window_closed().await,
+                Ok(Attempt::NoRoom) => self.raft.window_closed().await,
                 Ok(Attempt::AwaitsCheck(check)) => {
                     check.await.map_err(|e| self.rejected(part, e))?;
                 }
@@ -256,7 +234,7 @@ impl Appender<'_> {
                     drop((large.take(), lock.take_if(|_| Mutant::LargeBatchOvertaken.is_on())));
                     let (records, Request { origin, now_ms, .. }) = (part.records.clone(), request);
                     let valid =
-                        Box::pin(validate_large(self.shard, records, config, *origin, *now_ms));
+                        Box::pin(self.large_batches.validate(records, config, *origin, *now_ms));
                     large = Some(valid.await.map_err(|e| self.rejected(part, e))?);
                 }
                 Err(e) => return Err(self.rejected(part, e)),
@@ -264,20 +242,20 @@ impl Appender<'_> {
         }
     }
 
-    fn waits_for_flush(self) -> bool {
-        self.shard.flusher().is_backlogged() && !self.shard.disk.is_full()
+    fn waits_for_flush(&self) -> bool {
+        self.backlog.is_backlogged() && !self.disk.is_full()
     }
 
     /// Whether the window is temporarily too full for this batch.
-    pub(crate) fn lacks_room(self, partition: &Partition, part: &AppendPart) -> bool {
+    pub(crate) fn lacks_room(&self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
-            let (state, queues) = (partition.state.borrow(), self.shard.extent_queues());
+            let (state, queues) = (partition.state.borrow(), &self.extent_queues);
             if queues.takes(partition, &state, Some(part.records.len())) {
                 return queues.is_full();
             }
             (state.group(), raft_durability(state.config()))
         };
-        match self.shard.raft.open_window(group, durability) {
+        match self.raft.open_window(group, durability) {
             Ok(window) => {
                 let room = window.check_room(entry::ITEM_HEADER_BYTES + part.records.len());
                 matches!(room, Err(WindowFull::Later { .. }))
@@ -287,33 +265,33 @@ impl Appender<'_> {
     }
 
     /// Rejects a part that never reaches `try_append`.
-    pub(crate) fn rejected_early(self, part: &AppendPart, error: AppendError) -> Rejected {
+    pub(crate) fn rejected_early(&self, part: &AppendPart, error: AppendError) -> Rejected {
         self.note_missing(part);
         Rejected { log_start_offset: Offset::NONE, ..self.rejected(part, error) }
     }
 
-    fn note_missing(self, part: &AppendPart) {
+    fn note_missing(&self, part: &AppendPart) {
         if let Some(missing) = part.missing {
-            self.shard.retries.note(part.partition, missing);
+            self.retries.note(part.partition, missing);
         }
     }
 
-    fn rejected(self, part: &AppendPart, error: AppendError) -> Rejected {
+    fn rejected(&self, part: &AppendPart, error: AppendError) -> Rejected {
         if will_be_retried(&error) {
-            self.shard.retries().record_rejected(part);
+            self.retries.record_rejected(part);
         }
         let by_the_log = match &error {
             AppendError::Sequence(_) => true,
             AppendError::Batch(rejection) => is_rejected_by_the_log(rejection),
             _ => false,
         };
-        let partition = self.shard.partition(part.partition).filter(|_| by_the_log);
+        let partition = self.partitions.get(part.partition).filter(|_| by_the_log);
         let log_start_offset = partition.map_or(-1, |p| p.state.borrow().earliest_offset());
         Rejected { error, log_start_offset: Offset(log_start_offset) }
     }
 
     fn try_append(
-        self,
+        &self,
         partition: Option<Rc<Partition>>,
         part: &AppendPart,
         request: &Request<'_>,
@@ -323,15 +301,15 @@ impl Appender<'_> {
         let is_marker = matches!(source, BatchSource::Marker { .. });
         self.note_missing(part);
         let partition =
-            partition.ok_or_else(|| AppendError::absent(&self.shard.partitions, part.partition))?;
-        if rejects_as_offline(&self.shard.images, &partition) {
+            partition.ok_or_else(|| AppendError::absent(&self.partitions, part.partition))?;
+        if rejects_as_offline(&self.images, &partition) {
             return Err(AppendError::Offline);
         }
         if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader);
         }
-        check_online_replicas(&self.shard.images, &partition, origin)?;
-        if origin != Origin::Coordinator && self.shard.disk.lacks_space_for_produce(&partition) {
+        check_online_replicas(&self.images, &partition, origin)?;
+        if origin != Origin::Coordinator && self.disk.lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config().clone();
@@ -339,7 +317,7 @@ impl Appender<'_> {
             return Err(AppendError::ReadOnly);
         }
         let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
-        let replica_acks = self.shard.acknowledger().required_replica_acks(
+        let replica_acks = self.acknowledger.required_replica_acks(
             partition.state.borrow().group(),
             &config,
             all,
@@ -351,9 +329,10 @@ impl Appender<'_> {
             return self.place(&partition, &config, part, &validated, replica_acks, request);
         }
         let (records, now_ms) = (&part.records, request.now_ms);
-        let validated = match validate(self.shard, records, &config, origin, now_ms, validation) {
+        let validated = match validate(&self.scratch, records, &config, origin, now_ms, validation)
+        {
             Err(BatchRejection::BaseOffset { base_offset }) => {
-                let check = self.shard.append_check.get();
+                let check = self.append_check.get();
                 let part = without_condition(check, &partition, part, base_offset)?;
                 return self.try_append(Some(partition), &part, request, Validation::Unbounded);
             }
@@ -361,9 +340,9 @@ impl Appender<'_> {
         };
         let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
         if is_checked(&config, origin)
-            && let Some(check) = self.shard.append_check.get()
+            && let Some(check) = self.append_check.get()
             && let Some(pending) =
-                run_check(check, &partition, &config, records, validation, &self.shard.scratch)?
+                run_check(check, &partition, &config, records, validation, &self.scratch)?
         {
             return Ok(Attempt::AwaitsCheck(pending));
         }
@@ -372,13 +351,13 @@ impl Appender<'_> {
             return Err(AppendError::TooLarge { bytes });
         }
         if origin != Origin::Coordinator {
-            self.shard.producers().admit_producer(&partition, &validated.header)?;
+            self.producers.admit_producer(&partition, &validated.header)?;
         }
         self.place(&partition, &config, part, &validated, replica_acks, request)
     }
 
     fn place(
-        self,
+        &self,
         partition: &Rc<Partition>,
         config: &TopicConfig,
         part: &AppendPart,
@@ -389,13 +368,13 @@ impl Appender<'_> {
         let memory = config.durability == Durability::Memory && !validated.header.is_control();
         let mut state = partition.state.borrow_mut();
         let stored = validated.bytes(&part.records);
-        if !self.shard.leadership().bind_metadata(partition, state.group())? {
+        if !self.leadership.bind_metadata(partition, state.group())? {
             return Ok(Attempt::NoRoom);
         }
         // Coordinators load their partitions early in a start, before corrupt extents are evicted.
         let size = (request.origin != Origin::Coordinator).then_some(stored.len());
-        let queues = self.shard.extent_queues();
-        let open = || self.shard.raft.open_window(state.group(), raft_durability(config));
+        let queues = &self.extent_queues;
+        let open = || self.raft.open_window(state.group(), raft_durability(config));
         let mut window = match (!queues.takes(partition, &state, size)).then(open).transpose() {
             Ok(window) => window,
             Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
@@ -412,13 +391,13 @@ impl Appender<'_> {
             }
         }
         let batch = &validated.header;
-        if self.shard.retries.hold_back(partition.id, batch) && !state.continues(batch) {
+        if self.retries.hold_back(partition.id, batch) && !state.continues(batch) {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
-        self.shard.retries.record_appended(partition.id, batch);
-        self.shard.producers().count_added(known, state.producers().counts());
+        self.retries.record_appended(partition.id, batch);
+        self.producers.count_added(known, state.producers().counts());
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
                 let header =
@@ -462,7 +441,7 @@ impl Appender<'_> {
         if let Some((group, replica_acks, index)) = replica_acks
             && !(committed && replica_acks == ReplicaAcks::Held)
         {
-            self.shard.acknowledger().wait_replica_acks(group, replica_acks, index, request.join);
+            self.acknowledger.wait_replica_acks(group, replica_acks, index, request.join);
         }
         let proposal = Proposal {
             incarnation: partition.incarnation,

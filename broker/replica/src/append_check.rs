@@ -14,8 +14,8 @@ use futures_util::future::LocalBoxFuture;
 use metadata::TopicId;
 use record::{BatchRejection, Decompressor, Scratch};
 
-use crate::append::{AppendPart, Origin};
 use crate::append_error::AppendError;
+use crate::append_part::{AppendPart, Origin};
 use crate::large_batch::Validation;
 use crate::shard::Partition;
 

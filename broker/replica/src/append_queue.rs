@@ -12,14 +12,15 @@ use runtime::sync::{Permit, Semaphore};
 use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
-use crate::append::{AppendPart, Appended, Appender, Request};
+use crate::append::{Appender, Request};
 use crate::append_error::{AppendError, Rejected};
+use crate::append_part::{AppendPart, Appended};
 
 /// The position of a part in its request, and its result.
 type Outcome = (usize, Result<Appended, Rejected>);
 
 pub(crate) struct WaitingParts<'a> {
-    appender: Appender<'a>,
+    appender: &'a Appender,
     parts: &'a [AppendPart],
     request: &'a Request<'a>,
     time_limit: Duration,
@@ -29,7 +30,7 @@ pub(crate) struct WaitingParts<'a> {
 
 impl<'a> WaitingParts<'a> {
     pub fn new(
-        appender: Appender<'a>,
+        appender: &'a Appender,
         parts: &'a [AppendPart],
         request: &'a Request<'a>,
         time_limit: Duration,
@@ -42,7 +43,7 @@ impl<'a> WaitingParts<'a> {
     /// Appends the part of a request that has only one. Small producers send these by the thousand
     /// under back-pressure, so it builds no lists.
     pub async fn append_only(&self) -> Result<Appended, Rejected> {
-        let partition = self.appender.shard.partition(self.parts[0].partition);
+        let partition = self.appender.partitions.get(self.parts[0].partition);
         let lock = partition.map(|partition| partition.append_lock.clone());
         self.finish(0, async move { Some(lock?.acquire(1).await) }).await.1
     }
@@ -51,7 +52,7 @@ impl<'a> WaitingParts<'a> {
     pub async fn append(&self, positions: &[usize]) -> Vec<Outcome> {
         let (mut first_in_queue, mut queued) = (Vec::new(), Vec::new());
         for &at in positions {
-            let Some(partition) = self.appender.shard.partition(self.parts[at].partition) else {
+            let Some(partition) = self.appender.partitions.get(self.parts[at].partition) else {
                 first_in_queue.push((at, None));
                 continue;
             };
@@ -77,7 +78,7 @@ impl<'a> WaitingParts<'a> {
             let part = &self.parts[at];
             if self.one_at_a_time.is_some() {
                 yield_if_slice_used().await;
-                let partition = appender.shard.partition(part.partition);
+                let partition = appender.partitions.get(part.partition);
                 if partition.as_ref().is_none_or(|it| !appender.lacks_room(it, part))
                     && let Some(result) =
                         appender.append_first_in_queue(partition, part, self.request)
@@ -102,7 +103,7 @@ impl<'a> WaitingParts<'a> {
             async { self.appender.append_with_lock(part, self.request, lock.await, pace).await };
         let result = timeout(self.time_limit, append).await.unwrap_or_else(|_| {
             // It is not in the log, so later batches of its producer must not overtake it.
-            self.appender.shard.retries().record_rejected(part);
+            self.appender.retries.record_rejected(part);
             Err(AppendError::TimedOut.into())
         });
         (at, result)

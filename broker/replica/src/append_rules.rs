@@ -3,21 +3,20 @@
 //! Lives on: the shard that owns the partition. Pure, except for the scratch space in which batches
 //! are decompressed.
 
-use std::rc::Rc;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use config::{CompressionType, TimestampType, TopicConfig};
 use record::codec::DECOMPRESSED_BYTES_MAX;
-use record::{AppendRules, BatchRejection, Codec, Levels, Validated, validate_for_append};
+use record::{AppendRules, BatchRejection, Codec, Levels, Scratch, Validated, validate_for_append};
 
-use crate::append::Origin;
+use crate::append_part::Origin;
 use crate::large_batch::{Validation, inline_bytes_max};
-use crate::shard::ReplicaShard;
 
 /// Returns `None` for a batch that must be validated off the shard.
 pub(crate) fn validate(
-    shard: &Rc<ReplicaShard>,
+    scratch: &RefCell<Scratch>,
     records: &Bytes,
     config: &Arc<TopicConfig>,
     origin: Origin,
@@ -34,7 +33,7 @@ pub(crate) fn validate(
     };
     let Some(bytes_max) = bytes_max else { return Ok(None) };
     let rules = rules(config, origin, now_ms);
-    let mut scratch = shard.scratch.borrow_mut();
+    let mut scratch = scratch.borrow_mut();
     if rules.compression.is_some() {
         scratch.set_levels(levels(config));
     }

@@ -12,8 +12,8 @@ use raft_group::{Leadership, LeadershipChange, Term};
 use record::BatchBuilder;
 
 use crate::LookupError;
-use crate::append::{AppendPart, AppendResponse, Origin};
 use crate::append_error::AppendError;
+use crate::append_part::{AppendPart, AppendResponse, Origin};
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, reassigned_away};
 
 type Responses = Pin<Box<dyn Future<Output = Vec<AppendResponse>>>>;
@@ -32,7 +32,7 @@ impl Bench {
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
         let time_limit = Some(Duration::from_secs(60));
         let mut responses: Responses =
-            Box::pin(async move { shard.appender().append(parts, origin, time_limit).await });
+            Box::pin(async move { shard.appender.append(parts, origin, time_limit).await });
         assert_eq!(offsets_now(&mut responses).await, None);
         responses
     }
@@ -48,7 +48,7 @@ impl Bench {
         let parts = (0..).zip(indexes).map(|(slot, index)| part(slot, *index, bytes)).collect();
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
         let mut responses: Responses =
-            Box::pin(async move { shard.appender().append(parts, origin, None).await });
+            Box::pin(async move { shard.appender.append(parts, origin, None).await });
         let done = offsets_now(&mut responses).await;
         (responses, done)
     }

@@ -70,7 +70,7 @@ impl Bench {
         let id = PartitionId { topic: TOPIC, index };
         let part = AppendPart { slot: 0, partition: id, records, missing: None };
         let origin = Origin::Client { api_version: 9, all: true };
-        let (_, response) = self.shard.appender().append(vec![part], origin, None).await.remove(0);
+        let (_, response) = self.shard.appender.append(vec![part], origin, None).await.remove(0);
         let offset = response.unwrap().base_offset.0;
         let partition = self.shard.partition(id).unwrap();
         self.run_until(|| partition.state.borrow().high_watermark() > offset).await;
@@ -85,7 +85,7 @@ impl Bench {
         let partition = PartitionId { topic: TOPIC, index: 0 };
         let part = AppendPart { slot: 0, partition, records, missing: None };
         let origin = Origin::Client { api_version: 9, all: true };
-        let (_, response) = self.shard.appender().append(vec![part], origin, None).await.remove(0);
+        let (_, response) = self.shard.appender.append(vec![part], origin, None).await.remove(0);
         response.map(|appended| appended.base_offset.0).map_err(|rejected| rejected.error)
     }
 

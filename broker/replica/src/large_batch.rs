@@ -11,17 +11,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::{CompressionType, TopicConfig};
-use context::{MemoryReservation, MemoryShare, NodeContext};
+use context::{MemoryReservation, MemoryShare, ShardContext};
 use record::codec::DECOMPRESSED_BYTES_MAX;
 use record::{BatchHeader, Codec, Scratch, Validated, validate_for_append};
 use runtime::sync::{Permit, Semaphore};
 use runtime::task::{compress, compute};
 
-use crate::append::Origin;
-use crate::append_check::{BatchScan, is_checked};
+use crate::append_check::{AppendCheck, BatchScan, is_checked};
 use crate::append_error::AppendError;
+use crate::append_part::Origin;
 use crate::append_rules::{levels, rules, target_codec};
-use crate::shard::ReplicaShard;
+use crate::hook::Hook;
 
 const KIB: usize = 1 << 10;
 /// The largest uncompressed batch that the shard validates itself, and its number of records.
@@ -66,8 +66,10 @@ pub(crate) struct ValidBatch {
     _memory: Option<(Permit, MemoryReservation)>,
 }
 
-/// The limits on a shard's large batches.
+/// Validates a shard's large batches, within limits on memory and jobs.
 pub(crate) struct LargeBatches {
+    shard: ShardContext,
+    append_check: Hook<dyn AppendCheck>,
     compute_jobs: Semaphore,
     /// Bytes of rewritten batches that are not in a window yet.
     rewritten_bytes: Semaphore,
@@ -75,13 +77,55 @@ pub(crate) struct LargeBatches {
 }
 
 impl LargeBatches {
-    pub fn new(node: &NodeContext) -> LargeBatches {
-        let share = node.memory.shard_bytes(MemoryShare::Compression);
+    pub fn new(shard: &ShardContext, append_check: &Hook<dyn AppendCheck>) -> LargeBatches {
+        let share = shard.node.memory.shard_bytes(MemoryShare::Compression);
         LargeBatches {
+            shard: shard.clone(),
+            append_check: append_check.clone(),
             compute_jobs: Semaphore::new(COMPUTE_JOBS_MAX),
             rewritten_bytes: Semaphore::new((share / 2).max(1)),
             decompressed_bytes_max: share.clamp(EXPANSION_BYTES_MIN, DECOMPRESSED_BYTES_MAX),
         }
+    }
+
+    /// Validates a batch off the shard, and rewrites it if the topic has another codec.
+    pub async fn validate(
+        &self,
+        records: Bytes,
+        config: Arc<TopicConfig>,
+        origin: Origin,
+        now_ms: i64,
+    ) -> Result<Box<ValidBatch>, AppendError> {
+        let source = BatchHeader::parse_prefix(&records).and_then(|it| it.attributes.codec()).ok();
+        let target = target_codec(&config).filter(|target| Some(*target) != source);
+        let mut memory = None;
+        if target.is_some() {
+            let permit = self.rewritten_bytes.acquire(config.max_message_bytes).await;
+            let reservation =
+                self.shard.node.memory.reserve(MemoryShare::Compression, permit.count());
+            memory = Some((permit, reservation));
+        }
+        self.shard.metrics.produce_offloaded_batches.add(1);
+        let (topic, bytes_max) = (config.clone(), self.decompressed_bytes_max);
+        let check = self.append_check.get().filter(|_| is_checked(&config, origin));
+        let scanner = check.map(|check| check.scanner());
+        let job = move || -> Result<_, AppendError> {
+            // Not reused: a context for a high zstd level keeps tens of megabytes.
+            let mut scratch = Scratch::new(bytes_max);
+            scratch.set_levels(levels(&topic));
+            let validated =
+                validate_for_append(&records, &rules(&topic, origin, now_ms), &mut scratch)?;
+            let scan = scanner.map(|scan| scan(&topic, &records, scratch.decompressor()));
+            Ok((validated, scan.transpose()?))
+        };
+        let is_slow = matches!(target, Some(Codec::Gzip | Codec::Zstd));
+        let (validated, scan) = if is_slow || cfg!(simulation) {
+            compress(job).await?
+        } else {
+            let _job = self.compute_jobs.acquire(1).await;
+            compute(job).await?
+        };
+        Ok(Box::new(ValidBatch { config, validated, scan, _memory: memory }))
     }
 }
 
@@ -117,46 +161,6 @@ fn rewritten_bytes_max(compression: CompressionType) -> usize {
         CompressionType::Zstd(_) => 256 * KIB,
         _ => 512 * KIB,
     }
-}
-
-/// Validates a batch off the shard, and rewrites it if the topic has another codec.
-pub(crate) async fn validate_large(
-    shard: &ReplicaShard,
-    records: Bytes,
-    config: Arc<TopicConfig>,
-    origin: Origin,
-    now_ms: i64,
-) -> Result<Box<ValidBatch>, AppendError> {
-    let limits = &shard.large_batches;
-    let source = BatchHeader::parse_prefix(&records).and_then(|it| it.attributes.codec()).ok();
-    let target = target_codec(&config).filter(|target| Some(*target) != source);
-    let mut memory = None;
-    if target.is_some() {
-        let permit = limits.rewritten_bytes.acquire(config.max_message_bytes).await;
-        let reservation = shard.node.memory.reserve(MemoryShare::Compression, permit.count());
-        memory = Some((permit, reservation));
-    }
-    shard.metrics.produce_offloaded_batches.add(1);
-    let (topic, bytes_max) = (config.clone(), limits.decompressed_bytes_max);
-    let check = shard.append_check.get().filter(|_| is_checked(&config, origin));
-    let scanner = check.map(|check| check.scanner());
-    let job = move || -> Result<_, AppendError> {
-        // Not reused: a context for a high zstd level keeps tens of megabytes.
-        let mut scratch = Scratch::new(bytes_max);
-        scratch.set_levels(levels(&topic));
-        let validated =
-            validate_for_append(&records, &rules(&topic, origin, now_ms), &mut scratch)?;
-        let scan = scanner.map(|scan| scan(&topic, &records, scratch.decompressor()));
-        Ok((validated, scan.transpose()?))
-    };
-    let is_slow = matches!(target, Some(Codec::Gzip | Codec::Zstd));
-    let (validated, scan) = if is_slow || cfg!(simulation) {
-        compress(job).await?
-    } else {
-        let _job = limits.compute_jobs.acquire(1).await;
-        compute(job).await?
-    };
-    Ok(Box::new(ValidBatch { config, validated, scan, _memory: memory }))
 }
 
 #[cfg(test)]
@@ -199,7 +203,7 @@ mod tests {
     async fn pipeline(bench: &Bench, parts: Vec<AppendPart>) -> Vec<Result<i64, String>> {
         let (origin, limit) =
             (Origin::Client { api_version: 9, all: true }, Duration::from_secs(60));
-        let append = |part| bench.shard.appender().append(vec![part], origin, Some(limit));
+        let append = |part| bench.shard.appender.append(vec![part], origin, Some(limit));
         let responses = bench.run_with(join_all(parts.into_iter().map(append))).await.concat();
         let offset = |(_, response): crate::AppendResponse| {
             response.map(|it| it.base_offset.0).map_err(|it| format!("{:?}", it.error))

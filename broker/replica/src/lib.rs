@@ -11,6 +11,7 @@ mod adopter;
 mod append;
 mod append_check;
 mod append_error;
+mod append_part;
 mod append_queue;
 mod append_rules;
 #[cfg(test)]
@@ -99,9 +100,10 @@ mod watch;
 
 pub use aborted::{AbortLookup, AbortQuery};
 pub use acknowledgement::Acknowledger;
-pub use append::{AppendPart, AppendResponse, Appended, Appender, Origin};
+pub use append::Appender;
 pub use append_check::{AppendCheck, BatchScan, BatchScanner, PendingCheck, ValidRecords};
 pub use append_error::{AppendError, Rejected, VerifyError};
+pub use append_part::{AppendPart, AppendResponse, Appended, Origin};
 pub use apply::Applier;
 pub use backlog::Backlog;
 pub use checkpoint_format::{keep_newer, newest_logs};

@@ -240,12 +240,7 @@ mod tests {
     fn a_batch_that_is_flushed_to_segments_during_a_search_is_found() {
         on_a_shard(|bench| async move {
             let newest = || {
-                bench.shard.lookups().list_offset(
-                    PARTITION,
-                    timestamp::MAX,
-                    LeaderEpoch::NONE,
-                    false,
-                )
+                bench.shard.lookups.list_offset(PARTITION, timestamp::MAX, LeaderEpoch::NONE, false)
             };
             bench.write(0, 1_000).await;
             bench.shard.flusher().flush_throttled().await.unwrap();
@@ -287,7 +282,7 @@ mod tests {
     #[test]
     fn a_partition_on_another_node_is_distinguished_from_an_unknown_one() {
         on_a_shard(|bench| async move {
-            assert_eq!(bench.shard.lookups().active_producers(PARTITION), Ok(Vec::new()));
+            assert_eq!(bench.shard.lookups.active_producers(PARTITION), Ok(Vec::new()));
             bench
                 .shard
                 .partitions
@@ -295,11 +290,11 @@ mod tests {
                 .into_iter()
                 .for_each(|id| drop(bench.shard.partitions.remove(id)));
             assert_eq!(
-                bench.shard.lookups().active_producers(PARTITION),
+                bench.shard.lookups.active_producers(PARTITION),
                 Err(LookupError::NotLeader)
             );
             let unknown = PartitionId { topic: TOPIC, index: 2 };
-            let result = bench.shard.lookups().active_producers(unknown);
+            let result = bench.shard.lookups.active_producers(unknown);
             assert_eq!(result, Err(LookupError::UnknownPartition));
         });
     }

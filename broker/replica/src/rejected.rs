@@ -31,7 +31,7 @@ use runtime::Mutant;
 use runtime::collections::HashMap;
 use runtime::time::Instant;
 
-use crate::append::AppendPart;
+use crate::append_part::AppendPart;
 
 /// How long a rejected batch holds back later ones. This is the `request.timeout.ms` of Kafka's
 /// clients, so it exceeds the time that two batches can be in flight together.

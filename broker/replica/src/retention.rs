@@ -68,8 +68,10 @@ impl Retention<'_> {
     async fn run_retention_loop(self) {
         let mut last_check = Instant::now();
         loop {
-            let mut interval =
-                pause_between_passes(self.shard, self.shard.node.config.retention_check_interval);
+            let mut interval = pause_between_passes(
+                &self.shard.partitions,
+                self.shard.node.config.retention_check_interval,
+            );
             if self.shard.disk.is_full() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }

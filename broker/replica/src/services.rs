@@ -3,10 +3,9 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, Flusher, GroupHost,
-    ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup,
-    PartitionReader, ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker,
-    StrayDirs, TransactionWriter, Watcher,
+    AbortLookup, Appender, Checkpointer, Compactor, Flusher, GroupHost, ImageInstaller,
+    LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, PartitionReader,
+    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, StrayDirs,
 };
 
 impl ReplicaShard {
@@ -15,14 +14,9 @@ impl ReplicaShard {
         &self.aborts
     }
 
-    /// Decides when a batch may be acknowledged.
-    pub fn acknowledger(&self) -> &Rc<Acknowledger> {
-        &self.acknowledger
-    }
-
     /// Appends batches to partitions.
-    pub fn appender(self: &Rc<Self>) -> Appender<'_> {
-        Appender { shard: self }
+    pub fn appender(&self) -> &Rc<Appender> {
+        &self.appender
     }
 
     /// Writes checkpoints.
@@ -75,11 +69,6 @@ impl ReplicaShard {
         &self.logs
     }
 
-    /// Looks up offsets, leader epochs and producers.
-    pub fn lookups(&self) -> &Rc<OffsetLookup> {
-        &self.lookups
-    }
-
     /// Moves partitions between the shards of this node.
     pub fn moves(&self) -> &Rc<crate::ShardMoves> {
         &self.moves
@@ -110,11 +99,6 @@ impl ReplicaShard {
         Retention { shard: self }
     }
 
-    /// Tracks rejected batches that producers will retry.
-    pub fn retries(&self) -> &Rc<RetryTracker> {
-        &self.retries
-    }
-
     /// Removes directories that belong to no partition.
     pub fn strays(self: &Rc<Self>) -> StrayDirs<'_> {
         StrayDirs { shard: self }
@@ -123,16 +107,6 @@ impl ReplicaShard {
     /// Uploads, reads and deletes remote segments.
     pub fn tiering(self: &Rc<Self>) -> crate::Tiering<'_> {
         crate::Tiering { shard: self }
-    }
-
-    /// Begins and ends transactions on partitions.
-    pub fn transactions(self: &Rc<Self>) -> TransactionWriter<'_> {
-        TransactionWriter { shard: self }
-    }
-
-    /// Notifies waiting fetches of updates.
-    pub fn watcher(&self) -> &Rc<Watcher> {
-        &self.watcher
     }
 }
 

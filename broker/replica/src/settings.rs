@@ -11,6 +11,7 @@ use std::time::Duration;
 use config::NodeConfig;
 use runtime::time::{Instant, timeout};
 
+use crate::partition_table::Partitions;
 use crate::shard::ReplicaShard;
 
 /// The least pause between two passes over a shard's partitions, per partition. It keeps a short
@@ -18,8 +19,8 @@ use crate::shard::ReplicaShard;
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 /// The pause between two passes over this shard's partitions, for a configured `period`.
-pub(crate) fn pause_between_passes(shard: &Rc<ReplicaShard>, period: Duration) -> Duration {
-    let partitions = u32::try_from(shard.partitions.count()).unwrap_or(u32::MAX);
+pub(crate) fn pause_between_passes(partitions: &Partitions, period: Duration) -> Duration {
+    let partitions = u32::try_from(partitions.count()).unwrap_or(u32::MAX);
     period.max(PAUSE_PER_PARTITION * partitions)
 }
 
@@ -30,7 +31,7 @@ pub(crate) async fn sleep_for_setting(
 ) {
     let started = Instant::now();
     loop {
-        let pause = pause_between_passes(shard, period(&shard.settings()));
+        let pause = pause_between_passes(&shard.partitions, period(&shard.settings()));
         let remaining = pause.saturating_sub(started.elapsed());
         if timeout(remaining, shard.images.next()).await.is_err() {
             return;

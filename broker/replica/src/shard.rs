@@ -3,7 +3,7 @@
 //! Everything here lives on one thread. State is changed in synchronous code; async code performs
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use runtime::sync::Semaphore;
 use crate::aborted::AbortLookup;
 use crate::acknowledgement::Acknowledger;
 use crate::adopter::Adopter;
+use crate::append::Appender;
 use crate::append_check::AppendCheck;
 use crate::apply::Applier;
 use crate::backlog::Backlog;
@@ -67,7 +68,7 @@ use crate::shard_moves::ShardMoves;
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
-use crate::transaction_writer::VerificationQueues;
+use crate::transaction_writer::TransactionWriter;
 use crate::waiters::Waiters;
 use crate::watch::Watcher;
 
@@ -194,6 +195,12 @@ pub struct ReplicaShard {
     pub leadership: Rc<LeaderTracker>,
     /// Moves log start offsets through the Raft log.
     pub log_start: Rc<LogStartProposer>,
+    /// The shard's buffers for decompression.
+    pub scratch: Rc<RefCell<Scratch>>,
+    /// Appends batches to partitions.
+    pub appender: Rc<Appender>,
+    /// Begins and ends transactions on partitions.
+    pub transactions: Rc<TransactionWriter>,
     /// Appends batches of another cluster at their original offsets.
     pub mirrored: Rc<MirroredAppender>,
     /// The hand-overs of partitions between shards that are in progress.
@@ -214,8 +221,6 @@ pub struct ReplicaShard {
     pub(crate) recovered: Rc<RecoveredLogs>,
     pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
 
-    pub(crate) scratch: RefCell<Scratch>,
-    pub(crate) large_batches: LargeBatches,
     /// Rate-limits the log line about unreadable segments.
     pub(crate) unreadable_segment_log: LogRateLimiter,
 
@@ -229,7 +234,6 @@ pub struct ReplicaShard {
     pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
     pub(crate) tiering: TieringState,
-    pub(crate) verifications: VerificationQueues,
 }
 
 impl ReplicaShard {
@@ -274,31 +278,13 @@ impl ReplicaShard {
         let events = Hook::default();
         let cold_reader = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers, &events);
-        let aborts = Rc::new(AbortLookup {
-            partitions: partitions.clone(),
-            tail: tail.clone(),
-            segment_errors: segment_errors.clone(),
-            events: events.clone(),
-        });
-        let reader = Rc::new(PartitionReader {
-            shard: shard.clone(),
-            images: images.clone(),
-            partitions: partitions.clone(),
-            raft: raft.clone(),
-            tail: tail.clone(),
-            aborts: aborts.clone(),
-            segment_errors: segment_errors.clone(),
-            events: events.clone(),
-            cold_reader: cold_reader.clone(),
-        });
-        let lookups = Rc::new(OffsetLookup {
-            images: images.clone(),
-            partitions: partitions.clone(),
-            membership: membership.clone(),
-            raft: raft.clone(),
-            segment_errors: segment_errors.clone(),
-            cold_reader: cold_reader.clone(),
-        });
+        let aborts = Rc::new(part!(AbortLookup: partitions, tail, segment_errors, events));
+        let reader = Rc::new(
+            part!(PartitionReader: shard, images, partitions, raft, tail, aborts, segment_errors, events, cold_reader),
+        );
+        let lookups = Rc::new(
+            part!(OffsetLookup: images, partitions, membership, raft, segment_errors, cold_reader),
+        );
         let disk = DiskState::new(&shard, &images, &wal, &observers);
         let extent_queues =
             Rc::new(part!(ExtentQueues: shard, images, partitions, raft, disk; extents));
@@ -316,6 +302,13 @@ impl ReplicaShard {
         );
         let log_start =
             Rc::new(part!(LogStartProposer: partitions, membership, raft, lookups, leadership));
+        let append_check = Hook::default();
+        let scratch = Rc::new(RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)));
+        let large_batches = Rc::new(LargeBatches::new(&shard, &append_check));
+        let appender = Rc::new(
+            part!(Appender: shard, images, partitions, raft, backlog, disk, acknowledger, retries, producers, leadership, extent_queues, append_check, scratch, large_batches),
+        );
+        let transactions = TransactionWriter::new(&shard, &partitions, &producers, &appender);
         let mirrored = Rc::new(
             part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
         );
@@ -345,6 +338,9 @@ impl ReplicaShard {
             checkpointer,
             leadership,
             log_start,
+            scratch,
+            appender,
+            transactions,
             mirrored,
             moves,
             extent_replay,
@@ -356,18 +352,15 @@ impl ReplicaShard {
             extent_queues,
             recovered,
             pending: Default::default(),
-            scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
-            large_batches: LargeBatches::new(&node),
             unreadable_segment_log: LogRateLimiter::default(),
             cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
             leftover_dirs: RefCell::default(),
             offline: OfflineState::default(),
             retention: RetentionQueue::default(),
-            append_check: Hook::default(),
+            append_check,
             segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),
-            verifications: VerificationQueues::default(),
             shard,
             images,
             partitions,
@@ -400,11 +393,6 @@ impl ReplicaShard {
             || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
         replicas.observers.add(replicas.pending.get_or_init(pending));
         replicas
-    }
-
-    /// The shard's buffers for decompression.
-    pub fn scratch(&self) -> RefMut<'_, Scratch> {
-        self.scratch.borrow_mut()
     }
 }
 

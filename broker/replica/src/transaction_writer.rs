@@ -12,18 +12,21 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::ShardContext;
 use metadata::PartitionId;
 use partition::{BatchSource, TxnGuard};
 use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::{sleep, wall_clock_ms};
 
-use crate::append::{AppendPart, AppendResponse, Appended, Origin};
+use crate::append::Appender;
 use crate::append_error::{AppendError, Rejected, VerifyError};
+use crate::append_part::{AppendPart, AppendResponse, Appended, Origin};
+use crate::partition_table::Partitions;
+use crate::producer_bound::ProducerLimiter;
 use crate::settings::pause_between_passes;
-use crate::shard::ReplicaShard;
 
 /// How often the gauges of open transactions are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +61,7 @@ pub struct TxnProducer {
 
 /// A lock for each producer with a request in verification, and the number of its users.
 #[derive(Default)]
-pub(crate) struct VerificationQueues(RefCell<BTreeMap<i64, (Semaphore, usize)>>);
+struct VerificationQueues(RefCell<BTreeMap<i64, (Semaphore, usize)>>);
 
 /// A request's place in the queue of its producer.
 struct Queued<'a> {
@@ -89,20 +92,38 @@ impl Drop for Queued<'_> {
 }
 
 /// Begins and ends transactions on partitions.
-#[derive(Clone, Copy)]
-pub struct TransactionWriter<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct TransactionWriter {
+    shard: ShardContext,
+    partitions: Partitions,
+    producers: Rc<ProducerLimiter>,
+    appender: Rc<Appender>,
+    verifications: VerificationQueues,
 }
 
-impl TransactionWriter<'_> {
+impl TransactionWriter {
+    pub(crate) fn new(
+        shard: &ShardContext,
+        partitions: &Partitions,
+        producers: &Rc<ProducerLimiter>,
+        appender: &Rc<Appender>,
+    ) -> Rc<TransactionWriter> {
+        Rc::new(TransactionWriter {
+            shard: shard.clone(),
+            partitions: partitions.clone(),
+            producers: producers.clone(),
+            appender: appender.clone(),
+            verifications: VerificationQueues::default(),
+        })
+    }
+
     /// Appends markers and waits up to `time_limit` for them to commit. Returns the results in the
     /// order of the markers. A repeated marker is appended again, and a full disk does not stop it.
     pub async fn write_markers(
-        self,
+        &self,
         markers: Vec<(PartitionId, TxnMarker)>,
         time_limit: Duration,
     ) -> Vec<Result<Appended, Rejected>> {
-        let now_ms = self.shard.clock_ms();
+        let now_ms = wall_clock_ms();
         let part = |(slot, (partition, marker)): (u32, &(PartitionId, TxnMarker))| {
             let TxnMarker { producer_id, producer_epoch, commit, coordinator_epoch, .. } = *marker;
             let batch = EndTxnMarker { commit, coordinator_epoch }.batch(
@@ -122,12 +143,8 @@ impl TransactionWriter<'_> {
             }
         };
         let parts = (0..).zip(&markers).map(part).collect();
-        let appended = self.shard.appender().append_from(
-            parts,
-            Origin::Coordinator,
-            source_of,
-            Some(time_limit),
-        );
+        let appended =
+            self.appender.append_from(parts, Origin::Coordinator, source_of, Some(time_limit));
         appended.await.into_iter().map(|(_, result)| result).collect()
     }
 
@@ -135,14 +152,14 @@ impl TransactionWriter<'_> {
     /// the coordinator about the partitions on which the transaction is not open yet, and returns
     /// a result for each. The responses are in no particular order.
     pub async fn append_verified(
-        self,
+        &self,
         parts: Vec<AppendPart>,
         origin: Origin,
         time_limit: Option<Duration>,
         producer: TxnProducer,
         verify: impl AsyncFnOnce(Vec<PartitionId>) -> Vec<Result<(), VerifyError>>,
     ) -> Vec<AppendResponse> {
-        let queued = self.shard.verifications.join(producer.id);
+        let queued = self.verifications.join(producer.id);
         let permit = queued.lock.acquire(1).await;
         let (mut accepted, mut unverified, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         for part in parts {
@@ -174,7 +191,7 @@ impl TransactionWriter<'_> {
                 Err(error) => failed.push((part, error.into())),
             }
         }
-        let appender = self.shard.appender();
+        let appender = &self.appender;
         let reject = |(part, error): (AppendPart, _)| {
             (part.slot, Err(appender.rejected_early(&part, error)))
         };
@@ -193,13 +210,13 @@ impl TransactionWriter<'_> {
     /// # Errors
     /// The epoch is fenced, or this shard does not lead the partition.
     pub fn transaction_guard(
-        self,
+        &self,
         partition: PartitionId,
         producer_id: i64,
         epoch: i16,
     ) -> Result<Option<TxnGuard>, AppendError> {
-        let absent = || AppendError::absent(&self.shard.partitions, partition);
-        let partition = self.shard.partition(partition).ok_or_else(absent)?;
+        let absent = || AppendError::absent(&self.partitions, partition);
+        let partition = self.partitions.get(partition).ok_or_else(absent)?;
         let state = partition.state.borrow();
         match state.accepts_batches() {
             true if state.config().read_only => Err(AppendError::ReadOnly),
@@ -210,35 +227,40 @@ impl TransactionWriter<'_> {
 
     /// Whether a partition has dropped fences, so that only a producer's coordinator knows the
     /// current epochs.
-    pub fn lacks_fences(self, partition: PartitionId) -> bool {
-        let partition = self.shard.partition(partition);
+    pub fn lacks_fences(&self, partition: PartitionId) -> bool {
+        let partition = self.partitions.get(partition);
         partition.is_some_and(|it| it.state.borrow().producers().dropped_marker_end().is_some())
     }
 
     /// Whether a verification that began with `guard` still holds.
-    pub fn is_guard_valid(self, partition: PartitionId, producer_id: i64, guard: TxnGuard) -> bool {
-        let partition = self.shard.partition(partition);
+    pub fn is_guard_valid(
+        &self,
+        partition: PartitionId,
+        producer_id: i64,
+        guard: TxnGuard,
+    ) -> bool {
+        let partition = self.partitions.get(partition);
         partition.is_some_and(|it| it.state.borrow().is_guard_valid(producer_id, guard))
     }
 
     /// Starts the task that updates the gauges of the partitions that this shard leads, and ends
     /// the transactions that a promotion left open.
-    pub fn run_gauges(self) {
-        let shard = self.shard.clone();
+    pub fn run_gauges(self: &Rc<Self>) {
+        let writer = self.clone();
         let run = async move {
             loop {
-                sleep(pause_between_passes(&shard, GAUGE_INTERVAL)).await;
-                shard.transactions().update_gauges().await;
-                crate::mirrored::abort_mirrored_transactions(&shard).await;
+                sleep(pause_between_passes(&writer.partitions, GAUGE_INTERVAL)).await;
+                writer.update_gauges().await;
+                crate::mirrored::abort_mirrored_transactions(&writer.partitions, &writer).await;
             }
         };
         task::spawn(Class::Background, run).detach();
     }
 
-    pub(crate) async fn update_gauges(self) {
-        let now_ms = self.shard.producers.clock_ms();
+    async fn update_gauges(&self) {
+        let now_ms = self.producers.clock_ms();
         let (mut open, mut oldest_ms, mut lag) = (0, now_ms, 0);
-        for partition in self.shard.owned() {
+        for partition in self.partitions.owned() {
             task::yield_if_slice_used().await;
             let state = partition.state.borrow();
             if state.leads() && !state.transactions().open().is_empty() {

@@ -123,7 +123,7 @@ async fn confirm(
     acquired: Acquired,
 ) -> (PartitionId, Result<Acquired, ShareGroupError>) {
     let (shard, id) = (&hosted.shard, hosted.id);
-    let leads = shard.replicas.lookups().still_leads(id).await && hosted.is_current();
+    let leads = shard.replicas.lookups.still_leads(id).await && hosted.is_current();
     // A sealed partition may already have a leader in another Raft group.
     if leads && shard.led(id).is_ok_and(|partition| !partition.state.borrow().is_sealed()) {
         return (id, Ok(acquired));
@@ -198,7 +198,7 @@ pub(crate) async fn read(
     let deadline = Instant::now();
     let limits =
         ReadLimits { bytes_max, bytes_min: 0, read_committed, from_any_replica: false, deadline };
-    hosted.shard.replicas.reader().read_parts(&[part], &limits).await.remove(0).1
+    hosted.shard.replicas.reader.read_parts(&[part], &limits).await.remove(0).1
 }
 
 fn take(

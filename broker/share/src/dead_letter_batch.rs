@@ -106,7 +106,7 @@ fn emptied(value: Option<&[u8]>) -> Option<Vec<u8>> {
 /// Copies about `bytes_max` of the letters' records, and truncates the letters to those examined.
 fn copy(hosted: &Hosted, read: &Read, letters: &mut Vec<Letter>, bytes_max: usize) -> Copies {
     let (mut copies, mut bytes, mut examined) = (Copies::new(), 0, letters[0].offset);
-    let mut scratch = hosted.shard.replicas.scratch();
+    let mut scratch = hosted.shard.replicas.scratch.borrow_mut();
     let batches =
         read.records.iter().flat_map(|chunk| record::batches(chunk).map_while(Result::ok));
     'read: for batch in batches {

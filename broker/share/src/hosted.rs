@@ -102,7 +102,7 @@ impl Hosted {
             stored_revision: Cell::default(),
             validating_revision: Cell::default(),
             stored: Notify::new(),
-            last_wake: Cell::new(shard.replicas.watcher().next_watch()),
+            last_wake: Cell::new(shard.replicas.watcher.next_watch()),
             last_used: Cell::new(Instant::now()),
         });
         all.insert((id, group_id.clone()), hosted.clone());
@@ -220,7 +220,7 @@ impl Hosted {
     }
 
     fn wake_fetches(&self) {
-        let watcher = self.shard.replicas.watcher();
+        let watcher = &self.shard.replicas.watcher;
         self.last_wake.set(watcher.next_watch());
         self.watches.take().into_iter().for_each(|watch| watcher.end_watch(watch));
     }

@@ -139,7 +139,7 @@ impl Append {
         let part = AppendPart { slot: 0, partition: self.0, records, missing: None };
         let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
         let mut appended =
-            shard.replicas.appender().append(vec![part], origin, Some(CALL_TIMEOUT)).await;
+            shard.replicas.appender.append(vec![part], origin, Some(CALL_TIMEOUT)).await;
         appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
             error @ (AppendError::Batch(_)
             | AppendError::InvalidRecord { .. }

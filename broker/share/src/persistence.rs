@@ -86,7 +86,7 @@ async fn start_offset(hosted: &Hosted, latest: i64) -> Result<i64, ReadError> {
         ShareOffsetReset::ByDuration(ms) => replicas.clock_ms().saturating_sub(ms).max(0),
     };
     let epoch = LeaderEpoch(hosted.leader_epoch);
-    let found = replicas.lookups().list_offset(hosted.id, timestamp, epoch, false).await;
+    let found = replicas.lookups.list_offset(hosted.id, timestamp, epoch, false).await;
     let offset = found.map_err(|_| ReadError::Storage)?.offset.0;
     Ok(if offset < 0 { latest } else { offset })
 }

@@ -133,13 +133,13 @@ async fn wait_for_update(
     results: &[ReadResult],
     wait: Duration,
 ) {
-    let watches = Watches { shard, plan, id: (shard.id, shard.watcher().next_watch()) };
+    let watches = Watches { shard, plan, id: (shard.id, shard.watcher.next_watch()) };
     if let [(to, parts)] = plan
         && *to == shard.id
     {
         // The results of one shard are in the order of its parts.
         let seen = parts.iter().zip(results).map(|(part, it)| (part.partition, high_watermark(it)));
-        let changed = shard.watcher().watch(watches.id, seen.collect());
+        let changed = shard.watcher.watch(watches.id, seen.collect());
         let _ = runtime::time::timeout(wait, changed).await;
         return;
     }
@@ -153,7 +153,7 @@ async fn wait_for_update(
     };
     let changed = plan.iter().map(|(to, parts)| {
         let (id, parts) = (watches.id, seen(parts));
-        Box::pin(shard.on(*to, move |there| there.watcher().watch(id, parts)))
+        Box::pin(shard.on(*to, move |there| there.watcher.watch(id, parts)))
     });
     let _ = runtime::time::timeout(wait, select_all(changed)).await;
 }
@@ -173,7 +173,7 @@ impl Drop for Watches<'_> {
     fn drop(&mut self) {
         let id = self.id;
         for (to, _) in self.plan {
-            self.shard.send_to(*to, move |there| there.watcher().end_watch(id));
+            self.shard.send_to(*to, move |there| there.watcher.end_watch(id));
         }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
         let count = move |there: Rc<ReplicaShard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
             let polls = there.partition(partition).unwrap().waiters.borrow().polls();
-            (there.watcher().count(), polls)
+            (there.watcher.count(), polls)
         };
         shard.replicas.on(ShardId(on), count).await
     }

@@ -39,12 +39,12 @@ async fn read_on(
     budget: ReadBudget,
 ) -> Vec<ReadResult> {
     if to == shard.id {
-        return shard.reader().read_within(parts, &limits, budget).await;
+        return shard.reader.read_within(parts, &limits, budget).await;
     }
     let parts = parts.to_vec();
     // The deadline is on this shard's clock, which is harmless: reads do not check it.
     let read = move |there: Rc<ReplicaShard>| async move {
-        there.reader().read_within(&parts, &limits, budget).await
+        there.reader.read_within(&parts, &limits, budget).await
     };
     shard.on(to, read).await
 }

@@ -51,7 +51,7 @@ pub async fn handle(
         topics.push(entry.with_partitions(partitions));
     }
     let found = ctx.scatter(queries, |replicas, parts| async move {
-        let lookups = replicas.lookups();
+        let lookups = &replicas.lookups;
         let found = parts.into_iter().map(|(id, place)| (place, lookups.active_producers(id)));
         collect_sliced(found).await
     });

@@ -67,7 +67,7 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
         let mut found = Vec::with_capacity(parts.len());
         for (id, (place, (timestamp, epoch))) in parts {
             yield_if_slice_used().await;
-            let offset = replicas.lookups().list_offset(id, timestamp, epoch, read_committed).await;
+            let offset = replicas.lookups.list_offset(id, timestamp, epoch, read_committed).await;
             found.push((place, offset));
         }
         found

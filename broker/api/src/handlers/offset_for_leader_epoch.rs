@@ -45,7 +45,7 @@ pub async fn handle(
         topics.push(result.with_partitions(partitions));
     }
     let ends = ctx.scatter(queries, |replicas, parts| async move {
-        let lookups = replicas.lookups();
+        let lookups = &replicas.lookups;
         let end = |(id, (place, (epoch, current)))| (place, lookups.epoch_end(id, epoch, current));
         collect_sliced(parts.into_iter().map(end)).await
     });

@@ -80,10 +80,10 @@ impl RequestContext {
         timeout: Option<Duration>,
     ) -> Vec<AppendResponse> {
         if to == self.shard.id {
-            return self.shard.replicas.appender().append(parts, origin, timeout).await;
+            return self.shard.replicas.appender.append(parts, origin, timeout).await;
         }
         let append = self.shard.on(to, move |there| async move {
-            there.replicas.appender().append(parts, origin, timeout).await
+            there.replicas.appender.append(parts, origin, timeout).await
         });
         append.await
     }

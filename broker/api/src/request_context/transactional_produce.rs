@@ -49,7 +49,7 @@ impl RequestContext {
             let transaction = transaction.clone();
             let append = move |there: Rc<ApiShard>| async move {
                 let verify = async |partitions| transaction.verify(&there, partitions).await;
-                let writer = there.replicas.transactions();
+                let writer = &there.replicas.transactions;
                 writer.append_verified(parts, origin, timeout, transaction.producer, verify).await
             };
             async move {
@@ -78,7 +78,7 @@ impl Transaction {
             ];
         }
         let checks_only_epoch = !bumps_epoch && !shard.replicas.settings().verifies_transactions;
-        let writer = shard.replicas.transactions();
+        let writer = &shard.replicas.transactions;
         if checks_only_epoch && !partitions.iter().any(|it| writer.lacks_fences(*it)) {
             return vec![Ok(()); partitions.len()];
         }

@@ -109,7 +109,7 @@ impl Cursor {
                 from_any_replica: false,
                 deadline: Instant::now(),
             };
-            for (_, read) in replicas.reader().read_parts(&[part], &limits).await {
+            for (_, read) in replicas.reader.read_parts(&[part], &limits).await {
                 let read = read.map_err(|e| format!("cannot read the mirror's last batch: {e}"))?;
                 let since = self.loading_since.take().unwrap_or_else(Instant::now);
                 if read.is_loading && since.elapsed() < COLD_READ_WAIT_MAX {

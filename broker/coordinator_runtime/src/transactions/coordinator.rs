@@ -96,7 +96,7 @@ impl Coordinator for TransactionCoordinator {
                 CallResult::MarkersWritten(markers.transactional_id)
             }
             Call::ConfirmLeadership(token, response) => {
-                let leads = runtime.replicas.lookups().still_leads(context.partition).await;
+                let leads = runtime.replicas.lookups.still_leads(context.partition).await;
                 let response = if leads { response } else { Err(TransactionError::NotCoordinator) };
                 CallResult::LeadershipChecked(token, response)
             }

@@ -98,7 +98,7 @@ impl PeerCall for WriteMarkersFrom {
 
 impl WriteMarkersFrom {
     pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Vec<Result<(), MarkerError>> {
-        let (writer, partitions) = (shard.replicas.transactions(), &self.markers.partitions);
+        let (writer, partitions) = (shard.replicas.transactions, &self.markers.partitions);
         // The epoch of the next coordinator may have been dropped with a fence.
         if self.is_from_replaced_coordinator(&shard.image())
             && partitions
@@ -213,7 +213,7 @@ pub async fn write_local_markers(
     let data = data.map(|(id, marker)| (*id, to_txn_marker(*marker))).collect();
     let offsets = markers.iter().filter(|(id, _)| is_offsets(id));
     let offsets = offsets.map(|(id, marker)| write_offsets_marker(&replicas, id.index, *marker));
-    let written = replicas.transactions().write_markers(data, WRITE_TIMEOUT);
+    let written = replicas.transactions.write_markers(data, WRITE_TIMEOUT);
     let (data, offsets) = join(written, join_all(offsets)).await;
     let mut data = data.into_iter().map(|it| it.map(drop).map_err(|it| marker_error(&it.error)));
     let mut offsets = offsets.into_iter();

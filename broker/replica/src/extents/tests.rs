@@ -39,7 +39,7 @@ async fn produce(bench: &Bench, batches: &[(i32, usize)]) -> Vec<i64> {
         let records = Bytes::copy_from_slice(batch.finish().unwrap());
         let part = AppendPart { slot: 0, partition: ID, records, missing: None };
         let origin = Origin::Client { api_version: 9, all: true };
-        bench.shard.appender().append(vec![part], origin, Some(Duration::from_secs(600)))
+        bench.shard.appender.append(vec![part], origin, Some(Duration::from_secs(600)))
     };
     let responses = bench.run_with(join_all(batches.iter().map(append))).await.concat();
     responses.into_iter().map(|(_, response)| response.unwrap().base_offset.0).collect()

@@ -23,8 +23,8 @@ use runtime::time::timeout;
 
 use super::plan::{ADVANCE_MAX, AppendPlan, view};
 use crate::acknowledgement::{Acknowledger, Proposal};
-use crate::append::{AppendPart, Appended, Origin};
 use crate::append_error::AppendError;
+use crate::append_part::{AppendPart, Appended, Origin};
 use crate::backlog::Backlog;
 use crate::disk_state::DiskState;
 use crate::entry::{self, ItemKind};

@@ -4,33 +4,36 @@
 //! last stable offset forever. Each leader checks its own partitions, so promotion is a single
 //! metadata record, and neither a crash nor a batch that was in flight can leave one open.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use record::copied::PRODUCER_ID_MIN;
 
-use crate::shard::{Partition, ReplicaShard};
-use crate::transaction_writer::TxnMarker;
+use crate::partition_table::Partitions;
+use crate::shard::Partition;
+use crate::transaction_writer::{TransactionWriter, TxnMarker};
 
 /// How long a pass waits for its markers; the next pass repeats those that were lost.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Aborts such transactions in the partitions that this shard leads.
-pub(crate) async fn abort_mirrored_transactions(shard: &Rc<ReplicaShard>) {
+pub(crate) async fn abort_mirrored_transactions(
+    partitions: &Partitions,
+    writer: &TransactionWriter,
+) {
     let mut found = Vec::new();
-    for partition in shard.owned() {
+    for partition in partitions.owned() {
         runtime::task::yield_if_slice_used().await;
         found.extend(Some(partition).filter(|it| !abort_markers(it).is_empty()));
     }
     // Built again without a yield, so that they describe the state that they are appended to.
     let mut markers = Vec::new();
-    for partition in found.iter().filter(|it| shard.still_has(it)) {
+    for partition in found.iter().filter(|it| partitions.still_has(it)) {
         markers.extend(abort_markers(partition).into_iter().map(|marker| (partition.id, marker)));
     }
     if markers.is_empty() || runtime::Mutant::CopiedTransactionsStayOpen.is_on() {
         return;
     }
-    let results = shard.transactions().write_markers(markers, COMMIT_TIMEOUT).await;
+    let results = writer.write_markers(markers, COMMIT_TIMEOUT).await;
     let aborted = results.iter().filter(|result| result.is_ok()).count();
     if aborted > 0 {
         tracing::info!(aborted, "aborted copied transactions that were open at promotion");

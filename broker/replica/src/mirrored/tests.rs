@@ -73,7 +73,7 @@ async fn read(bench: &Bench, offset: i64) -> Read {
         from_any_replica: false,
         deadline: runtime::time::Instant::now(),
     };
-    bench.shard.reader().read_parts(&[part], &limits).await.remove(0).1.unwrap()
+    bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.unwrap()
 }
 
 fn base_offsets(read: &Read) -> Vec<i64> {

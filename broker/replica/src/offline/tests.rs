@@ -12,8 +12,8 @@ use record::BatchBuilder;
 use runtime::fs;
 
 use super::rebuild::rebuild;
-use crate::append::{AppendPart, Origin};
 use crate::append_error::AppendError;
+use crate::append_part::{AppendPart, Origin};
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::shard::Partition;
 use crate::spill::OfflineCheckpoint;

@@ -3,8 +3,8 @@
 use context::Images;
 use local_store::log::{ReadBatches, ReadRequest};
 
-use crate::append::Origin;
 use crate::append_error::AppendError;
+use crate::append_part::Origin;
 use crate::read::ReadError;
 use crate::shard::Partition;
 

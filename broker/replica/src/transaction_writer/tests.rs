@@ -31,13 +31,8 @@ async fn send(
     let origin = Origin::Client { api_version: 11, all: true };
     let producer = TxnProducer { id: producer_id, epoch: 0, bumps_epoch: false };
     let verify = async |_| vec![verification.await];
-    let append = bench.shard.transactions().append_verified(
-        parts,
-        origin,
-        Some(TIME_LIMIT),
-        producer,
-        verify,
-    );
+    let append =
+        bench.shard.transactions.append_verified(parts, origin, Some(TIME_LIMIT), producer, verify);
     let (_, result) = bench.run_with(append).await.remove(0);
     result.map(|appended| appended.base_offset.0).map_err(|rejected| rejected.error)
 }
@@ -57,10 +52,8 @@ fn marker(producer_id: i64, commit: bool) -> TxnMarker {
 }
 
 async fn end(bench: &Bench, producer_id: i64, commit: bool) {
-    let write = bench
-        .shard
-        .transactions()
-        .write_markers(vec![(ID, marker(producer_id, commit))], TIME_LIMIT);
+    let write =
+        bench.shard.transactions.write_markers(vec![(ID, marker(producer_id, commit))], TIME_LIMIT);
     bench.run_with(write).await.remove(0).unwrap();
 }
 
@@ -82,7 +75,7 @@ async fn read_committed(bench: &Bench, offset: i64) -> Read {
         from_any_replica: true,
         deadline,
     };
-    bench.shard.reader().read_parts(&[part], &limits).await.remove(0).1.unwrap()
+    bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.unwrap()
 }
 
 /// The last stable offset, and the producer and first offset of each aborted transaction.
@@ -102,7 +95,7 @@ fn the_oldest_open_transaction_holds_back_readers_and_shows_in_the_gauges() {
         end(&bench, 2, true).await;
         assert_eq!(visible(&bench, 0).await, (1, vec![]));
         assert_eq!(read_committed(&bench, 1).await.bytes, 0);
-        bench.shard.transactions().update_gauges().await;
+        bench.shard.transactions.update_gauges().await;
         let metrics = &bench.shard.metrics;
         assert_eq!(
             (metrics.open_transactions.get(), metrics.last_stable_offset_lag_max.get()),
@@ -145,7 +138,7 @@ fn the_markers_of_one_group_share_an_entry() {
     on_a_shard(|bench| async move {
         let before = bench.shard.metrics.entries_committed.get();
         let markers = (0..64).map(|n| (PartitionId { index: n % 2, ..ID }, marker(n.into(), true)));
-        let write = bench.shard.transactions().write_markers(markers.collect(), TIME_LIMIT);
+        let write = bench.shard.transactions.write_markers(markers.collect(), TIME_LIMIT);
         assert!(bench.run_with(write).await.iter().all(Result::is_ok));
         assert_eq!(bench.shard.metrics.entries_committed.get(), before + 1);
     });
@@ -156,7 +149,7 @@ fn a_marker_that_overtakes_a_verification_keeps_the_batch_out() {
     on_a_shard(|bench| async move {
         let aborted_meanwhile = async {
             let markers = vec![(ID, marker(1, false))];
-            bench.shard.transactions().write_markers(markers, TIME_LIMIT).await.remove(0).unwrap();
+            bench.shard.transactions.write_markers(markers, TIME_LIMIT).await.remove(0).unwrap();
             Ok(())
         };
         let late = send(&bench, (1, 0), aborted_meanwhile).await;
@@ -181,7 +174,7 @@ fn a_verification_delays_only_its_own_producer_and_keeps_its_order() {
         drop(busy);
         let (first, second) = both.await;
         assert_eq!((first.unwrap(), second.unwrap()), (1, 2));
-        assert!(bench.shard.verifications.0.borrow().is_empty());
+        assert!(bench.shard.transactions.verifications.0.borrow().is_empty());
     });
 }
 
@@ -209,14 +202,14 @@ fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
     on_a_shard(|bench| async move {
         let partition = bench.shard.partition(ID).unwrap();
         let verification = async {
-            let writer = bench.shard.transactions();
+            let writer = &bench.shard.transactions;
             writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
             assert_eq!(partition.state.borrow_mut().producers_mut().drop_fences(i64::MAX), 1);
             Ok(())
         };
         let late = send(&bench, (1, 0), verification).await;
         assert!(matches!(late, Err(AppendError::Sequence(SequenceError::NotVerified))), "{late:?}");
-        assert!(bench.shard.transactions().lacks_fences(ID));
+        assert!(bench.shard.transactions.lacks_fences(ID));
         assert_eq!(begin(&bench, 2).await, 1);
     });
 }
