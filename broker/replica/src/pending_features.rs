@@ -43,7 +43,7 @@ impl ReplicaShard {
         self.observers.add(self);
         self.retention().run_retention();
         self.compactor().run_compaction();
-        self.transactions().run_gauges();
+        self.transactions.run_gauges();
         crate::scrubber::Scrubber::spawn(self);
     }
 

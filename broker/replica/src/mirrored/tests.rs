@@ -119,13 +119,23 @@ fn promotion_admits_a_producer_with_a_copied_id_and_aborts_open_transactions() {
         let batches = [batch(0, false), batch(2, true), marker(4, false), batch(5, true)];
         copy(&bench, 0, &batches, (0, 0)).await.unwrap();
         assert!(matches!(bench.append_sequence(0).await, Err(AppendError::ReadOnly)));
-        bench.run_with(abort_mirrored_transactions(&bench.shard)).await;
+        bench
+            .run_with(abort_mirrored_transactions(
+                &bench.shard.partitions,
+                &bench.shard.transactions,
+            ))
+            .await;
         assert_eq!(read(&bench, 0).await.last_stable_offset.0, 5, "it may still be committed");
 
         promote(&bench).await;
         assert!(matches!(copy(&bench, 7, &[], (0, 0)).await, Err(MirroredAppendError::Writable)));
         assert_eq!(bench.append_sequence(0).await.unwrap(), 7, "neither fenced nor a duplicate");
-        bench.run_with(abort_mirrored_transactions(&bench.shard)).await;
+        bench
+            .run_with(abort_mirrored_transactions(
+                &bench.shard.partitions,
+                &bench.shard.transactions,
+            ))
+            .await;
         let read = read(&bench, 0).await;
         let aborted: Vec<_> =
             read.aborted.iter().map(|it| (it.first_offset, it.last_offset)).collect();
