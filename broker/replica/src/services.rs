@@ -29,11 +29,6 @@ impl ReplicaShard {
         Compactor { shard: self }
     }
 
-    /// Queues large batches that are written only to their segments.
-    pub(crate) fn extent_queues(&self) -> &Rc<crate::extents::ExtentQueues> {
-        &self.extent_queues
-    }
-
     /// Recovers the batches that the WAL refers to.
     pub fn extent_replay(&self) -> &Rc<crate::ExtentReplay> {
         &self.extent_replay

@@ -217,6 +217,7 @@ pub struct ReplicaShard {
     pub installer: Rc<ImageInstaller>,
     /// Applies committed entries.
     pub applier: Rc<Applier>,
+    #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) recovered: Rc<RecoveredLogs>,
     pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
@@ -349,6 +350,7 @@ impl ReplicaShard {
             group_host,
             installer,
             applier,
+            #[cfg(test)]
             extent_queues,
             recovered,
             pending: Default::default(),

@@ -98,7 +98,7 @@ impl PeerCall for WriteMarkersFrom {
 
 impl WriteMarkersFrom {
     pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Vec<Result<(), MarkerError>> {
-        let (writer, partitions) = (shard.replicas.transactions, &self.markers.partitions);
+        let (writer, partitions) = (&shard.replicas.transactions, &self.markers.partitions);
         // The epoch of the next coordinator may have been dropped with a fence.
         if self.is_from_replaced_coordinator(&shard.image())
             && partitions
