@@ -190,7 +190,7 @@ impl Retention<'_> {
         }
         let now_ms = self.shard.clock_ms();
         let retained = partition.log.retention().delete_segments(now_ms).await;
-        self.shard.reader().repair_if_corrupt(partition);
+        self.shard.reader.repair_if_corrupt(partition);
         let _lock = self.shard.maintenance.acquire(1).await;
         let mut waits = false;
         match retained {
@@ -204,7 +204,7 @@ impl Retention<'_> {
                 self.shard.observers.notify(|it| it.file_error(partition, &error));
             }
         }
-        self.shard.producers().expire_producers(partition);
+        self.shard.producers.expire_producers(partition);
         if waits || partition.log.is_dirty() {
             self.shard.segment_flush.schedule_checkpoint();
         } else if !partition.queued.get()

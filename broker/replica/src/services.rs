@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use crate::{
     AbortLookup, Appender, Checkpointer, Compactor, Flusher, GroupHost, ImageInstaller,
-    LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, PartitionReader,
-    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, StrayDirs,
+    LeaderTracker, LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
+    Retention, StrayDirs,
 };
 
 impl ReplicaShard {
@@ -67,16 +67,6 @@ impl ReplicaShard {
     /// Moves partitions between the shards of this node.
     pub fn moves(&self) -> &Rc<crate::ShardMoves> {
         &self.moves
-    }
-
-    /// Takes replicas offline and brings them back.
-    pub fn offline(self: &Rc<Self>) -> OfflineTransitions<'_> {
-        OfflineTransitions { shard: self }
-    }
-
-    /// Bounds producer state.
-    pub fn producers(&self) -> &Rc<ProducerLimiter> {
-        &self.producers
     }
 
     /// Reads committed batches.
