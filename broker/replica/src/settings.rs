@@ -11,6 +11,7 @@ use std::time::Duration;
 use config::NodeConfig;
 use runtime::time::{Instant, timeout};
 
+use crate::partition_table::Partitions;
 use crate::shard::ReplicaShard;
 
 /// The least pause between two passes over a shard's partitions, per partition. It keeps a short
@@ -18,7 +19,7 @@ use crate::shard::ReplicaShard;
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 /// The pause between two passes over this shard's partitions, for a configured `period`.
-pub fn pause_between_passes(partitions: &crate::Partitions, period: Duration) -> Duration {
+pub fn pause_between_passes(partitions: &Partitions, period: Duration) -> Duration {
     let partitions = u32::try_from(partitions.count()).unwrap_or(u32::MAX);
     period.max(PAUSE_PER_PARTITION * partitions)
 }
