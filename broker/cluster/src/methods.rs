@@ -29,8 +29,6 @@ macro_rules! methods {
     };
 }
 
-pub(crate) use Method as BuiltInMethod;
-
 methods! {
     /// Asks for the metadata leader.
     FindLeader = 1,

@@ -1,17 +1,13 @@
-//! Handles the events of this shard's replicas, and their requests to other nodes.
+//! Handles the events of this shard's replicas.
 
 use std::rc::Rc;
 
 use context::Sharded;
-use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
-use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, PartitionId, RaftGroupId};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange};
-use replica::{ClusterEvents, OtherReplicas, Partition, PeerCompaction, node_of};
+use replica::{ClusterEvents, node_of};
 use runtime::task::Class;
 
-use crate::compaction_peers::compaction_of_peers;
-use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::shard::ClusterShard;
 
 impl ClusterEvents for ClusterShard {
@@ -76,34 +72,5 @@ impl ClusterEvents for ClusterShard {
                 shard.metadata_writer.note_leaders(vec![announced]).await
             });
         });
-    }
-
-    fn disk_state_changed(self: Rc<Self>) {
-        if self.peers.is_clustered() {
-            self.spawn(Class::Latency, |shard| async move {
-                let report = replica::disk_report(&shard.replicas).await;
-                shard.disks().exchange_disk_reports(report).await;
-            });
-        }
-    }
-}
-
-impl OtherReplicas for ClusterShard {
-    fn compaction_of_peers(
-        self: Rc<Self>,
-        id: PartitionId,
-    ) -> LocalBoxFuture<'static, PeerCompaction> {
-        async move { compaction_of_peers(&self, id).await }.boxed_local()
-    }
-
-    fn adopt_leaders_log_starts(
-        self: Rc<Self>,
-        partitions: Vec<Rc<Partition>>,
-    ) -> LocalBoxFuture<'static, ()> {
-        async move { adopt_leaders_log_starts(&self, partitions).await }.boxed_local()
-    }
-
-    fn log_start_of_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, Option<i64>> {
-        async move { crate::log_start_of_peers(&self.peers, id).await }.boxed_local()
     }
 }

@@ -1,20 +1,13 @@
-//! The calls that read from another replica of a partition.
+//! The call that reads from another replica of a partition.
 
-use std::time::Duration;
-
-use bytes::Bytes;
 use metadata::{PartitionId, TopicId};
-use rpc::CallFailure;
 use serde::{Deserialize, Serialize};
 
-use crate::messages::{UNAVAILABLE, decode_call, encode};
-use crate::{ClusterShard, Extended, Method, PeerCall, Peers, RawBytes};
+use crate::{Method, PeerCall, RawBytes};
 
 /// Bytes per request, unless one batch is larger. Producers may queue behind one such chunk
 /// (benchmark scenario 20).
 pub const CHUNK_BYTES: usize = 128 << 10;
-/// Timeout for one replica when there are others to try.
-pub(crate) const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A request for the committed batches from an offset on. The response is empty at the end of the
 /// log.
@@ -50,40 +43,4 @@ impl ReadBatches {
     pub fn partition(&self) -> PartitionId {
         PartitionId { topic: self.topic, index: self.index }
     }
-}
-
-/// Asks how far a replica has compacted a partition, and whether the replica is absent.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct CleanedOffset(pub PartitionId);
-
-impl PeerCall for CleanedOffset {
-    const METHOD: Method = Method::CleanedOffset;
-    type Response = Extended<i64, bool>;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct LogStart(PartitionId);
-
-impl PeerCall for LogStart {
-    const METHOD: Method = Method::LogStart;
-    type Response = i64;
-}
-
-/// Handles [`Method::LogStart`].
-pub(crate) fn handle_log_start(
-    shard: &ClusterShard,
-    body: &Bytes,
-) -> Result<Vec<Bytes>, CallFailure> {
-    let partition = shard.replicas.partitions.get(decode_call(body)?);
-    let start = partition.map(|partition| partition.state.borrow().log_start_offset());
-    Ok(vec![encode(&start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?)])
-}
-
-/// The lowest log start offset among the other replicas that respond.
-pub async fn log_start_of_peers(peers: &Peers, id: PartitionId) -> Option<i64> {
-    let mut starts: Vec<i64> = Vec::new();
-    for replica in peers.other_replicas(id) {
-        starts.extend(peers.call_remote(replica, LogStart(id), REPLICA_WAIT_MAX).await);
-    }
-    starts.into_iter().min()
 }

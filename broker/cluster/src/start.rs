@@ -3,16 +3,14 @@
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use metadata::{METADATA_SHARD, NodeId};
+use metadata::METADATA_SHARD;
 use replica::ReplicaShard;
 use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId};
 use runtime::task::{self, Class};
 
 use crate::cluster_id::run_publish_loop;
-use crate::compaction_peers::handle_cleaned_offset;
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::messages::RAFT;
-use crate::methods::BuiltInMethod;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
 
@@ -36,25 +34,9 @@ impl Handler for Receiver {
         method: u16,
         body: Bytes,
     ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
-        let Some(shard) = self.shard.upgrade() else {
-            return Box::pin(async move { Err(CallFailure::unknown_method(method)) });
-        };
-        if let Some(served) = shard.peers.serve_encoded(method, from, body.clone()) {
-            return served;
-        }
-        Box::pin(async move {
-            let unknown = || CallFailure::unknown_method(method);
-            let method = BuiltInMethod::from_number(method).ok_or_else(unknown)?;
-            match method {
-                BuiltInMethod::LogStart => crate::replica_reads::handle_log_start(&shard, &body),
-                BuiltInMethod::CleanedOffset => handle_cleaned_offset(&shard, &body),
-                _ if shard.id != METADATA_SHARD => Err(unknown()),
-                BuiltInMethod::DiskReport => {
-                    shard.disks().handle_disk_report(NodeId(from.node), body).await
-                }
-                _ => Err(unknown()),
-            }
-        })
+        let shard = self.shard.upgrade();
+        let served = shard.and_then(|shard| shard.peers.serve_encoded(method, from, body));
+        served.unwrap_or_else(|| Box::pin(async move { Err(CallFailure::unknown_method(method)) }))
     }
 
     fn unreachable(&self, to: PeerId) {

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches, log_start_of_peers};
+use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches};
 use context::ShardContext;
 use local_store::log::{ReadRequest, RepairChunk};
 use metadata::PartitionId;
@@ -22,6 +22,7 @@ use runtime::Mutant;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
+use upkeep::log_start_of_peers;
 
 use crate::copy::{Copier, CopyBuffer, CopyError, Destination};
 

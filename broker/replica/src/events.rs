@@ -5,16 +5,13 @@
 
 use std::rc::Rc;
 
-use futures_util::future::LocalBoxFuture;
-use metadata::{PartitionId, RaftGroupId};
-use partition::PeerCompaction;
+use metadata::RaftGroupId;
 use raft_group::{Committed, LeadershipChange};
 
 use crate::checkpoint_update::MetadataChanges;
-use crate::shard::Partition;
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.
-pub trait ClusterEvents: OtherReplicas {
+pub trait ClusterEvents {
     /// An entry of the metadata group is committed.
     fn metadata_committed(self: Rc<Self>, entry: &Committed);
     /// The applied index of the metadata log and the image as records; on the metadata shard.
@@ -27,22 +24,4 @@ pub trait ClusterEvents: OtherReplicas {
     fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64);
     /// This node no longer leads a data group.
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64);
-    /// The disk is full, or was at the last check; on the metadata shard.
-    fn disk_state_changed(self: Rc<Self>);
-}
-
-/// Requests to the replicas of a partition on other nodes.
-pub trait OtherReplicas {
-    /// How far the other replicas have compacted the partition.
-    fn compaction_of_peers(
-        self: Rc<Self>,
-        id: PartitionId,
-    ) -> LocalBoxFuture<'static, PeerCompaction>;
-    /// Schedules the leader's log start offset for the next checkpoint of each partition.
-    fn adopt_leaders_log_starts(
-        self: Rc<Self>,
-        partitions: Vec<Rc<Partition>>,
-    ) -> LocalBoxFuture<'static, ()>;
-    /// The lowest log start offset among the replicas that respond.
-    fn log_start_of_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, Option<i64>>;
 }

@@ -1,5 +1,4 @@
-//! The partitions of one shard: append, acknowledge, apply, read, flush, checkpoint, retention,
-//! compaction and disk space.
+//! The partitions of one shard: append, acknowledge, apply, read, flush and checkpoint.
 //!
 //! [`ReplicaShard`] owns the state, and hands out one service per job (`services.rs`). The layer
 //! knows no sockets: it reaches the cluster through the traits in `events.rs`.
@@ -25,12 +24,8 @@ mod checkpoint_logs;
 mod checkpoint_tests;
 mod checkpoint_update;
 mod checkpointing;
-mod cleaner_buffer;
 mod cold_reader;
-mod compaction;
-mod disk_monitor;
 mod disk_state;
-mod drive_space;
 mod empty_batch;
 pub mod entry;
 mod events;
@@ -72,8 +67,6 @@ mod rejected;
 mod remote;
 mod replica_acks;
 mod replica_drives;
-mod retention;
-mod scrubber;
 mod segment_errors;
 mod segment_flush;
 mod segments;
@@ -84,12 +77,9 @@ mod shard_moves;
 mod spill;
 mod stored_metadata;
 mod stored_read;
-mod stray_dirs;
-mod stray_list;
 mod tail_bytes;
 mod traffic;
 mod transaction_writer;
-mod unconfirmed_strays;
 mod unreplayed;
 mod waiters;
 mod wal_ends;
@@ -106,13 +96,11 @@ pub use checkpoint_format::{keep_newer, newest_logs};
 pub use checkpoint_update::MetadataChanges;
 pub use checkpointing::{CheckpointFailure, Checkpointer};
 pub use cold_reader::ColdReader;
-pub use compaction::Compactor;
 pub use context::ImageSubscriber;
-pub use disk_monitor::{disk_report, start_disk_monitor};
 pub use disk_state::{DiskReport, DiskState};
 pub use empty_batch::{GAP_MAX, without_records};
 pub use entry::{Item, ItemKind};
-pub use events::{ClusterEvents, OtherReplicas};
+pub use events::ClusterEvents;
 pub use extent_replay::{ExtentReplay, UnreadableExtent};
 pub use files::compacted_offset;
 pub use hook::Hook;
@@ -143,16 +131,14 @@ pub use recovered_logs::RecoveredLog;
 pub use recovery::{RecoveredStream, StreamError};
 pub use rejected::{RetryTracker, Unplaced};
 pub use remote::{Bucket, Tiering, UNKNOWN_OBJECTS};
-pub use retention::Retention;
 pub use segment_errors::SegmentErrors;
 pub use segment_flush::Flusher;
 pub use segments::LogOpener;
+pub use settings::pause_between_passes;
 pub use shard::{Partition, Raft, ReplicaShard};
 pub use shard_moves::ShardMoves;
 pub use spill::{OfflineCheckpoint, Spill, Spills, partition_of_spill};
 pub use stored_metadata::StoredMetadata;
-pub use stray_dirs::{ReassignedDirs, StrayDirs, partition_of};
-pub use stray_list::{Stray, delete_stray, list_strays};
 pub use tail_bytes::TailBytes;
 pub use traffic::{TopicTraffic, TrafficCounters};
 pub use transaction_writer::{TransactionWriter, TxnMarker, TxnProducer};

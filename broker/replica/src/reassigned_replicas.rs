@@ -277,51 +277,13 @@ impl Sharded for ReassignedReplicas {
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-    use std::rc::Rc;
-    use std::sync::Arc;
     use std::sync::atomic::Ordering;
-    use std::task::Poll;
-    use std::time::Duration;
 
-    use bytes::Bytes;
-    use record::BatchBuilder;
     use runtime::fs;
 
     use crate::fixture::{TOPIC, on_a_shard};
     use metadata::{MetadataRecord, PartitionRecord};
     use metadata::{NodeId, PartitionId, RaftGroupId};
-
-    #[test]
-    fn a_reset_partition_is_not_compacted_until_its_old_files_are_deleted() {
-        on_a_shard(|bench| async move {
-            let shard = &bench.shard;
-            bench.join_a_cluster();
-            bench.write(0, 1_000).await;
-            let id = PartitionId { topic: TOPIC, index: 0 };
-            let partition = shard.partition(id).unwrap();
-            let mut config = (**partition.state.borrow().config()).clone();
-            config.cleanup_policy.compact = true;
-            partition.state.borrow_mut().reconfigure(Arc::new(config));
-            let mut resetting = Box::pin(shard.reassigned().reset_partition(&partition, 5));
-            let replacement = loop {
-                let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
-                let there = shard.partition(id).unwrap();
-                if !Rc::ptr_eq(&there, &partition) {
-                    shard.compactor().plan_pass(&there, false).await.unwrap();
-                }
-                if let Poll::Ready(replacement) = done {
-                    break replacement.unwrap();
-                }
-                runtime::time::sleep(Duration::from_micros(20)).await;
-            };
-            let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(1);
-            batch.push(1_000, None, Some(b"v"), &[]).unwrap();
-            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
-            local_store::log::append_copied(&replacement.log, &[batch], &[]).await.unwrap();
-            assert_eq!(replacement.log.end_offset(), 6);
-        });
-    }
 
     #[test]
     fn a_replica_removed_during_cluster_recovery_is_kept_under_another_name() {

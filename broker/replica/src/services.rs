@@ -3,10 +3,9 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, Flusher, GroupHost,
-    ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OffsetLookup, PartitionReader,
-    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker, StrayDirs,
-    TransactionWriter, Watcher,
+    AbortLookup, Acknowledger, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller,
+    LeaderTracker, LogOpener, LogStartProposer, OffsetLookup, PartitionReader, ProducerLimiter,
+    ReassignedReplicas, ReplicaShard, RetryTracker, TransactionWriter, Watcher,
 };
 
 impl ReplicaShard {
@@ -28,11 +27,6 @@ impl ReplicaShard {
     /// Writes checkpoints.
     pub fn checkpointer(&self) -> &Rc<Checkpointer> {
         &self.checkpointer
-    }
-
-    /// Compacts logs.
-    pub fn compactor(self: &Rc<Self>) -> Compactor<'_> {
-        Compactor { shard: self }
     }
 
     /// Queues large batches that are written only to their segments.
@@ -100,19 +94,9 @@ impl ReplicaShard {
         &self.reassigned
     }
 
-    /// Deletes expired segments.
-    pub fn retention(self: &Rc<Self>) -> Retention<'_> {
-        Retention { shard: self }
-    }
-
     /// Tracks rejected batches that producers will retry.
     pub fn retries(&self) -> &Rc<RetryTracker> {
         &self.retries
-    }
-
-    /// Removes directories that belong to no partition.
-    pub fn strays(self: &Rc<Self>) -> StrayDirs<'_> {
-        StrayDirs { shard: self }
     }
 
     /// Uploads, reads and deletes remote segments.

@@ -30,9 +30,7 @@ use crate::append_check::AppendCheck;
 use crate::apply::Applier;
 use crate::backlog::Backlog;
 use crate::checkpointing::Checkpointer;
-use crate::cleaner_buffer::CleanerBuffer;
 use crate::cold_reader::ColdReader;
-use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
 use crate::extent_replay::ExtentReplay;
@@ -59,7 +57,6 @@ use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
 use crate::remote::TieringState;
-use crate::retention::RetentionQueue;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
 use crate::segments::{self, LogOpener};
@@ -110,6 +107,11 @@ pub struct Partition {
 }
 
 impl Partition {
+    /// Whether the partition is queued for a flush to segments.
+    pub fn is_queued(&self) -> bool {
+        self.queued.get()
+    }
+
     /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
     /// advanced, and drops the cached batches before it.
     pub fn follow_log_start(&self, tail: &TailBytes) {
@@ -221,9 +223,6 @@ pub struct ReplicaShard {
     /// Rate-limits the log line about unreadable segments.
     pub(crate) unreadable_segment_log: LogRateLimiter,
 
-    pub(crate) cleaner_buffer: CleanerBuffer,
-    pub(crate) disk_monitor: DiskMonitor,
-    pub(crate) retention: RetentionQueue,
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
@@ -359,9 +358,6 @@ impl ReplicaShard {
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             large_batches: LargeBatches::new(&node),
             unreadable_segment_log: LogRateLimiter::default(),
-            cleaner_buffer: CleanerBuffer::default(),
-            disk_monitor: DiskMonitor::default(),
-            retention: RetentionQueue::default(),
             append_check: Hook::default(),
             segment_flush: backlog.clone(),
             tiering: TieringState::new(&node),

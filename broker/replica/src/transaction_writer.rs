@@ -227,7 +227,7 @@ impl TransactionWriter<'_> {
         let shard = self.shard.clone();
         let run = async move {
             loop {
-                sleep(pause_between_passes(&shard, GAUGE_INTERVAL)).await;
+                sleep(pause_between_passes(&shard.partitions, GAUGE_INTERVAL)).await;
                 shard.transactions().update_gauges().await;
                 crate::mirrored::abort_mirrored_transactions(&shard).await;
             }

@@ -70,7 +70,7 @@ async fn delete_stray(shard: &ApiShard, path: &str, name: &str) -> ErrorCode {
     else {
         return ErrorCode::LogDirNotFound;
     };
-    match replica::delete_stray(&shard.replicas, &drive.path, name).await {
+    match upkeep::delete_stray(&shard.replicas.log_store, &drive.path, name).await {
         Ok(true) => ErrorCode::None,
         Ok(false) => ErrorCode::UnknownTopicOrPartition,
         Err(error) => {

@@ -97,7 +97,7 @@ async fn contents(shard: &Rc<ApiShard>) -> std::io::Result<Vec<DirContent>> {
             contents.push(content(&path, kind, 0));
         }
         // Listed last, because an unreleased directory may become a stray.
-        let strays = replica::list_strays(&drive.path).await?;
+        let strays = upkeep::list_strays(&drive.path).await?;
         contents.extend(strays.iter().map(|it| content(&it.path, ContentKind::Stray, it.bytes)));
     }
     Ok(contents)

@@ -31,14 +31,15 @@ use local_store::wal::{Wal, WalError, WalReader};
 use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
 use raft_group::{GroupError, RecoveredGroup, newest_of};
 use replica::{
-    CheckpointFailure, ReassignedDirs, RecoveredLog, RecoveredStream, StreamError, keep_newer,
-    newest_logs, recovery, start_disk_monitor,
+    CheckpointFailure, RecoveredLog, RecoveredStream, StreamError, keep_newer, newest_logs,
+    recovery,
 };
 use runtime::Mutant;
 use runtime::fs::MountedMirror;
 use runtime::shards::{Context, Mailbox, ShardId};
 use runtime::task::{self, Class};
 use runtime::time::Instant;
+use upkeep::ReassignedDirs;
 
 use super::drives::{self, DriveSet, Streams, WalCopies};
 use super::foreign_data::ForeignData;
@@ -346,7 +347,7 @@ async fn coordinate_boot(
     drives.iter().try_for_each(|drives| drives::check_history(drives, &image))?;
     let mut moved_away = match is_new || Mutant::StraysStay.is_on() {
         true => ReassignedDirs::default(),
-        false => shard.replicas.strays().rename_strays(&image).await,
+        false => shard.upkeep.strays.rename_strays(&image).await,
     };
     replica::keep_unreplayed_batches(&shard.replicas, &image).await?;
     shard.cluster.metadata_writer.publish_metadata().await;
@@ -362,7 +363,7 @@ async fn coordinate_boot(
         })
     }))
     .await;
-    shard.replicas.strays().collect_abandoned_replicas(&mut moved_away).await;
+    shard.upkeep.strays.collect_abandoned_replicas(&mut moved_away).await;
     let ready = shard.shards().map(|to| {
         shard.on(to, |there| async move {
             there.replicas.extent_replay().wait_loaded().await?;
@@ -400,7 +401,7 @@ async fn coordinate_boot(
     if !awaits_users {
         open_listeners().await?;
     }
-    shard.replicas.strays().delete_reassigned_dirs(moved_away);
+    shard.upkeep.strays.delete_reassigned_dirs(moved_away);
     if shard.node.config.quorum.is_clustered() {
         task::spawn(Class::Background, shard.cluster.upgrades.clone().run_auto_finalize_loop())
             .detach();
@@ -424,7 +425,7 @@ async fn coordinate_boot(
         )
         .detach();
     }
-    start_disk_monitor(&shard.replicas);
+    shard.upkeep.disk_monitor.start();
     super::memory_monitor::start(shard);
     super::credentials::start(shard).await;
     if awaits_users {

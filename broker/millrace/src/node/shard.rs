@@ -19,6 +19,7 @@ use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
+use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
@@ -32,6 +33,7 @@ pub struct Shard {
     pub router: Rc<Router>,
     pub replicas: Rc<ReplicaShard>,
     pub cluster: Rc<ClusterShard>,
+    pub upkeep: Upkeep,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
     pub transactions: Rc<TransactionShard>,
@@ -48,6 +50,7 @@ impl Shard {
     pub fn new(router: Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<Shard> {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
+        let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
         let groups = GroupShard::new(&cluster);
         let transactions = start_transactions(&cluster);
@@ -61,6 +64,7 @@ impl Shard {
             schemas: SchemaValidator::new(&cluster),
             replicas,
             cluster,
+            upkeep,
             recovery,
             monitor: MonitorShard::new(&groups),
             catalog: CatalogWriter::new(&groups),
@@ -93,6 +97,7 @@ impl Shard {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
+        self.upkeep.start();
         self.replicas.start_pending_features();
         self.catalog.start();
         resolve_connection_overrides(self);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::messages::{CORRUPT, UNAVAILABLE};
-use cluster::{CleanedOffset, ClusterShard, PeerCall, Peers, ReadBatches};
+use cluster::{ClusterShard, PeerCall, Peers, ReadBatches};
 use context::Images;
 use local_store::log::{AbortedTransaction, BATCH_OFFSETS_MAX};
 use metadata::{FormatVersion, NodeId, PartitionId};
@@ -17,6 +17,7 @@ use record::BatchHeader;
 use replica::{AbortLookup, AbortQuery, GAP_MAX, Partition, Partitions, ReadError, ReadFallback};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::Mutant;
+use upkeep::CleanedOffset;
 
 use super::buffer::CopyBuffer;
 use super::destination::{Chunk, Destination};

@@ -14,10 +14,11 @@ use local_store::log::{
     FUTURE_DIR_SUFFIX, Log, LogError, LogStore, Proof, RenameReason, last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
-use replica::{Checkpointer, Membership, Partition, Partitions, ReplicaShard, partition_of};
+use replica::{Checkpointer, Membership, Partition, Partitions, ReplicaShard};
 use runtime::fs::{self, File, OpenOptions};
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_slice_used;
+use upkeep::partition_of;
 
 use crate::offline::{UnusedSpills, has_batch};
 

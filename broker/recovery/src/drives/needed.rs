@@ -13,8 +13,9 @@ use context::drives::Drive;
 use context::{Router, ShardContext, Sharded, private_dir, stream_dir};
 use futures_util::future::join_all;
 use local_store::log::{DirOwner, last_batch_in, owner_of_dir};
-use replica::{Partitions, ReplicaShard, partition_of, partition_of_spill};
+use replica::{Partitions, ReplicaShard, partition_of_spill};
 use runtime::fs;
+use upkeep::partition_of;
 
 /// Why a directory is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, Peers, log_start_of_peers};
+use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use local_store::log::{FileCheck, Log, LogError, Probe, ReadRequest, Surplus, append_copied};
 use replica::{
@@ -22,6 +22,7 @@ use replica::{
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class, yield_if_needed};
 use runtime::time::{Instant, sleep};
+use upkeep::log_start_of_peers;
 
 use crate::copy::{Copier, CopyBuffer, CopyError, Fetched};
 use crate::drives::{LOST, Readiness, Refill};

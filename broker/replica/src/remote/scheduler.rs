@@ -160,7 +160,7 @@ impl Tiering<'_> {
     async fn run_check_loop(self) {
         let (schedule, metrics) = (&self.shard.tiering.schedule, &self.shard.metrics);
         loop {
-            sleep(pause_between_passes(self.shard, self.check_interval())).await;
+            sleep(pause_between_passes(&self.shard.partitions, self.check_interval())).await;
             self.expire_cached();
             let ids: Vec<_> = schedule.partitions.borrow().keys().copied().collect();
             let (mut segments, mut bytes, mut lag_bytes) = (0, 0, 0);

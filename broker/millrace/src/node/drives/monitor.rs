@@ -195,7 +195,7 @@ impl Monitor {
         self.set.store(Some(&drive)).await.map_err(|error| error.to_string())?;
         DriveSet::bar_earlier_releases(&drive.path).await;
         // What was deleted or reassigned while the drive was away.
-        let strays = self.shard.replicas.strays();
+        let strays = &self.shard.upkeep.strays;
         let reassigned = strays.rename_strays_in(&self.shard.image(), &drive.path).await;
         strays.delete_reassigned_dirs(reassigned);
         self.shard.recovery.leftovers.clean_returned_drive(&drive.path).await;

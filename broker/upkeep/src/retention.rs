@@ -4,7 +4,7 @@
 //! `log.retention.check.interval.ms`, and a single partition as soon as its log start offset moves.
 //!
 //! Only the leader applies `retention.ms` and `retention.bytes`. It proposes the new log start
-//! offset through the Raft log (`log_start.rs`), and every replica deletes its own segments before
+//! offset through the Raft log (`LogStartProposer`), and every replica deletes its own segments before
 //! that offset, so a new leader never serves records that its predecessor had purged. A sole
 //! replica skips the Raft log and records the offset in its checkpoint, which works without any
 //! free space.
@@ -14,16 +14,21 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::Sharded;
+use cluster::Peers;
+use context::{Images, ShardContext};
 use local_store::log::LogError;
+use local_store::wal::Wal;
 use metadata::PartitionId;
+use replica::{
+    Backlog, Checkpointer, DiskState, LogStartProposer, Observers, Partition, Partitions,
+    ProducerLimiter, ReplicaObserver, SegmentErrors, TailBytes, pause_between_passes,
+};
 use runtime::Mutant;
-use runtime::sync::Notify;
+use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
-use runtime::time::{self, Instant};
+use runtime::time::{self, Instant, wall_clock_ms};
 
-use crate::settings::pause_between_passes;
-use crate::shard::{Partition, ReplicaShard};
+use crate::log_start_peers::adopt_leaders_log_starts;
 
 /// Longest interval between checks while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
@@ -37,56 +42,68 @@ pub(crate) struct RetentionQueue {
     wake: Notify,
 }
 
-impl RetentionQueue {
-    /// Schedules the deletion of the segments before a partition's new log start offset.
-    pub fn log_start_moved(&self, partition: PartitionId) {
-        self.moved.borrow_mut().insert(partition);
-        self.wake.notify_one();
+/// Deletes expired segments.
+pub(crate) struct Retention {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub tail: TailBytes,
+    pub wal: Rc<Wal>,
+    pub maintenance: Semaphore,
+    pub backlog: Rc<Backlog>,
+    pub disk: Rc<DiskState>,
+    pub observers: Observers,
+    pub checkpointer: Rc<Checkpointer>,
+    pub log_start: Rc<LogStartProposer>,
+    pub producers: Rc<ProducerLimiter>,
+    pub segment_errors: Rc<SegmentErrors>,
+    pub peers: Rc<Peers>,
+    pub queue: RetentionQueue,
+}
+
+impl ReplicaObserver for Retention {
+    /// Schedules the deletion of the segments before the new log start offset.
+    fn log_start_moved(self: Rc<Self>, id: PartitionId) {
+        self.queue.moved.borrow_mut().insert(id);
+        self.queue.wake.notify_one();
+    }
+}
+
+impl Retention {
+    /// Starts the background task.
+    pub fn start(self: Rc<Self>) {
+        task::spawn(Class::Background, async move { self.run_retention_loop().await }).detach();
     }
 
     /// Requests a check of all partitions.
     pub fn check_now(&self) {
-        self.check_requested.set(true);
-        self.wake.notify_one();
-    }
-}
-
-/// Deletes expired segments.
-#[derive(Clone, Copy)]
-pub struct Retention<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
-}
-
-impl Retention<'_> {
-    /// Starts the background task.
-    pub(crate) fn run_retention(self) {
-        self.shard.spawn(Class::Background, |shard| async move {
-            shard.retention().run_retention_loop().await
-        });
+        self.queue.check_requested.set(true);
+        self.queue.wake.notify_one();
     }
 
-    async fn run_retention_loop(self) {
+    async fn run_retention_loop(&self) {
         let mut last_check = Instant::now();
         loop {
-            let mut interval =
-                pause_between_passes(self.shard, self.shard.node.config.retention_check_interval);
-            if self.shard.disk.is_full() {
+            let mut interval = pause_between_passes(
+                &self.partitions,
+                self.shard.node.config.retention_check_interval,
+            );
+            if self.disk.is_full() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }
             let wait = interval.saturating_sub(last_check.elapsed());
-            let timed_out =
-                time::timeout(wait, self.shard.retention.wake.notified()).await.is_err();
+            let timed_out = time::timeout(wait, self.queue.wake.notified()).await.is_err();
             task::yield_now().await;
-            let moved = self.shard.retention.moved.take();
-            let requested = self.shard.retention.check_requested.take();
+            let moved = self.queue.moved.take();
+            let requested = self.queue.check_requested.take();
             if timed_out || requested || last_check.elapsed() >= interval {
                 self.release_wal_space().await;
                 self.advance_log_starts().await;
-                self.trim_logs(self.shard.owned()).await;
+                self.trim_logs(self.partitions.owned()).await;
                 last_check = Instant::now();
-            } else if self.shard.checkpointer().is_settled() {
+            } else if self.checkpointer.is_settled() {
                 // Entries replayed during the start are left to the first periodic check.
-                let moved = moved.into_iter().filter_map(|id| self.shard.partition(id));
+                let moved = moved.into_iter().filter_map(|id| self.partitions.get(id));
                 self.trim_logs(moved.collect()).await;
             }
         }
@@ -96,26 +113,26 @@ impl Retention<'_> {
     ///
     /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce
     /// would resume, the WAL would grow back, and the state would flap.
-    async fn release_wal_space(self) {
-        if !self.shard.disk.is_full() || !self.shard.checkpointer().is_settled() {
+    async fn release_wal_space(&self) {
+        if !self.disk.is_full() || !self.checkpointer.is_settled() {
             return;
         }
-        if self.shard.checkpointer().wal_exceeds_limit()
-            && let Err(error) = self.shard.checkpointer().checkpoint_now().await
+        if self.checkpointer.wal_exceeds_limit()
+            && let Err(error) = self.checkpointer.checkpoint_now().await
         {
             tracing::debug!(%error, "failed to release WAL files on a full disk");
         }
         let segment_bytes: u64 =
-            self.shard.owned().iter().map(|partition| partition.log.bytes()).sum();
-        if self.shard.wal.spare_bytes() > segment_bytes {
-            self.shard.wal.delete_spare_files();
+            self.partitions.owned().iter().map(|partition| partition.log.bytes()).sum();
+        if self.wal.spare_bytes() > segment_bytes {
+            self.wal.delete_spare_files();
         }
     }
 
     /// Applies `retention.ms` and `retention.bytes` to all partitions.
-    async fn advance_log_starts(self) {
+    async fn advance_log_starts(&self) {
         let mut followed = Vec::new();
-        for partition in self.shard.owned() {
+        for partition in self.partitions.owned() {
             let expired = self.retention_start(&partition).await;
             if !partition.state.borrow().is_tiered()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
@@ -124,52 +141,51 @@ impl Retention<'_> {
                     .into_iter()
                     .for_each(|start| partition.log.retention().request_log_start(start));
             } else if partition.state.borrow().leads() {
-                self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
-            } else if expired.is_some() || (self.shard.disk.is_full() && partition.log.bytes() > 0)
-            {
+                self.log_start.replicate_log_start(&partition, expired.unwrap_or(0)).await;
+            } else if expired.is_some() || (self.disk.is_full() && partition.log.bytes() > 0) {
                 followed.push(partition);
             }
             task::yield_now().await;
         }
-        self.shard.events().adopt_leaders_log_starts(followed).await;
+        adopt_leaders_log_starts(&self.peers, &self.images, followed).await;
     }
 
     /// The log start offset that retention calls for, if a segment has expired.
-    async fn retention_start(self, partition: &Partition) -> Option<i64> {
+    async fn retention_start(&self, partition: &Partition) -> Option<i64> {
         // Remote segments are older, and expire first (`remote/retention.rs`).
         let has_remote = partition.state.borrow().remote_end().is_some();
         if !partition.files.are_usable() || has_remote {
             return None;
         }
-        let start = partition.log.retention().expired_until(self.shard.clock_ms()).await;
+        let start = partition.log.retention().expired_until(wall_clock_ms()).await;
         start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
     }
 
     /// Whether no other node has the partition or is receiving it.
-    fn is_sole_replica(self, id: PartitionId) -> bool {
-        let image = self.shard.image();
+    fn is_sole_replica(&self, id: PartitionId) -> bool {
+        let image = self.images.current();
         let is_alone = |group| *image.voters(group) == [image.node];
         image.reassignment_of(id).is_none() && image.group_of(id).is_some_and(is_alone)
     }
 
     /// Deletes the segments before the log start offsets, waiting for a checkpoint where needed.
-    async fn trim_logs(self, partitions: Vec<Rc<Partition>>) {
+    async fn trim_logs(&self, partitions: Vec<Rc<Partition>>) {
         let waiting = self.retain_all(partitions).await;
         if waiting.is_empty() {
             return;
         }
         // Producers are waiting for the space, so a full disk does not wait for the interval.
-        let is_urgent = self.shard.disk.is_full() && self.shard.checkpointer().is_settled();
-        if !is_urgent || self.shard.checkpointer().checkpoint_now().await.is_err() {
+        let is_urgent = self.disk.is_full() && self.checkpointer.is_settled();
+        if !is_urgent || self.checkpointer.checkpoint_now().await.is_err() {
             // A checkpoint that ended during the pass has cleared the request.
-            self.shard.segment_flush.schedule_checkpoint();
-            self.shard.segment_flush.next_checkpoint().await;
+            self.backlog.schedule_checkpoint();
+            self.backlog.next_checkpoint().await;
         }
         self.retain_all(waiting).await;
     }
 
     /// Returns the partitions that have more segments to delete after the next checkpoint.
-    async fn retain_all(self, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
+    async fn retain_all(&self, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
         let mut waiting = Vec::new();
         for partition in partitions {
             if self.retain(&partition).await {
@@ -182,30 +198,30 @@ impl Retention<'_> {
 
     /// Deletes the segments before a partition's log start offset and expires its producers.
     /// Returns whether more segments can be deleted after the next checkpoint.
-    pub(crate) async fn retain(self, partition: &Rc<Partition>) -> bool {
+    async fn retain(&self, partition: &Rc<Partition>) -> bool {
         if !partition.files.are_usable() {
             return false;
         }
-        let now_ms = self.shard.clock_ms();
+        let now_ms = wall_clock_ms();
         let retained = partition.log.retention().delete_segments(now_ms).await;
-        self.shard.reader().repair_if_corrupt(partition);
-        let _lock = self.shard.maintenance.acquire(1).await;
+        self.segment_errors.repair_if_corrupt(partition);
+        let _lock = self.maintenance.acquire(1).await;
         let mut waits = false;
         match retained {
             Ok(retained) => {
                 self.shard.metrics.segments_deleted.add(retained.deleted_segments as u64);
-                partition.follow_log_start(&self.shard.tail);
+                partition.follow_log_start(&self.tail);
                 waits = retained.waits_for_checkpoint;
             }
             Err(error) => {
                 warn_not_deleted(partition, &error);
-                self.shard.observers.notify(|it| it.file_error(partition, &error));
+                self.observers.notify(|it| it.file_error(partition, &error));
             }
         }
-        self.shard.producers().expire_producers(partition);
+        self.producers.expire_producers(partition);
         if waits || partition.log.is_dirty() {
-            self.shard.segment_flush.schedule_checkpoint();
-        } else if !partition.queued.get()
+            self.backlog.schedule_checkpoint();
+        } else if !partition.is_queued()
             && let Err(error) = partition.log.hibernate().await
         {
             tracing::debug!(partition = ?partition.id, %error, "an idle log keeps its files open");
@@ -227,11 +243,13 @@ mod tests {
     use std::task::Poll;
 
     use bytes::Bytes;
+    use cluster::ClusterShard;
     use local_store::log::{Log, LogConfig};
     use record::BatchBuilder;
+    use replica::fixture::on_a_shard;
 
     use super::*;
-    use crate::fixture::on_a_shard;
+    use crate::Upkeep;
 
     /// Fills a few checkpointed segments with records of one key.
     async fn fill(log: &Log) {
@@ -255,7 +273,8 @@ mod tests {
     fn neither_a_checkpoint_nor_retention_waits_for_a_compaction() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
-            let partition = &shard.owned()[0];
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+            let partition = &shard.partitions.owned()[0];
             fill(&partition.log).await;
             let mut compaction = Box::pin(partition.log.compact(
                 0,
@@ -264,15 +283,15 @@ mod tests {
             ));
             assert!(waits(&mut compaction).await);
             let time_limit = Duration::from_secs(60);
-            let checked = time::timeout(time_limit, shard.retention().advance_log_starts()).await;
+            let checked = time::timeout(time_limit, upkeep.retention.advance_log_starts()).await;
             checked.expect("it does not wait");
-            let retained = time::timeout(time_limit, shard.retention().retain(partition)).await;
+            let retained = time::timeout(time_limit, upkeep.retention.retain(partition)).await;
             assert!(!retained.expect("it does not wait"), "the log is trimmed later");
-            let checkpoint = time::timeout(time_limit, shard.checkpointer().checkpoint_now());
+            let checkpoint = time::timeout(time_limit, shard.checkpointer.checkpoint_now());
             checkpoint.await.expect("it is not blocked").expect("it is written");
             compaction.await.expect("compaction completes");
-            shard.retention().advance_log_starts().await;
-            let waits = shard.retention().retain(partition).await;
+            upkeep.retention.advance_log_starts().await;
+            let waits = upkeep.retention.retain(partition).await;
             assert!(waits, "all segments expired and are deleted after the next checkpoint");
         });
     }

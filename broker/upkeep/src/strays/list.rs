@@ -6,14 +6,17 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use context::{Sharded, private_dir};
-use local_store::log::{LogError, Proof, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
+use context::{Router, ShardContext, Sharded, private_dir};
+use local_store::log::{
+    LogError, LogStore, Proof, RenameReason, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX,
+};
 use metadata::METADATA_SHARD;
+use replica::ReplicaObserver;
 use runtime::fs;
 use runtime::task::Class;
 
-use crate::shard::ReplicaShard;
-use crate::unconfirmed_strays::UnconfirmedStrays;
+use super::scan::unreadable;
+use super::unconfirmed::UnconfirmedStrays;
 
 /// A stray directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,16 +50,14 @@ pub async fn list_strays(drive: &Path) -> std::io::Result<Vec<Stray>> {
 /// # Errors
 /// If the drive cannot be listed, or the directory cannot be renamed.
 pub async fn delete_stray(
-    shard: &ReplicaShard,
+    log_store: &Rc<LogStore>,
     drive: &Path,
     name: &str,
 ) -> Result<bool, LogError> {
-    let strays =
-        list_strays(drive).await.map_err(|it| crate::stray_dirs::unreadable(drive, &it))?;
+    let strays = list_strays(drive).await.map_err(|it| unreadable(drive, &it))?;
     let is_named = |stray: &Stray| stray.path.file_name().is_some_and(|it| it == name);
     let Some(Stray { path, bytes }) = strays.into_iter().find(is_named) else { return Ok(false) };
-    shard
-        .log_store
+    log_store
         .dispose_of(std::slice::from_ref(&path), RenameReason::Deletion(Proof::Requested))
         .await?;
     tracing::info!(dir = %path.display(), bytes, "deleting a stray directory on request");
@@ -65,29 +66,44 @@ pub async fn delete_stray(
 
 /// Keeps the node's gauge current, and has unconfirmed strays examined. One task counts, so that an
 /// older count never overwrites a newer.
-pub(crate) fn start_counting(shard: &Rc<ReplicaShard>) {
-    let unconfirmed = Rc::new(UnconfirmedStrays::default());
-    if shard.id == METADATA_SHARD {
-        let unconfirmed = unconfirmed.clone();
-        shard.spawn(Class::Background, |shard| async move { unconfirmed.run_loop(&shard).await });
+pub(crate) struct StrayCounter {
+    pub shard: ShardContext,
+    pub log_store: Rc<LogStore>,
+    pub unconfirmed: Rc<UnconfirmedStrays>,
+}
+
+impl ReplicaObserver for StrayCounter {
+    fn hosting_started(self: Rc<Self>) {
+        if self.shard.id == METADATA_SHARD {
+            self.unconfirmed.spawn(Class::Background, UnconfirmedStrays::run_loop);
+        }
+        self.spawn(Class::Background, StrayCounter::run_count_loop);
     }
-    shard.spawn(Class::Background, |shard| async move {
+}
+
+impl StrayCounter {
+    async fn run_count_loop(self: Rc<Self>) {
         loop {
-            if shard.id == METADATA_SHARD {
+            if self.shard.id == METADATA_SHARD {
                 let mut dirs: Vec<PathBuf> = Vec::new();
-                for drive in shard.node.drives.online() {
+                for drive in self.shard.node.drives.online() {
                     let strays = list_strays(&drive.path).await.unwrap_or_default();
                     dirs.extend(strays.into_iter().map(|stray| stray.path));
                 }
-                shard.metrics.stray_dirs.set(dirs.len() as u64);
+                self.shard.metrics.stray_dirs.set(dirs.len() as u64);
                 dirs.retain(|dir| dir.to_string_lossy().ends_with(UNCONFIRMED_DIR_SUFFIX));
-                unconfirmed.set(dirs);
+                self.unconfirmed.set(dirs);
             }
-            shard.log_store.strays_changed().await;
-            if shard.id != METADATA_SHARD {
-                let notify = |there: &Rc<ReplicaShard>| there.log_store.note_strays_changed();
-                shard.send_to(METADATA_SHARD, notify);
+            self.log_store.strays_changed().await;
+            if self.shard.id != METADATA_SHARD {
+                self.send_to(METADATA_SHARD, |there| there.log_store.note_strays_changed());
             }
         }
-    });
+    }
+}
+
+impl Sharded for StrayCounter {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
 }

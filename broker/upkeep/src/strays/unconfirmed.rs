@@ -19,23 +19,23 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::Sharded;
+use cluster::Peers;
+use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, LogError, PARTITION_METADATA, Proof, ReadRequest, RenameReason, first_batch_in,
-    last_batch_in, owner_of_dir,
+    DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
+    first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
+use replica::{Hook, Membership, PartitionReader, Partitions, ReadError, ReadFallback, is_deleted};
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
-use crate::is_deleted;
-use crate::read::ReadError;
-use crate::shard::ReplicaShard;
-use crate::stray_dirs::partition_of;
+use super::scan::partition_of;
+use crate::log_start_peers::log_start_of_peers;
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
@@ -59,11 +59,18 @@ struct Sample {
 }
 
 /// The unconfirmed strays of a node.
-#[derive(Default)]
 pub(crate) struct UnconfirmedStrays {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub membership: Membership,
+    pub log_store: Rc<LogStore>,
+    pub reader: Rc<PartitionReader>,
+    pub read_fallback: Hook<dyn ReadFallback>,
+    pub peers: Rc<Peers>,
     /// A listing of the drives that the task has yet to take.
-    listed: RefCell<Option<Vec<PathBuf>>>,
-    changed: Notify,
+    pub listed: RefCell<Option<Vec<PathBuf>>>,
+    pub changed: Notify,
 }
 
 impl UnconfirmedStrays {
@@ -73,7 +80,7 @@ impl UnconfirmedStrays {
         self.changed.notify_one();
     }
 
-    pub async fn run_loop(&self, shard: &Rc<ReplicaShard>) {
+    pub async fn run_loop(self: Rc<Self>) {
         let mut pending: BTreeMap<PathBuf, Option<Sample>> = BTreeMap::new();
         loop {
             if let Some(dirs) = self.listed.take() {
@@ -88,11 +95,10 @@ impl UnconfirmedStrays {
                 continue;
             }
             // A directory may have been listed while its files were still being moved into it.
-            let is_idle =
-                |there: Rc<ReplicaShard>| async move { !there.log_store.is_setting_aside() };
-            if shard.all_shards(is_idle).await {
+            let is_idle = |there: Rc<Self>| async move { !there.log_store.is_setting_aside() };
+            if self.all_shards(is_idle).await {
                 for (dir, mut sample) in std::mem::take(&mut pending) {
-                    let resolved = resolve(shard, &dir, &mut sample).await;
+                    let resolved = self.resolve(&dir, &mut sample).await;
                     if let Err(error) = &resolved {
                         tracing::debug!(%error, "failed to examine a stray directory; will retry");
                     }
@@ -105,33 +111,91 @@ impl UnconfirmedStrays {
             sleep(ROUND_INTERVAL).await;
         }
     }
+
+    /// Deletes or confirms a stray, and returns whether it could do either.
+    async fn resolve(
+        self: &Rc<Self>,
+        dir: &Path,
+        sample: &mut Option<Sample>,
+    ) -> Result<bool, LogError> {
+        if sample.is_none() {
+            *sample = read_sample(dir).await?;
+        }
+        let finding = match *sample {
+            Some(sample) => self.examine(sample).await,
+            None => Finding::Redundant,
+        };
+        match finding {
+            Finding::Unknown => return Ok(false),
+            Finding::Lost => self.log_store.confirm_stray(dir).await?,
+            Finding::Redundant => {
+                self.log_store
+                    .dispose_of(&[dir.to_owned()], RenameReason::Deletion(Proof::Redundant))
+                    .await?;
+                tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
+            }
+        }
+        Ok(true)
+    }
+
+    async fn examine(self: &Rc<Self>, sample: Sample) -> Finding {
+        let (id, image) = (sample.id, self.images.current());
+        let (Some(topic), Some(placement)) =
+            (image.topic_by_id(id.topic), image.placement_by_id(id))
+        else {
+            return if is_deleted(&image, id.topic) {
+                Finding::Redundant
+            } else {
+                Finding::Unknown
+            };
+        };
+        // A replica that has lost its sources fills their offsets as compaction would.
+        let may_compact = topic.config.cleanup_policy.compact
+            && self.membership.has_other_replicas(id)
+            && !image.may_have_lost_topics();
+        if placement.replicas.contains(&image.node) {
+            let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
+            return self.on(placement.shard, ask).await;
+        }
+        let log_start = log_start_of_peers(&self.peers, id).await.unwrap_or(0);
+        let mut finding = Finding::Redundant;
+        for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
+            let offset = kept.last_offset();
+            let request =
+                ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+            let read = self.read_fallback.read(id, request, ReadError::Storage).await;
+            let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
+            finding = finding.max(compare(kept, found.as_ref(), may_compact));
+        }
+        finding
+    }
+
+    /// Compares with this shard's replica, which must also have no hole between the two batches.
+    async fn examine_here(self: Rc<Self>, sample: Sample, may_compact: bool) -> Finding {
+        let Some(partition) = self.partitions.get(sample.id).filter(|it| !it.is_offline()) else {
+            return Finding::Unknown;
+        };
+        // The local log of a tiered partition begins after what was uploaded.
+        let log_start =
+            partition.log.log_start_offset().max(partition.state.borrow().log_start_offset());
+        let mut finding = Finding::Redundant;
+        for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
+            let read = self.reader.read_committed_batches(sample.id, kept.last_offset(), 1).await;
+            let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
+            finding = finding.max(compare(kept, found.as_ref(), may_compact));
+        }
+        let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
+        if finding == Finding::Redundant && may_lack(&partition.log.dir(), offsets).await {
+            return Finding::Unknown;
+        }
+        finding
+    }
 }
 
-/// Deletes or confirms a stray, and returns whether it could do either.
-async fn resolve(
-    shard: &Rc<ReplicaShard>,
-    dir: &Path,
-    sample: &mut Option<Sample>,
-) -> Result<bool, LogError> {
-    if sample.is_none() {
-        *sample = read_sample(dir).await?;
+impl Sharded for UnconfirmedStrays {
+    fn router(&self) -> &Router {
+        &self.shard.router
     }
-    let finding = match *sample {
-        Some(sample) => examine(shard, sample).await,
-        None => Finding::Redundant,
-    };
-    match finding {
-        Finding::Unknown => return Ok(false),
-        Finding::Lost => shard.log_store.confirm_stray(dir).await?,
-        Finding::Redundant => {
-            shard
-                .log_store
-                .dispose_of(&[dir.to_owned()], RenameReason::Deletion(Proof::Redundant))
-                .await?;
-            tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
-        }
-    }
-    Ok(true)
 }
 
 /// `None` for a stray without batches, and for one that a crash left without its topic's id: nothing
@@ -155,54 +219,6 @@ async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     // No partition has this index, so a stray that was renamed stays.
     let index = source.map_or(-1, |(_, index)| index);
     Ok(Some(Sample { id: PartitionId { topic, index }, first, last }))
-}
-
-async fn examine(shard: &Rc<ReplicaShard>, sample: Sample) -> Finding {
-    let (id, image) = (sample.id, shard.image());
-    let (Some(topic), Some(placement)) = (image.topic_by_id(id.topic), image.placement_by_id(id))
-    else {
-        return if is_deleted(&image, id.topic) { Finding::Redundant } else { Finding::Unknown };
-    };
-    // A replica that has lost its sources fills their offsets as compaction would.
-    let may_compact = topic.config.cleanup_policy.compact
-        && shard.has_other_replicas(id)
-        && !image.may_have_lost_topics();
-    if placement.replicas.contains(&image.node) {
-        let ask = move |there: Rc<ReplicaShard>| examine_here(there, sample, may_compact);
-        return shard.on(placement.shard, ask).await;
-    }
-    let log_start = shard.events().log_start_of_peers(id).await.unwrap_or(0);
-    let mut finding = Finding::Redundant;
-    for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
-        let offset = kept.last_offset();
-        let request =
-            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        let read = shard.read_fallback.read(id, request, ReadError::Storage).await;
-        let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
-        finding = finding.max(compare(kept, found.as_ref(), may_compact));
-    }
-    finding
-}
-
-/// Compares with this shard's replica, which must also have no hole between the two batches.
-async fn examine_here(shard: Rc<ReplicaShard>, sample: Sample, may_compact: bool) -> Finding {
-    let Some(partition) = shard.partition(sample.id).filter(|it| !it.is_offline()) else {
-        return Finding::Unknown;
-    };
-    // The local log of a tiered partition begins after what was uploaded.
-    let log_start =
-        partition.log.log_start_offset().max(partition.state.borrow().log_start_offset());
-    let mut finding = Finding::Redundant;
-    for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
-        let read = shard.reader().read_committed_batches(sample.id, kept.last_offset(), 1).await;
-        let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
-        finding = finding.max(compare(kept, found.as_ref(), may_compact));
-    }
-    let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
-    if finding == Finding::Redundant && may_lack(&partition.log.dir(), offsets).await {
-        return Finding::Unknown;
-    }
-    finding
 }
 
 /// Compares a batch of a stray with the first committed batch that reaches its last offset.

@@ -1,12 +1,14 @@
 //! Strays of partition 0 on one shard, whose records are numbered by their timestamps.
 
 use bytes::Bytes;
+use cluster::ClusterShard;
 use local_store::log::{PARTITION_METADATA, UNCONFIRMED_DIR_SUFFIX};
 use record::BatchBuilder;
+use replica::fixture::{Bench, TOPIC, on_a_shard};
+use replica::without_records;
 
 use super::*;
-use crate::fixture::{Bench, TOPIC, on_a_shard};
-use crate::without_records;
+use crate::Upkeep;
 
 fn batch(base_offset: i64, timestamps: &[i64]) -> Bytes {
     let mut batch = BatchBuilder::new().base_offset(base_offset);
@@ -23,8 +25,8 @@ fn header(batch: &[u8]) -> BatchHeader {
 /// Commits one record, and leaves a stray with those that were to follow it.
 async fn stray_after_a_record(bench: &Bench, timestamps: &[i64]) -> PathBuf {
     bench.write(0, 10).await;
-    bench.shard.flusher().flush_throttled().await.unwrap();
-    let data_dir = &bench.shard.node.config.data_dir;
+    bench.shard.flusher.flush_throttled().await.unwrap();
+    let data_dir = &bench.shard.shard.node.config.data_dir;
     let dir = data_dir.join(format!("t-0.0123{UNCONFIRMED_DIR_SUFFIX}"));
     fs::create_dir_all(&dir).await.unwrap();
     let owner = fs::read(data_dir.join("t-0").join(PARTITION_METADATA)).await.unwrap();
@@ -35,24 +37,25 @@ async fn stray_after_a_record(bench: &Bench, timestamps: &[i64]) -> PathBuf {
     dir
 }
 
-async fn is_resolved(bench: &Bench, dir: &Path) -> bool {
-    resolve(&bench.shard, dir, &mut None).await.unwrap()
+async fn is_resolved(upkeep: &Upkeep, dir: &Path) -> bool {
+    upkeep.stray_counter.unconfirmed.resolve(dir, &mut None).await.unwrap()
 }
 
 async fn strays(bench: &Bench) -> Vec<String> {
-    let listed = crate::list_strays(&bench.shard.node.config.data_dir).await.unwrap();
+    let listed = crate::list_strays(&bench.shard.shard.node.config.data_dir).await.unwrap();
     listed.iter().map(|it| it.path.file_name().unwrap().to_string_lossy().into_owned()).collect()
 }
 
 #[test]
 fn a_stray_is_deleted_once_the_replica_has_all_its_batches_again() {
     on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
         let dir = stray_after_a_record(&bench, &[11, 12]).await;
         for timestamp in [11, 12] {
-            assert!(!is_resolved(&bench, &dir).await);
+            assert!(!is_resolved(&upkeep, &dir).await);
             bench.write(0, timestamp).await;
         }
-        assert!(is_resolved(&bench, &dir).await);
+        assert!(is_resolved(&upkeep, &dir).await);
         assert_eq!(strays(&bench).await, [] as [String; 0]);
     });
 }
@@ -60,9 +63,10 @@ fn a_stray_is_deleted_once_the_replica_has_all_its_batches_again() {
 #[test]
 fn a_stray_stays_for_good_once_another_batch_has_taken_its_first_offset() {
     on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
         let dir = stray_after_a_record(&bench, &[11, 12]).await;
         bench.write(0, 99).await;
-        assert!(is_resolved(&bench, &dir).await);
+        assert!(is_resolved(&upkeep, &dir).await);
         assert_eq!(strays(&bench).await, ["t-0.0123-stray"]);
     });
 }
@@ -70,16 +74,18 @@ fn a_stray_stays_for_good_once_another_batch_has_taken_its_first_offset() {
 #[test]
 fn a_stray_waits_while_the_replica_has_a_hole_among_its_offsets() {
     on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
         let dir = stray_after_a_record(&bench, &[11, 12, 13]).await;
         for timestamp in [11, 12, 13] {
             bench.write(0, timestamp).await;
         }
-        let own = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap().log.dir();
+        let own =
+            bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap().log.dir();
         let placeholder = own.join("00000000000000000002.log");
         fs::write_atomic(&placeholder, &[0]).await.unwrap();
-        assert!(!is_resolved(&bench, &dir).await);
+        assert!(!is_resolved(&upkeep, &dir).await);
         fs::remove_file(&placeholder).await.unwrap();
-        assert!(is_resolved(&bench, &dir).await);
+        assert!(is_resolved(&upkeep, &dir).await);
         assert_eq!(strays(&bench).await, [] as [String; 0]);
     });
 }

@@ -21,19 +21,22 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::Peers;
 use config::NodeConfig;
+use context::{Images, ShardContext};
 use local_store::log::{Compacted, CompactionBounds, LogError};
 use metadata::{FormatVersion, Image, PartitionId};
 use partition::PeerCompaction;
 use record::BatchHeader;
+use replica::{
+    Backlog, CheckpointFailure, Checkpointer, Flusher, Membership, Observers, Partition,
+    Partitions, SegmentErrors, TailBytes, compacted_offset, pause_between_passes,
+};
 use runtime::task::{self, Class};
-use runtime::time::Instant;
+use runtime::time::{Instant, timeout, wall_clock_ms};
 
-use crate::checkpointing::CheckpointFailure;
-use crate::cleaner_buffer::with_cleaner_buffer;
-use crate::files::compacted_offset;
-use crate::settings::sleep_for_setting;
-use crate::shard::{Partition, ReplicaShard};
+use crate::cleaner_buffer::CleanerBuffer;
+use crate::compaction_peers::compaction_of_peers;
 
 /// The least time between two checkpoints that only make closed segments compactible.
 const CHECKPOINT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -43,7 +46,7 @@ const ROUNDS_PER_LAG: i64 = 30;
 const LAG_PAUSE_MS_MIN: i64 = 1_000;
 
 /// A pass that is due.
-pub(crate) struct Pass {
+struct Pass {
     partition: Rc<Partition>,
     /// An upper bound on the keys that are not compacted.
     dirty_offsets: u64,
@@ -52,54 +55,76 @@ pub(crate) struct Pass {
 }
 
 /// Compacts logs.
-#[derive(Clone, Copy)]
-pub struct Compactor<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub(crate) struct Compactor {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub partitions: Partitions,
+    pub membership: Membership,
+    pub tail: TailBytes,
+    pub backlog: Rc<Backlog>,
+    pub observers: Observers,
+    pub flusher: Rc<Flusher>,
+    pub checkpointer: Rc<Checkpointer>,
+    pub segment_errors: Rc<SegmentErrors>,
+    pub peers: Rc<Peers>,
+    pub buffer: Rc<CleanerBuffer>,
 }
 
-impl Compactor<'_> {
+impl Compactor {
     /// Starts the background task, unless `log.cleaner.enable` is false.
-    pub(crate) fn run_compaction(self) {
+    pub fn start(self: Rc<Self>) {
         if !self.shard.node.config.cleaner_enabled {
             return;
         }
-        let shard = self.shard.clone();
         let run = async move {
             let (mut unfinished, mut checkpointed) = (BTreeSet::new(), Instant::now());
             loop {
-                sleep_for_setting(&shard, |settings| pause(settings, &shard.image())).await;
+                self.pause_between_rounds().await;
                 if checkpointed.elapsed() >= CHECKPOINT_PAUSE_MIN {
                     checkpointed = Instant::now();
-                    if let Err(error) = shard.compactor().checkpoint_rolled_segments().await {
+                    if let Err(error) = self.checkpoint_rolled_segments().await {
                         tracing::debug!(%error, "new segments wait for the next checkpoint");
                     }
                 }
-                while shard.compactor().run_round(&mut unfinished).await {}
+                while self.run_round(&mut unfinished).await {}
             }
         };
         task::spawn(Class::Background, run).detach();
     }
 
+    /// A change of the settings or of a topic applies to the current pause.
+    async fn pause_between_rounds(&self) {
+        let started = Instant::now();
+        loop {
+            let period = pause(&self.images.settings(), &self.images.current());
+            let pause = pause_between_passes(&self.partitions, period);
+            let remaining = pause.saturating_sub(started.elapsed());
+            if timeout(remaining, self.images.next()).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Gives each partition at most one pass, and returns whether any made progress. `unfinished`
     /// lists those whose last pass was partial.
-    async fn run_round(self, unfinished: &mut BTreeSet<PartitionId>) -> bool {
+    async fn run_round(&self, unfinished: &mut BTreeSet<PartitionId>) -> bool {
         if let Err(error) = self.close_overdue_segments().await {
             tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
         }
         let (continued, mut passes) = (std::mem::take(unfinished), Vec::new());
-        for partition in self.shard.owned() {
+        for partition in self.partitions.owned() {
             match self.plan_pass(&partition, continued.contains(&partition.id)).await {
                 Ok(pass) => passes.extend(pass),
                 Err(error) => self.handle_failure(&partition, &error),
             }
-            self.shard.reader().repair_if_corrupt(&partition);
+            self.segment_errors.repair_if_corrupt(&partition);
             task::yield_if_needed().await;
         }
         if let Err(error) = self.checkpoint_purge_offsets(&passes).await {
             tracing::debug!(%error, "expired tombstones wait for the next checkpoint");
         }
         let mut has_progressed = false;
-        for pass in passes.into_iter().filter(|pass| self.shard.still_has(&pass.partition)) {
+        for pass in passes.into_iter().filter(|pass| self.partitions.still_has(&pass.partition)) {
             let partition = &pass.partition;
             let cleaned_offset = partition.log.cleaned_offset();
             match self.compact(&pass).await {
@@ -109,29 +134,29 @@ impl Compactor<'_> {
                 }
                 Err(error) => self.handle_failure(partition, &error),
             }
-            self.shard.reader().repair_if_corrupt(partition);
+            self.segment_errors.repair_if_corrupt(partition);
             task::yield_if_needed().await;
         }
         has_progressed
     }
 
-    fn handle_failure(self, partition: &Rc<Partition>, error: &LogError) {
-        if self.shard.still_has(partition) {
+    fn handle_failure(&self, partition: &Rc<Partition>, error: &LogError) {
+        if self.partitions.still_has(partition) {
             tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
-            self.shard.observers.notify(|it| it.file_error(partition, error));
+            self.observers.notify(|it| it.file_error(partition, error));
         }
     }
 
     /// Makes the purge offsets of `passes` durable. Without that, they purge no further than before.
-    async fn checkpoint_purge_offsets(self, passes: &[Pass]) -> Result<(), CheckpointFailure> {
+    async fn checkpoint_purge_offsets(&self, passes: &[Pass]) -> Result<(), CheckpointFailure> {
         let is_pending = |pass: &Pass| {
             pass.partition.state.borrow().purge().durable(pass.purge_offset) < pass.purge_offset
         };
-        if !passes.iter().any(is_pending) || !self.shard.checkpointer().is_settled() {
+        if !passes.iter().any(is_pending) || !self.checkpointer.is_settled() {
             return Ok(());
         }
-        self.shard.flusher().flush_throttled().await?;
-        self.shard.checkpointer().checkpoint_now().await?;
+        self.flusher.flush_throttled().await?;
+        self.checkpointer.checkpoint_now().await?;
         for pass in passes.iter().filter(|pass| is_pending(pass)) {
             pass.partition.state.borrow_mut().purge_mut().checkpointed(pass.purge_offset);
         }
@@ -140,35 +165,35 @@ impl Compactor<'_> {
 
     /// Writes a checkpoint if it makes more segments compactible. A pass without them would leave
     /// too little dirty data to reach the ratio again.
-    async fn checkpoint_rolled_segments(self) -> Result<(), CheckpointFailure> {
-        let (now_ms, mut has_rolled) = (self.shard.clock_ms(), false);
-        for partition in self.shard.owned() {
+    async fn checkpoint_rolled_segments(&self) -> Result<(), CheckpointFailure> {
+        let (now_ms, mut has_rolled) = (wall_clock_ms(), false);
+        for partition in self.partitions.owned() {
             has_rolled = has_rolled || (is_compacted(&partition) && rolls(&partition, now_ms));
             task::yield_if_slice_used().await;
         }
-        if !has_rolled || !self.shard.checkpointer().is_settled() {
+        if !has_rolled || !self.checkpointer.is_settled() {
             return Ok(());
         }
-        self.shard.flusher().flush_throttled().await?;
-        self.shard.segment_flush.schedule_checkpoint();
-        self.shard.checkpointer().checkpoint_now().await
+        self.flusher.flush_throttled().await?;
+        self.backlog.schedule_checkpoint();
+        self.checkpointer.checkpoint_now().await
     }
 
     /// Makes overdue records compactible by moving them into closed, checkpointed segments. All
     /// partitions share one flush and one checkpoint.
-    async fn close_overdue_segments(self) -> Result<(), CheckpointFailure> {
-        if self.shard.image().compaction_lag_ms_min().is_none_or(|lag_ms| lag_ms == i64::MAX) {
+    async fn close_overdue_segments(&self) -> Result<(), CheckpointFailure> {
+        if self.images.current().compaction_lag_ms_min().is_none_or(|lag_ms| lag_ms == i64::MAX) {
             return Ok(());
         }
         let mut partitions = Vec::new();
-        for partition in self.shard.owned() {
+        for partition in self.partitions.owned() {
             partitions.extend(lag_ms_max(&partition).map(|_| partition));
             task::yield_if_slice_used().await;
         }
-        if partitions.is_empty() || !self.shard.checkpointer().is_settled() {
+        if partitions.is_empty() || !self.checkpointer.is_settled() {
             return Ok(());
         }
-        let now_ms = self.shard.clock_ms();
+        let now_ms = wall_clock_ms();
         // A segment is created when its first batch is flushed, up to a checkpoint interval late.
         let backdated_ms_max =
             (2 * self.shard.node.config.checkpoint_interval.as_millis()).try_into();
@@ -183,10 +208,10 @@ impl Compactor<'_> {
             .iter()
             .any(|it| is_overdue(it, unflushed_since_ms(it)) || is_active_overdue(it))
         {
-            self.shard.flusher().flush_throttled().await?;
+            self.flusher.flush_throttled().await?;
         }
         let mut needs_checkpoint = false;
-        for partition in partitions.iter().filter(|it| self.shard.still_has(it)) {
+        for partition in partitions.iter().filter(|it| self.partitions.still_has(it)) {
             let log = &partition.log;
             let close = async {
                 if is_active_overdue(partition) {
@@ -207,15 +232,15 @@ impl Compactor<'_> {
         }
         if needs_checkpoint {
             // Also has the flush task retry if this one fails.
-            self.shard.segment_flush.schedule_checkpoint();
-            self.shard.checkpointer().checkpoint_now().await?;
+            self.backlog.schedule_checkpoint();
+            self.checkpointer.checkpoint_now().await?;
         }
         Ok(())
     }
 
     /// Plans a pass if the partition is dirty enough, or if the pass `continues` a partial one.
-    pub(crate) async fn plan_pass(
-        self,
+    async fn plan_pass(
+        &self,
         partition: &Rc<Partition>,
         continues: bool,
     ) -> Result<Option<Pass>, LogError> {
@@ -223,7 +248,7 @@ impl Compactor<'_> {
             return Ok(None);
         }
         let ratio = partition.state.borrow().config().min_cleanable_dirty_ratio;
-        let dirty = partition.log.dirty(self.shard.clock_ms()).await?;
+        let dirty = partition.log.dirty(wall_clock_ms()).await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
             return Ok(None);
@@ -233,17 +258,17 @@ impl Compactor<'_> {
     }
 
     /// Asks the other replicas, and returns how far the next pass may purge.
-    async fn raise_purge_offset(self, partition: &Partition) -> i64 {
-        let (id, image) = (partition.id, self.shard.image());
-        let is_replicated = self.shard.has_other_replicas(id)
-            || (self.shard.membership.is_member() && image.reassignment_of(id).is_some());
+    async fn raise_purge_offset(&self, partition: &Partition) -> i64 {
+        let (id, image) = (partition.id, self.images.current());
+        let is_replicated = self.membership.has_other_replicas(id)
+            || (self.membership.is_member() && image.reassignment_of(id).is_some());
         let peers = match is_replicated {
-            true => self.shard.events().compaction_of_peers(id).await,
+            true => compaction_of_peers(&self.peers, &image, id).await,
             false => PeerCompaction::NONE,
         };
         let absence_ms_max = (image.format_version() >= FormatVersion::V7)
             .then(|| self.shard.node.replica_absence_ms_max.load(Ordering::Relaxed));
-        let (compacted, now_ms) = (compacted_offset(&partition.log), self.shard.clock_ms());
+        let (compacted, now_ms) = (compacted_offset(&partition.log), wall_clock_ms());
         let mut state = partition.state.borrow_mut();
         let purge = state.purge_mut();
         if is_replicated && absence_ms_max.is_some() {
@@ -252,7 +277,7 @@ impl Compactor<'_> {
         purge.raise(compacted, peers, now_ms, absence_ms_max)
     }
 
-    async fn compact(self, pass: &Pass) -> Result<Compacted, LogError> {
+    async fn compact(&self, pass: &Pass) -> Result<Compacted, LogError> {
         let Pass { partition, dirty_offsets, purge_offset } = pass;
         let run = async |map_bytes| {
             if !is_compacted(partition) {
@@ -263,15 +288,15 @@ impl Compactor<'_> {
                 let purge_offset = state.purge().durable(*purge_offset);
                 CompactionBounds { stable_offset: state.flushed_stable_offset(), purge_offset }
             };
-            partition.log.compact(self.shard.clock_ms(), bounds, map_bytes).await
+            partition.log.compact(wall_clock_ms(), bounds, map_bytes).await
         };
-        let compacted = with_cleaner_buffer(self.shard, *dirty_offsets, run).await?;
+        let compacted = self.buffer.lend(*dirty_offsets, run).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {
             // Otherwise readers would still get the removed records from the tail cache.
             let held = partition.state.borrow_mut().trim_cache(compacted.cleaned_offset);
-            self.shard.tail_shrank(held);
+            self.tail.shrank(held);
         }
         Ok(compacted)
     }
@@ -322,20 +347,25 @@ fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
     use std::sync::Arc;
+    use std::task::Poll;
 
     use bytes::Bytes;
+    use cluster::ClusterShard;
     use record::BatchBuilder;
+    use replica::fixture::{TOPIC, on_a_shard};
+    use replica::{AppendPart, Origin};
 
     use super::*;
-    use crate::fixture::{TOPIC, on_a_shard};
-    use crate::{AppendPart, Origin};
+    use crate::Upkeep;
 
     #[test]
     fn a_pass_that_fills_the_buffer_is_continued_below_the_dirty_ratio() {
         on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
             let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });
-            let partition = shard.partition(id).unwrap();
+            let partition = shard.partitions.get(id).unwrap();
             for nth in 0..8u8 {
                 let mut batch = BatchBuilder::new();
                 for key in 0..10 {
@@ -347,21 +377,54 @@ mod tests {
                 let _ = shard.appender().append(vec![part], origin, None).await;
                 let end = 10 * i64::from(nth + 1);
                 bench.run_until(|| partition.state.borrow().high_watermark() == end).await;
-                shard.flusher().flush_throttled().await.unwrap();
+                shard.flusher.flush_throttled().await.unwrap();
                 partition.log.roll_active(1_000).await.unwrap();
             }
-            bench.run_with(shard.checkpointer().checkpoint_now()).await.unwrap();
+            bench.run_with(shard.checkpointer.checkpoint_now()).await.unwrap();
             let mut config = (**partition.state.borrow().config()).clone();
             (config.cleanup_policy.compact, config.min_cleanable_dirty_ratio) = (true, 0.99);
             partition.state.borrow_mut().reconfigure(Arc::new(config));
             // Room for nine keys.
-            let settings = NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.settings()).clone() };
+            let settings =
+                NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.images.settings()).clone() };
             shard.images.replace_settings(settings);
             let (mut unfinished, mut passes) = (BTreeSet::new(), 0);
-            while shard.compactor().run_round(&mut unfinished).await {
+            while upkeep.compactor.run_round(&mut unfinished).await {
                 passes += 1;
             }
             assert_eq!((passes, partition.log.cleaned_offset()), (9, 80));
+        });
+    }
+
+    #[test]
+    fn a_reset_partition_is_not_compacted_until_its_old_files_are_deleted() {
+        on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+            let shard = &bench.shard;
+            bench.join_a_cluster();
+            bench.write(0, 1_000).await;
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let partition = shard.partitions.get(id).unwrap();
+            let mut config = (**partition.state.borrow().config()).clone();
+            config.cleanup_policy.compact = true;
+            partition.state.borrow_mut().reconfigure(Arc::new(config));
+            let mut resetting = Box::pin(shard.reassigned.reset_partition(&partition, 5));
+            let replacement = loop {
+                let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
+                let there = shard.partitions.get(id).unwrap();
+                if !Rc::ptr_eq(&there, &partition) {
+                    upkeep.compactor.plan_pass(&there, false).await.unwrap();
+                }
+                if let Poll::Ready(replacement) = done {
+                    break replacement.unwrap();
+                }
+                runtime::time::sleep(Duration::from_micros(20)).await;
+            };
+            let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(1);
+            batch.push(1_000, None, Some(b"v"), &[]).unwrap();
+            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
+            local_store::log::append_copied(&replacement.log, &[batch], &[]).await.unwrap();
+            assert_eq!(replacement.log.end_offset(), 6);
         });
     }
 }

@@ -1,22 +1,23 @@
 //! Finds corruption that no consumer reads, by verifying the shard's segments in the background.
 //!
 //! Lives on: every shard, one task, for leaders and followers alike. A pass scans each partition up
-//! to the end offset that it has when the pass reaches it. Corrupt segments go to
-//! `broker/recovery/src/repair.rs`.
+//! to the end offset that it has when the pass reaches it. It publishes corrupt
+//! segments as the event `corruption_found`.
 //!
 //! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
 //! often than it completes a pass still covers all partitions over time.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::ShardContext;
 use local_store::log::{LogError, SegmentScrub, restore_epochs};
+use replica::{Backlog, Checkpointer, Membership, Observers, Partition, Partitions};
 use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
-
-use crate::shard::{Partition, ReplicaShard};
 
 /// The first pass starts after this delay, or after the interval if that is shorter.
 const START_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -25,13 +26,13 @@ const STEP_COST_BYTES_MIN: u64 = 32 << 10;
 
 /// One shard's share of `millrace.scrub.bytes.per.second`.
 #[derive(Clone, Copy)]
-struct ScrubRate {
+pub(crate) struct ScrubRate {
     bytes_per_second: f64,
 }
 
 impl ScrubRate {
     /// `None` if scrubbing is disabled.
-    fn new(node_bytes_per_second: u64, shards: usize) -> Option<ScrubRate> {
+    pub fn new(node_bytes_per_second: u64, shards: usize) -> Option<ScrubRate> {
         let bytes_per_second = node_bytes_per_second as f64 / shards as f64;
         (node_bytes_per_second > 0).then_some(ScrubRate { bytes_per_second })
     }
@@ -44,29 +45,31 @@ impl ScrubRate {
 
 /// The scrubber of one shard.
 pub(crate) struct Scrubber {
-    shard: Rc<ReplicaShard>,
-    rate: ScrubRate,
+    pub shard: ShardContext,
+    pub partitions: Partitions,
+    pub membership: Membership,
+    pub backlog: Rc<Backlog>,
+    pub observers: Observers,
+    pub checkpointer: Rc<Checkpointer>,
+    pub rate: ScrubRate,
     /// Corrupt segments found in the current pass.
-    corrupt_segments: u64,
+    pub corrupt_segments: Cell<u64>,
 }
 
 impl Scrubber {
-    /// Starts the background task, unless scrubbing is disabled.
-    pub fn spawn(shard: &Rc<ReplicaShard>) {
-        if let Some(rate) = ScrubRate::new(shard.node.config.scrub_bytes_per_second, shard.count) {
-            let scrubber = Scrubber { shard: shard.clone(), rate, corrupt_segments: 0 };
-            task::spawn(Class::Background, scrubber.run()).detach();
-        }
+    /// Starts the background task.
+    pub fn start(self: Rc<Self>) {
+        task::spawn(Class::Background, self.run()).detach();
     }
 
-    async fn run(mut self) {
+    async fn run(self: Rc<Self>) {
         if Mutant::ScrubberIdle.is_on() {
             return;
         }
         let interval = self.shard.node.config.scrub_interval;
         loop {
             sleep(interval.min(START_DELAY_MAX)).await;
-            if self.shard.checkpointer().is_settled() {
+            if self.checkpointer.is_settled() {
                 break;
             }
         }
@@ -77,24 +80,24 @@ impl Scrubber {
         }
     }
 
-    async fn scrub_all(&mut self) {
-        let ids = self.shard.owned().into_iter().map(|partition| partition.id);
+    async fn scrub_all(&self) {
+        let ids = self.partitions.owned().into_iter().map(|partition| partition.id);
         let ids: BTreeSet<_> = task::collect_sliced(ids).await;
         let mut ids = Vec::from_iter(ids);
         let first = runtime::random::below(ids.len().max(1) as u64);
         ids.rotate_left(first as usize);
-        self.corrupt_segments = 0;
+        self.corrupt_segments.set(0);
         for id in ids {
-            if let Some(partition) = self.shard.partition(id) {
+            if let Some(partition) = self.partitions.get(id) {
                 self.scrub_partition(&partition).await;
             }
             task::yield_if_needed().await;
         }
-        self.shard.metrics.scrub_corrupt_segments.set(self.corrupt_segments);
+        self.shard.metrics.scrub_corrupt_segments.set(self.corrupt_segments.get());
         self.shard.metrics.scrub_passes.add(1);
     }
 
-    async fn scrub_partition(&mut self, partition: &Rc<Partition>) {
+    async fn scrub_partition(&self, partition: &Rc<Partition>) {
         let (mut offset, end_offset) = (0, partition.log.end_offset());
         while offset < end_offset && self.may_scrub(partition) {
             let scrub = match partition.log.scrub(offset).await {
@@ -111,7 +114,7 @@ impl Scrubber {
         if end_offset > 0 && self.may_scrub(partition) {
             let epochs = partition.state.borrow().epochs().clone();
             match restore_epochs(&partition.log, epochs).await {
-                Ok(true) => self.shard.segment_flush.schedule_checkpoint(),
+                Ok(true) => self.backlog.schedule_checkpoint(),
                 Ok(false) => {}
                 Err(error) => self.report(partition, &error),
             }
@@ -143,10 +146,10 @@ impl Scrubber {
     }
 
     fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
-        self.shard.still_has(partition) && partition.files.are_usable()
+        self.partitions.still_has(partition) && partition.files.are_usable()
     }
 
-    fn report(&mut self, partition: &Rc<Partition>, error: &LogError) {
+    fn report(&self, partition: &Rc<Partition>, error: &LogError) {
         if !self.may_scrub(partition) {
             return;
         }
@@ -154,18 +157,18 @@ impl Scrubber {
         metrics.scrub_errors.add(1);
         let Some(base_offset) = error.corrupt_segment() else {
             tracing::warn!(partition = partition.name(), %error, "failed to scrub a segment");
-            self.shard.observers.notify(|it| it.file_error(partition, error));
+            self.observers.notify(|it| it.file_error(partition, error));
             return;
         };
-        self.corrupt_segments += 1;
+        self.corrupt_segments.update(|count| count + 1);
         let gauge = &metrics.scrub_corrupt_segments;
-        gauge.set(gauge.get().max(self.corrupt_segments));
-        let remedy = match !self.shard.has_other_replicas(partition.id) {
+        gauge.set(gauge.get().max(self.corrupt_segments.get()));
+        let remedy = match !self.membership.has_other_replicas(partition.id) {
             true => "no other replica exists: restore the segment or delete its records",
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
-        self.shard.observers.notify(|it| it.corruption_found(partition.id, base_offset));
+        self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
     }
 }
 

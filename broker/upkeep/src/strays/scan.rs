@@ -16,7 +16,7 @@
 //! is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
 //! partition may return, and no checkpoint may then refer to deleted files. So its directory is
 //! removed only after checkpoints that omit it, and until then the partition is not opened here. The
-//! placement may also be older than the directory, so it goes by way of `unconfirmed_strays.rs`.
+//! placement may also be older than the directory, so it goes by way of `unconfirmed.rs`.
 //!
 //! The directory of a replica that was being added when the node stopped is kept, and removed if
 //! the replica is no longer being added: its topic may be deleted before this start opens it
@@ -24,7 +24,7 @@
 //!
 //! That the image lacks a partition proves nothing: the WAL may have been put back to a backup, or
 //! the cluster recovered from a lost majority. After the latter a reassignment may be missing too.
-//! Such directories are kept under another name, for an operator (`stray_list.rs`).
+//! Such directories are kept under another name, for an operator (`list.rs`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -32,14 +32,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use context::Sharded;
-use local_store::log::{DirOwner, LogError, Proof, RenameReason, owner_of_dir, rename_dirs};
+use context::{Images, Router, ShardContext, Sharded};
+use local_store::log::{
+    DirOwner, LogError, LogStore, Proof, RenameReason, owner_of_dir, rename_dirs,
+};
 use metadata::{Image, PartitionId, Topic, TopicId};
+use replica::{Checkpointer, LogOpener, Membership, Partitions, ReassignedReplicas, is_deleted};
 use runtime::fs;
 use runtime::task::Class;
-
-use crate::is_deleted;
-use crate::shard::ReplicaShard;
 
 /// Directories of partitions that were reassigned to other nodes.
 #[derive(Default)]
@@ -52,16 +52,28 @@ pub struct ReassignedDirs {
 }
 
 /// Removes directories that belong to no partition.
-#[derive(Clone, Copy)]
-pub struct StrayDirs<'a> {
-    pub(crate) shard: &'a Rc<ReplicaShard>,
+pub struct StrayDirs {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) membership: Membership,
+    pub(crate) log_store: Rc<LogStore>,
+    pub(crate) checkpointer: Rc<Checkpointer>,
+    pub(crate) logs: Rc<LogOpener>,
+    pub(crate) reassigned: Rc<ReassignedReplicas>,
 }
 
-impl StrayDirs<'_> {
+impl Sharded for StrayDirs {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+impl StrayDirs {
     /// Renames the directories of deleted and of unknown topics, to be removed and to be kept.
     /// Partitions that were reassigned away are blocked from opening and returned for
     /// `StrayDirs::delete_reassigned_dirs`.
-    pub async fn rename_strays(self, image: &Image) -> ReassignedDirs {
+    pub async fn rename_strays(&self, image: &Image) -> ReassignedDirs {
         let mut all = ReassignedDirs::default();
         for drive in self.shard.node.drives.online() {
             let found = self.rename_strays_in(image, &drive.path).await;
@@ -73,7 +85,7 @@ impl StrayDirs<'_> {
     }
 
     /// As [`StrayDirs::rename_strays`], for one drive on which no directory is being created.
-    pub async fn rename_strays_in(self, image: &Image, dir: &Path) -> ReassignedDirs {
+    pub async fn rename_strays_in(&self, image: &Image, dir: &Path) -> ReassignedDirs {
         let looked = self.scan_for_strays(image, dir).await;
         looked.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to clean up stray partition directories");
@@ -81,7 +93,7 @@ impl StrayDirs<'_> {
         })
     }
 
-    async fn scan_for_strays(self, image: &Image, dir: &Path) -> Result<ReassignedDirs, LogError> {
+    async fn scan_for_strays(&self, image: &Image, dir: &Path) -> Result<ReassignedDirs, LogError> {
         let listed = fs::read_dir(dir).await.map_err(|error| unreadable(dir, &error))?;
         // The records of a recovery in progress are not in the image yet.
         let recovers = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
@@ -113,8 +125,8 @@ impl StrayDirs<'_> {
                 }
             }
         }
-        if self.shard.membership.is_member() {
-            dirs.iter().for_each(|(id, _)| self.shard.partitions.begin_removal(*id));
+        if self.membership.is_member() {
+            dirs.iter().for_each(|(id, _)| self.partitions.begin_removal(*id));
         }
         // `LogStore::resume_deletions` removes them.
         for dir in rename_dirs(&obsolete, RenameReason::Deletion(Proof::TopicDeleted))
@@ -124,17 +136,17 @@ impl StrayDirs<'_> {
         {
             tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic");
         }
-        self.shard.log_store.dispose_of(&unknown, RenameReason::Stray).await?;
+        self.log_store.dispose_of(&unknown, RenameReason::Stray).await?;
         Ok(ReassignedDirs { dirs, adding, doomed })
     }
 
     /// The partition of this node that has that name.
-    fn expected(self, image: &Image, topic: &str, index: i32) -> Option<PartitionId> {
+    fn expected(&self, image: &Image, topic: &str, index: i32) -> Option<PartitionId> {
         let topic = image.topic(topic)?;
         let id = PartitionId { topic: topic.id, index };
-        let is_mine = match self.shard.membership.is_member() {
+        let is_mine = match self.membership.is_member() {
             true => self.keeps_files(image, topic, id),
-            false => self.shard.logs().was_checkpointed(id),
+            false => self.logs.was_checkpointed(id),
         };
         is_mine.then_some(id)
     }
@@ -142,8 +154,8 @@ impl StrayDirs<'_> {
     /// Whether the directory with a partition's name is incomplete or belongs to an earlier topic.
     /// The partition would replace it on its first write, but may be deleted before that.
     /// Directories that a checkpoint lists are not checked.
-    async fn is_left_over(self, id: PartitionId, dir: &Path) -> bool {
-        if self.shard.logs().was_checkpointed(id) {
+    async fn is_left_over(&self, id: PartitionId, dir: &Path) -> bool {
+        if self.logs.was_checkpointed(id) {
             return false;
         }
         match owner_of_dir(dir).await {
@@ -155,53 +167,52 @@ impl StrayDirs<'_> {
 
     /// Collects the replicas that were being added when the node stopped, no longer are, and that
     /// no shard has opened since. A shard that has opened one removes it itself.
-    pub async fn collect_abandoned_replicas(self, moved: &mut ReassignedDirs) {
-        if !self.shard.membership.is_member() {
+    pub async fn collect_abandoned_replicas(self: &Rc<Self>, moved: &mut ReassignedDirs) {
+        if !self.membership.is_member() {
             return;
         }
         for (id, dir) in std::mem::take(&mut moved.adding) {
-            let image = self.shard.image();
+            let image = self.images.current();
             let topic = image.topic_by_id(id.topic);
             let comes = topic.is_some_and(|topic| is_of_this_node(&image, topic, id));
             let index = image.index;
-            let is_gone =
-                move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
-            if !comes && self.shard.all_shards(is_gone).await {
-                self.shard.partitions.begin_removal(id);
+            let is_gone = move |there: Rc<Self>| async move { there.reassigned.is_gone(id, index) };
+            if !comes && self.all_shards(is_gone).await {
+                self.partitions.begin_removal(id);
                 moved.dirs.insert((id, dir));
             }
         }
     }
 
     /// Whether the partition's files on this node belong to its current assignment.
-    fn keeps_files(self, image: &Image, topic: &Topic, id: PartitionId) -> bool {
-        is_of_this_node(image, topic, id) && !self.shard.reassigned().has_earlier_files(image, id)
+    fn keeps_files(&self, image: &Image, topic: &Topic, id: PartitionId) -> bool {
+        is_of_this_node(image, topic, id) && !self.reassigned.has_earlier_files(image, id)
     }
 
-    fn reassigned_away(self, image: &Image, id: PartitionId) -> bool {
-        self.shard.membership.is_member()
+    fn reassigned_away(&self, image: &Image, id: PartitionId) -> bool {
+        self.membership.is_member()
             && image.topic_by_id(id.topic).is_some_and(|topic| {
                 image.placement(topic, id.index).is_some() && !self.keeps_files(image, topic, id)
             })
     }
 
     /// Removes the directories of reassigned partitions in the background, after startup.
-    pub fn delete_reassigned_dirs(self, moved: ReassignedDirs) {
+    pub fn delete_reassigned_dirs(self: &Rc<Self>, moved: ReassignedDirs) {
         if !moved.dirs.is_empty() {
-            self.shard.spawn(Class::Background, |shard| async move {
-                shard.strays().remove_reassigned_dirs(moved).await
+            self.spawn(Class::Background, |strays| async move {
+                strays.remove_reassigned_dirs(moved).await
             });
         }
     }
 
-    async fn remove_reassigned_dirs(self, moved: ReassignedDirs) {
-        if !self.shard.membership.is_member() {
+    async fn remove_reassigned_dirs(&self, moved: ReassignedDirs) {
+        if !self.membership.is_member() {
             return;
         }
-        self.shard.checkpointer().wait_checkpoints_pruned().await;
+        self.checkpointer.wait_checkpoints_pruned().await;
         let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
         let aside = if moved.doomed { RenameReason::UnconfirmedStray } else { RenameReason::Stray };
-        match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
+        match self.log_store.rename_topic_dirs(&dirs, aside).await {
             Ok(_) if aside == RenameReason::Stray => {}
             Ok(_) => tracing::info!(
                 partitions = dirs.len(),
@@ -214,7 +225,7 @@ impl StrayDirs<'_> {
             }
         }
         for (id, _) in &moved.dirs {
-            self.shard.partitions.end_removal(*id);
+            self.partitions.end_removal(*id);
         }
     }
 }
@@ -248,16 +259,18 @@ pub(crate) fn unreadable(dir: &Path, error: &io::Error) -> LogError {
 
 #[cfg(test)]
 mod tests {
+    use cluster::ClusterShard;
+    use metadata::{MetadataRecord, PartitionId, RaftGroupId};
+    use replica::fixture::{TOPIC, on_a_shard, reassigned_away};
     use runtime::fs;
 
     use super::partition_of;
-    use crate::fixture::{TOPIC, on_a_shard, reassigned_away};
-    use metadata::MetadataRecord;
-    use metadata::{PartitionId, RaftGroupId};
+    use crate::Upkeep;
 
     #[test]
     fn an_unopened_adding_replica_is_removed_with_its_topic() {
         on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
             let shard = &bench.shard;
             bench.join_a_cluster();
             let (here, index) = (RaftGroupId(1), 0);
@@ -266,21 +279,21 @@ mod tests {
             bench.change(&moved).await;
             bench.run_until(|| shard.partitions.removing() == 0).await;
             bench.write(1, 1_000).await;
-            shard.flusher().flush_throttled().await.unwrap();
+            shard.flusher.flush_throttled().await.unwrap();
 
             // The directory as a previous run left it.
-            let data_dir = &shard.node.config.data_dir;
+            let data_dir = &shard.shard.node.config.data_dir;
             let file = "partition.metadata";
             let owner = fs::read(data_dir.join("t-1").join(file)).await.unwrap();
             let dir = data_dir.join("t-0");
             fs::create_dir_all(&dir).await.unwrap();
             fs::write_atomic(dir.join(file), &owner).await.unwrap();
-            let mut moved = shard.strays().rename_strays(&shard.image()).await;
+            let mut moved = upkeep.strays.rename_strays(&shard.images.current()).await;
             assert!(fs::exists(&dir).await.unwrap(), "the replica is being added");
 
             bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
-            shard.strays().collect_abandoned_replicas(&mut moved).await;
-            shard.strays().delete_reassigned_dirs(moved);
+            upkeep.strays.collect_abandoned_replicas(&mut moved).await;
+            upkeep.strays.delete_reassigned_dirs(moved);
             let id = PartitionId { topic: TOPIC, index };
             assert!(shard.partitions.is_removing(id));
             bench.run_until(|| shard.partitions.removing() == 0).await;
@@ -291,10 +304,11 @@ mod tests {
     #[test]
     fn a_stale_directory_with_the_name_of_a_partition_does_not_outlast_it() {
         on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
             let shard = &bench.shard;
             bench.join_a_cluster();
             let [unfinished, earlier] =
-                ["t-0", "t-1"].map(|name| shard.node.config.data_dir.join(name));
+                ["t-0", "t-1"].map(|name| shard.shard.node.config.data_dir.join(name));
             let owner = b"version: 0\ntopic_id: TWtVM09FVkJOVGN3TlRKRQ";
             for (dir, file) in
                 [(&unfinished, "partition.metadata.tmp"), (&earlier, "partition.metadata")]
@@ -302,7 +316,7 @@ mod tests {
                 fs::create_dir_all(dir).await.unwrap();
                 fs::write_atomic(dir.join(file), owner).await.unwrap();
             }
-            shard.strays().rename_strays(&shard.image()).await;
+            upkeep.strays.rename_strays(&shard.images.current()).await;
             bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
             assert!(!fs::exists(&unfinished).await.unwrap());
             assert!(!fs::exists(&earlier).await.unwrap());

@@ -1,0 +1,89 @@
+//! The peer call for the log start offsets of other replicas.
+//!
+//! The retention task of a follower asks the leader for an offset that the Raft log does not
+//! deliver. There are two such cases. A follower that is short of space rejects entries with
+//! produced batches, so it never reaches the later entry that would let it free space. And a leader
+//! of an earlier release applies retention without replicating it.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::messages::UNAVAILABLE;
+use cluster::{Method, PeerCall, Peers};
+use context::Images;
+use futures_util::future::join_all;
+use metadata::{Image, PartitionId};
+use replica::{Partition, Partitions};
+use rpc::{CallError, CallFailure, PeerId};
+use serde::{Deserialize, Serialize};
+
+/// Concurrent calls to one leader.
+const CALLS_MAX: usize = 32;
+/// Timeout for one replica when there are others to try.
+pub(crate) const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Asks for a replica's log start offset.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LogStart(PartitionId);
+
+impl PeerCall for LogStart {
+    const METHOD: Method = Method::LogStart;
+    type Response = i64;
+}
+
+impl LogStart {
+    pub fn serve(self, partitions: &Partitions) -> Result<i64, CallFailure> {
+        let start = partitions.get(self.0).map(|it| it.state.borrow().log_start_offset());
+        start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))
+    }
+}
+
+/// The lowest log start offset among the other replicas that respond.
+pub async fn log_start_of_peers(peers: &Peers, id: PartitionId) -> Option<i64> {
+    let mut starts: Vec<i64> = Vec::new();
+    for replica in peers.other_replicas(id) {
+        starts.extend(peers.call_remote(replica, LogStart(id), REPLICA_WAIT_MAX).await);
+    }
+    starts.into_iter().min()
+}
+
+/// Schedules the leader's log start offset for the next checkpoint of each partition.
+pub(crate) async fn adopt_leaders_log_starts(
+    peers: &Peers,
+    images: &Images,
+    partitions: Vec<Rc<Partition>>,
+) {
+    let mut by_leader: BTreeMap<PeerId, Vec<Rc<Partition>>> = BTreeMap::new();
+    for partition in partitions {
+        if let Some(leader) = remote_leader(peers, &images.current(), partition.id) {
+            by_leader.entry(leader).or_default().push(partition);
+        }
+    }
+    let ask_leader = async |(leader, partitions): (PeerId, Vec<Rc<Partition>>)| {
+        for chunk in partitions.chunks(CALLS_MAX) {
+            let calls = chunk.iter().map(|partition| adopt_log_start(peers, leader, partition));
+            if join_all(calls).await.contains(&false) {
+                return;
+            }
+        }
+    };
+    join_all(by_leader.into_iter().map(ask_leader)).await;
+}
+
+/// Returns whether the leader responded.
+async fn adopt_log_start(peers: &Peers, leader: PeerId, partition: &Partition) -> bool {
+    match peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
+        Ok(start) => {
+            partition.log.retention().request_log_start(start);
+            true
+        }
+        Err(error) => matches!(error, CallError::Failed(_)),
+    }
+}
+
+fn remote_leader(peers: &Peers, image: &Image, id: PartitionId) -> Option<PeerId> {
+    let placement = image.placement_by_id(id)?;
+    let leader = placement.leader.filter(|leader| *leader != image.node)?;
+    Some(PeerId { node: leader.0, shard: peers.host_on(leader, placement.group)? })
+}

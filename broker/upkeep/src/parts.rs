@@ -1,0 +1,93 @@
+//! Creates and owns the parts of one shard. The layers below hold them only weakly.
+
+use std::rc::Rc;
+
+use cluster::ClusterShard;
+use metadata::METADATA_SHARD;
+use replica::ReplicaShard;
+
+use crate::cleaner_buffer::CleanerBuffer;
+use crate::compaction::Compactor;
+use crate::compaction_peers::CleanedOffset;
+use crate::disk_monitor::DiskMonitor;
+use crate::disk_reports::DiskReports;
+use crate::log_start_peers::LogStart;
+use crate::retention::Retention;
+use crate::scrubber::{ScrubRate, Scrubber};
+use crate::strays::{StrayCounter, StrayDirs, UnconfirmedStrays};
+
+/// Builds a part from what it uses; the fields after the semicolon are its own state.
+macro_rules! part {
+    ($part:ident: $($used:ident),+ $(; $($state:ident),+)?) => {
+        $part { $($used: $used.clone(),)+ $($($state: Default::default(),)+)? }
+    };
+}
+
+/// The upkeep parts of one shard.
+pub struct Upkeep {
+    /// Watches the free space.
+    pub disk_monitor: Rc<DiskMonitor>,
+    /// Removes directories that belong to no partition.
+    pub strays: Rc<StrayDirs>,
+    pub(crate) retention: Rc<Retention>,
+    pub(crate) compactor: Rc<Compactor>,
+    #[cfg_attr(not(test), expect(dead_code, reason = "only events reach it"))]
+    pub(crate) stray_counter: Rc<StrayCounter>,
+    /// `None` if scrubbing is disabled.
+    scrubber: Option<Rc<Scrubber>>,
+}
+
+impl Upkeep {
+    /// Creates the parts, and registers their observers and peer calls; before any partition opens.
+    #[rustfmt::skip]
+    pub fn new(cluster: &ClusterShard) -> Upkeep {
+        let ReplicaShard {
+            shard, images, partitions, membership, tail, wal, log_store, maintenance, backlog, disk,
+            observers, flusher, checkpointer, log_start, producers, segment_errors, reader,
+            read_fallback, logs, reassigned, ..
+        } = &*cluster.replicas;
+        let (peers, router) = (&cluster.peers, &shard.router);
+        let retention = Rc::new(part!(Retention:
+            shard, images, partitions, tail, wal, maintenance, backlog, disk, observers,
+            checkpointer, log_start, producers, segment_errors, peers; queue));
+        let buffer = router.register(part!(CleanerBuffer: shard, images; grants));
+        let compactor = Rc::new(part!(Compactor:
+            shard, images, partitions, membership, tail, backlog, observers, flusher, checkpointer,
+            segment_errors, peers, buffer));
+        let rate = ScrubRate::new(shard.node.config.scrub_bytes_per_second, shard.count);
+        let scrubber = rate.map(|rate| Rc::new(part!(Scrubber:
+            shard, partitions, membership, backlog, observers, checkpointer, rate;
+            corrupt_segments)));
+        let reports = router.register(part!(DiskReports: shard, images, disk, peers));
+        let disk_monitor = router.register(part!(DiskMonitor:
+            shard, membership, disk, log_store, backlog, retention, reports;
+            write_failed, check_requested));
+        let strays = router.register(part!(StrayDirs:
+            shard, images, partitions, membership, log_store, checkpointer, logs, reassigned));
+        let unconfirmed = router.register(part!(UnconfirmedStrays:
+            shard, images, partitions, membership, log_store, reader, read_fallback, peers;
+            listed, changed));
+        let stray_counter = router.register(part!(StrayCounter: shard, log_store, unconfirmed));
+
+        observers.add(&retention);
+        observers.add(&stray_counter);
+        observers.add(&disk_monitor);
+        peers.register_fallible(&retention, async |call: LogStart, part: Rc<Retention>, _| {
+            call.serve(&part.partitions)
+        });
+        peers.register(&compactor, async |call: CleanedOffset, part: Rc<Compactor>| {
+            call.serve(&part.partitions)
+        });
+        if shard.id == METADATA_SHARD {
+            peers.register_fallible(&reports, DiskReports::serve);
+        }
+        Upkeep { disk_monitor, strays, retention, compactor, stray_counter, scrubber }
+    }
+
+    /// Starts retention, compaction and scrubbing, which run as long as the shard.
+    pub fn start(&self) {
+        self.retention.clone().start();
+        self.compactor.clone().start();
+        self.scrubber.iter().cloned().for_each(Scrubber::start);
+    }
+}

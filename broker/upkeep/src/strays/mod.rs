@@ -1,0 +1,16 @@
+//! Partition directories that belong to no partition of this node.
+//!
+//! | file | job |
+//! |---|---|
+//! | `scan.rs` | finds them at a start, and on a drive that returns |
+//! | `list.rs` | lists and counts those that are kept, and deletes one on request |
+//! | `unconfirmed.rs` | compares a stray with the committed log, then deletes or keeps it |
+
+mod list;
+mod scan;
+mod unconfirmed;
+
+pub(crate) use list::StrayCounter;
+pub use list::{Stray, delete_stray, list_strays};
+pub use scan::{ReassignedDirs, StrayDirs, partition_of};
+pub(crate) use unconfirmed::UnconfirmedStrays;
