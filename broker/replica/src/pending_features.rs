@@ -26,6 +26,6 @@ impl ReplicaObserver for PendingFeatures {
 impl ReplicaShard {
     /// Starts the background tasks that live as long as the shard.
     pub fn start_pending_features(self: &Rc<Self>) {
-        self.transactions().run_gauges();
+        self.transactions.run_gauges();
     }
 }

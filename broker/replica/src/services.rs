@@ -3,9 +3,8 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Acknowledger, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller,
-    LeaderTracker, LogOpener, LogStartProposer, OffsetLookup, PartitionReader, ProducerLimiter,
-    ReassignedReplicas, ReplicaShard, RetryTracker, TransactionWriter, Watcher,
+    AbortLookup, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller,
+    LeaderTracker, LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
 };
 
 impl ReplicaShard {
@@ -14,24 +13,14 @@ impl ReplicaShard {
         &self.aborts
     }
 
-    /// Decides when a batch may be acknowledged.
-    pub fn acknowledger(&self) -> &Rc<Acknowledger> {
-        &self.acknowledger
-    }
-
     /// Appends batches to partitions.
-    pub fn appender(self: &Rc<Self>) -> Appender<'_> {
-        Appender { shard: self }
+    pub fn appender(&self) -> &Rc<Appender> {
+        &self.appender
     }
 
     /// Writes checkpoints.
     pub fn checkpointer(&self) -> &Rc<Checkpointer> {
         &self.checkpointer
-    }
-
-    /// Queues large batches that are written only to their segments.
-    pub(crate) fn extent_queues(&self) -> &Rc<crate::extents::ExtentQueues> {
-        &self.extent_queues
     }
 
     /// Recovers the batches that the WAL refers to.
@@ -69,19 +58,9 @@ impl ReplicaShard {
         &self.logs
     }
 
-    /// Looks up offsets, leader epochs and producers.
-    pub fn lookups(&self) -> &Rc<OffsetLookup> {
-        &self.lookups
-    }
-
     /// Moves partitions between the shards of this node.
     pub fn moves(&self) -> &Rc<crate::ShardMoves> {
         &self.moves
-    }
-
-    /// Bounds producer state.
-    pub fn producers(&self) -> &Rc<ProducerLimiter> {
-        &self.producers
     }
 
     /// Reads committed batches.
@@ -94,24 +73,9 @@ impl ReplicaShard {
         &self.reassigned
     }
 
-    /// Tracks rejected batches that producers will retry.
-    pub fn retries(&self) -> &Rc<RetryTracker> {
-        &self.retries
-    }
-
     /// Uploads, reads and deletes remote segments.
     pub fn tiering(self: &Rc<Self>) -> crate::Tiering<'_> {
         crate::Tiering { shard: self }
-    }
-
-    /// Begins and ends transactions on partitions.
-    pub fn transactions(self: &Rc<Self>) -> TransactionWriter<'_> {
-        TransactionWriter { shard: self }
-    }
-
-    /// Notifies waiting fetches of updates.
-    pub fn watcher(&self) -> &Rc<Watcher> {
-        &self.watcher
     }
 }
 

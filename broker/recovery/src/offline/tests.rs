@@ -42,7 +42,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
     let records = Bytes::copy_from_slice(batch.finish().unwrap());
     let part = AppendPart { slot: 0, partition: ID, records, missing: None };
     let origin = Origin::Client { api_version: 9, all: true };
-    let mut responses = bench.shard.appender().append(vec![part], origin, Some(time_limit)).await;
+    let mut responses = bench.shard.appender.append(vec![part], origin, Some(time_limit)).await;
     responses.remove(0).1.unwrap_err().error
 }
 
@@ -50,7 +50,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
 async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
     let freed = partition.state.borrow_mut().evict_cache(usize::MAX);
     bench.shard.tail_shrank(freed);
-    let bytes = bench.shard.reader().read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
+    let bytes = bench.shard.reader.read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
     record::batches(&bytes).map(|batch| batch.unwrap().header.max_timestamp).collect()
 }
 
