@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller,
-    LeaderTracker, LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
+    AbortLookup, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller, LeaderTracker,
+    LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
 };
 
 impl ReplicaShard {
