@@ -1,4 +1,4 @@
-//! Producers and consumers on librdkafka; ../../README.md describes the input and output.
+//! Producers and consumers on librdkafka; tools/chaos/clients/README.md describes the input and output.
 
 // A standalone client program: it runs outside shards and the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]

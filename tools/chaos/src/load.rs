@@ -45,7 +45,8 @@ impl Clients {
     /// Takes the clients from the cache, or builds them with cargo, Maven and javac.
     pub fn install(args: &Args) -> Result<Self> {
         let cache = Cache::open()?;
-        let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|f| folder("rdkafka").join(f));
+        let project = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "-rdkafka"));
+        let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|file| project.join(file));
         let built = cache.folder("chaos-rdkafka", &sources, |out| {
             let mut cargo = CARGO.command()?;
             cargo.args(["build", "--quiet", "--locked", "--manifest-path"]).arg(&sources[0]);

@@ -1,4 +1,4 @@
-//! rdkafka (librdkafka for Rust); see ../../README.md for the protocol that this program speaks.
+//! rdkafka (librdkafka for Rust); tools/compat/clients/README.md describes its protocol.
 
 // A standalone client program: it runs outside shards and the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]

@@ -94,7 +94,7 @@ pub const CLIENTS: [Client; 10] = [
     Client {
         name: "rdkafka",
         title: "rdkafka (Rust)",
-        version: Version::Manifest("rdkafka/Cargo.toml", "rdkafka = { version = \"="),
+        version: Version::Manifest("../../compat-rdkafka/Cargo.toml", "rdkafka = { version = \"="),
         install: rdkafka,
         creates_topics: true,
     },
@@ -218,7 +218,8 @@ pub fn go_binaries(cache: &Cache) -> Result<PathBuf> {
 
 /// A separate cargo project outside the workspace, because librdkafka takes a minute to build.
 fn rdkafka(_: &Client, cache: &Cache) -> Result<Program> {
-    let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|file| folder("rdkafka").join(file));
+    let project = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "-rdkafka"));
+    let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|file| project.join(file));
     let built = cache.folder("rdkafka", &sources, |out| {
         let mut cargo = CARGO.command()?;
         cargo.args(["build", "--quiet", "--locked", "--manifest-path"]).arg(&sources[0]);

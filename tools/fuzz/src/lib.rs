@@ -1,6 +1,6 @@
 //! Fuzz targets for the parsers of bytes from clients, peers and files.
 //!
-//! `cargo xtask fuzz` runs them under libFuzzer (`libfuzzer/`). This crate's test runs seeded
+//! `cargo xtask fuzz` runs them under libFuzzer (`tools/fuzz-runner`). This crate's test runs seeded
 //! mutations of the same seeds in every gate.
 
 mod languages;

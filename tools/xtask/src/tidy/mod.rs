@@ -3,14 +3,15 @@
 //! Each check covers one rule and returns its findings as messages with a location; it passes if
 //! there are none. Unchecked rules erode, so new rules are added here as code.
 
-mod arrows;
 mod behaviours;
 mod built;
 mod command_lines;
 mod config_keys;
+mod dependencies;
 mod documents;
 mod files;
 mod format;
+mod layers;
 mod links;
 mod markdown;
 mod names;

@@ -2,8 +2,8 @@
 
 use super::tree::Tree;
 use super::{
-    arrows, behaviours, built, command_lines, config_keys, documents, files, format, links, names,
-    sizes, types, unused,
+    behaviours, built, command_lines, config_keys, dependencies, documents, files, format, layers,
+    links, names, sizes, types, unused,
 };
 use crate::tally::Tally;
 use anyhow::Result;
@@ -27,10 +27,11 @@ type Check = (&'static str, fn(&Tree) -> Result<Findings>);
 const GENERATED: &str = "generated sources are current";
 
 const CHECKS: &[Check] = &[
-    ("crates point down", arrows::crates_point_down),
-    ("only runtime names the ring", arrows::only_runtime_names_the_ring),
-    ("no tokio in a shard", arrows::no_tokio_in_a_shard),
-    ("dependencies are named once", arrows::dependencies_are_named_once),
+    ("crates point down", layers::crates_point_down),
+    ("crates are named after their folders", layers::folders_show_the_crates),
+    ("only runtime names the ring", dependencies::only_runtime_names_the_ring),
+    ("no tokio in a shard", dependencies::no_tokio_in_a_shard),
+    ("dependencies are named once", dependencies::dependencies_are_named_once),
     ("dependencies are used", unused::dependencies_are_used),
     ("top-level folders are fixed", files::top_level_is_fixed),
     ("no file is called utils", files::names_say_what_is_inside),

@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn a_list_has_paths_with_lengths_and_comments() {
         let list = parse("# why\nbroker/src/a.rs 612\n\n").unwrap();
-        assert_eq!(list.into_iter().collect::<Vec<_>>(), [("broker/millrace/src/a.rs", 612)]);
-        assert!(parse("broker/millrace/src/a.rs").is_err());
+        assert_eq!(list.into_iter().collect::<Vec<_>>(), [("broker/src/a.rs", 612)]);
+        assert!(parse("broker/src/a.rs").is_err());
     }
 }
