@@ -37,7 +37,7 @@ pub struct Args {
 /// One profile for simulator runs and simulated tests, so that they share one build.
 pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
 /// Crates with tests that need the simulated world.
-pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "storage", "simulator"];
+pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "local_store", "simulator"];
 const GATE_SEEDS: u64 = 300;
 const GATE_CLUSTER_SEEDS: u64 = 100;
 const SEEDS_PER_ROUND: u64 = 50;
