@@ -29,10 +29,8 @@ use crate::append_check::AppendCheck;
 use crate::apply::Applier;
 use crate::backlog::Backlog;
 use crate::checkpointing::Checkpointer;
-use crate::cleaner_buffer::CleanerBuffer;
 use crate::cold_logs::ColdLogs;
 use crate::cold_reader::ColdReader;
-use crate::disk_monitor::DiskMonitor;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
 use crate::extent_replay::ExtentReplay;
@@ -58,7 +56,6 @@ use crate::reassigned_replicas::ReassignedReplicas;
 use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
-use crate::retention::RetentionQueue;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
 use crate::segments::{self, LogOpener};
@@ -109,6 +106,11 @@ pub struct Partition {
 }
 
 impl Partition {
+    /// Whether the partition is queued for a flush to segments.
+    pub fn is_queued(&self) -> bool {
+        self.queued.get()
+    }
+
     /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
     /// advanced, and drops the cached batches before it.
     pub fn follow_log_start(&self, tail: &TailBytes) {
@@ -222,11 +224,7 @@ pub struct ReplicaShard {
     #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) recovered: Rc<RecoveredLogs>,
-    pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
 
-    pub(crate) cleaner_buffer: CleanerBuffer,
-    pub(crate) disk_monitor: DiskMonitor,
-    pub(crate) retention: RetentionQueue,
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
     pub(crate) segment_flush: Rc<Backlog>,
@@ -331,7 +329,7 @@ impl ReplicaShard {
         let installer = Rc::new(
             part!(ImageInstaller: shard, images, partitions, membership, traffic, observers, retries, flush_task, applier, logs, reassigned, adopter, handover, group_host),
         );
-        let replicas = router.register(ReplicaShard {
+        router.register(ReplicaShard {
             flusher,
             checkpointer,
             leadership,
@@ -350,10 +348,6 @@ impl ReplicaShard {
             #[cfg(test)]
             extent_queues,
             recovered,
-            pending: Default::default(),
-            cleaner_buffer: CleanerBuffer::default(),
-            disk_monitor: DiskMonitor::default(),
-            retention: RetentionQueue::default(),
             append_check,
             segment_flush: backlog.clone(),
             shard,
@@ -382,11 +376,7 @@ impl ReplicaShard {
             observers,
             disk,
             events,
-        });
-        let pending =
-            || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
-        replicas.observers.add(replicas.pending.get_or_init(pending));
-        replicas
+        })
     }
 }
 

@@ -20,6 +20,7 @@ use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
 use tiering::TieringShard;
+use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
@@ -36,6 +37,7 @@ pub struct Shard {
     pub router: Rc<Router>,
     pub replicas: Rc<ReplicaShard>,
     pub cluster: Rc<ClusterShard>,
+    pub upkeep: Upkeep,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
     pub transactions: Rc<TransactionShard>,
@@ -52,6 +54,7 @@ impl Shard {
     pub fn new(router: Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<Shard> {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
+        let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
         let groups = GroupShard::new(&cluster);
         let transactions = start_transactions(&cluster);
@@ -66,6 +69,7 @@ impl Shard {
             schemas: SchemaValidator::new(&cluster),
             replicas,
             cluster,
+            upkeep,
             recovery,
             monitor: MonitorShard::new(&groups),
             tiering,
@@ -98,7 +102,8 @@ impl Shard {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
-        self.replicas.start_pending_features();
+        self.upkeep.start();
+        self.replicas.transactions.run_gauges();
         self.tiering.catalog.start();
         resolve_connection_overrides(self);
     }
