@@ -73,27 +73,30 @@ impl ApiShard {
     /// The layer above `groups`.
     pub fn new(groups: &Rc<GroupShard>, recovery: &Recovery) -> Rc<ApiShard> {
         let replicas = &groups.replicas;
-        let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
+        let sessions_max =
+            (replicas.shard.node.config.limits.fetch_sessions_max / replicas.shard.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
         let shard = replicas.router().register(ApiShard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
-            api_metrics: replicas.metrics.apis.get_or_init(apis).clone(),
+            id: replicas.shard.id,
+            count: replicas.shard.count,
+            node: replicas.shard.node.clone(),
+            metrics: replicas.shard.metrics.clone(),
+            api_metrics: replicas.shard.metrics.apis.get_or_init(apis).clone(),
             replicas: replicas.clone(),
             cluster: groups.cluster.clone(),
             groups: groups.clone(),
             share: ShareShard::new(groups),
             links: LinkShard::new(groups, crate::handlers::topics::create_topics::decide),
             drive_contents: recovery.drive_contents.clone(),
-            telemetry: ClientTelemetry::new(&replicas.node),
+            telemetry: ClientTelemetry::new(&replicas.shard.node),
             server: RefCell::new(None),
-            sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),
+            sessions: RefCell::new(
+                FetchSessions::new(sessions_max).within(&replicas.shard.node.memory),
+            ),
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             metadata_cache: MetadataCache::default(),
-            response_memory: ResponseMemory::new(&replicas.node.memory, APIS.len()),
+            response_memory: ResponseMemory::new(&replicas.shard.node.memory, APIS.len()),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),
             move_policy: MovePolicy::default(),
@@ -111,7 +114,7 @@ impl ApiShard {
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
+        self.replicas.images.current()
     }
 }
 

@@ -104,10 +104,10 @@ impl ClusterShard {
         );
         let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
         replicas.router().register(ClusterShard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+            id: replicas.shard.id,
+            count: replicas.shard.count,
+            node: replicas.shard.node.clone(),
+            metrics: replicas.shard.metrics.clone(),
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
             producer_ids: ProducerIds::new(&writer),
@@ -133,7 +133,7 @@ impl ClusterShard {
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
+        self.replicas.images.current()
     }
 }
 

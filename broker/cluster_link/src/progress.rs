@@ -46,7 +46,7 @@ impl ProgressCall {
     pub(crate) async fn serve(self, shard: Rc<LinkShard>) -> Vec<Option<Progress>> {
         let copier = shard.copier(&self.link);
         let progress = |id| {
-            let partition = shard.replicas.partition(id)?;
+            let partition = shard.replicas.partitions.get(id)?;
             let (state, cursor) =
                 (partition.state.borrow(), copier.as_ref().and_then(|it| it.cursor(id)));
             state.leads().then(|| Progress {
@@ -67,7 +67,7 @@ pub(crate) async fn collect(
     link: &str,
     topics: impl Iterator<Item = TopicId>,
 ) -> BTreeMap<PartitionId, Progress> {
-    let image = cluster.replicas.image();
+    let image = cluster.replicas.images.current();
     let mut by_leader = BTreeMap::<PeerId, Vec<PartitionId>>::new();
     for topic in topics.filter_map(|id| image.topic_by_id(id)) {
         for placement in (0..).map_while(|index| image.placement(topic, index)) {

@@ -102,7 +102,7 @@ impl LinkShard {
 
     /// This shard's part of the metrics of each link.
     pub async fn stats(&self) -> Vec<LinkStats> {
-        let (image, mut all) = (self.replicas.image(), Vec::new());
+        let (image, mut all) = (self.replicas.images.current(), Vec::new());
         for link in image.links.iter() {
             let mut stats = LinkStats { name: link.name.as_str().into(), ..LinkStats::default() };
             if let Some(syncer) = self.syncer(&link.name) {
@@ -115,7 +115,7 @@ impl LinkShard {
             stats.copied_bytes = copier.as_ref().map_or(0, |it| it.copied_bytes.get());
             for cursor in copier.map(|it| it.cursors()).unwrap_or_default() {
                 yield_if_slice_used().await;
-                let Some(partition) = self.replicas.partition(cursor.id) else { continue };
+                let Some(partition) = self.replicas.partitions.get(cursor.id) else { continue };
                 let end = partition.state.borrow().high_watermark();
                 stats.partitions += 1;
                 stats.partitions_interrupted += u64::from(cursor.error.borrow().is_some());
@@ -130,11 +130,11 @@ impl LinkShard {
 
     async fn run_supervisor_loop(self: Rc<Self>) {
         loop {
-            let image = self.replicas.image();
+            let image = self.replicas.images.current();
             // Images replay old changes during startup.
-            let is_ready = self.replicas.node.is_ready();
-            let syncs =
-                self.replicas.id == METADATA_SHARD && syncing_node(&image) == Some(image.node);
+            let is_ready = self.replicas.shard.node.is_ready();
+            let syncs = self.replicas.shard.id == METADATA_SHARD
+                && syncing_node(&image) == Some(image.node);
             stop_outdated(&self.copiers, &image, is_ready);
             stop_outdated(&self.syncers, &image, is_ready && syncs);
             for link in image.links.iter().filter(|_| is_ready) {
@@ -145,7 +145,7 @@ impl LinkShard {
                 }
             }
             sleep(CHECK_PAUSE).await;
-            if self.replicas.image().links.is_empty() && image.links.is_empty() {
+            if self.replicas.images.current().links.is_empty() && image.links.is_empty() {
                 return self.is_started.set(false);
             }
             let _ = timeout(CHECK_INTERVAL, self.changed.notified()).await;
@@ -158,9 +158,9 @@ impl LinkShard {
             let topic = image.topic_by_id(id).filter(|_| mirror.state == MirrorState::Mirroring);
             for (index, record) in (0..).zip(topic.iter().flat_map(|it| it.partitions.iter())) {
                 let group = image.groups.get(&record.group);
-                if group
-                    .is_some_and(|it| it.leader == Some(image.node) && it.shard == self.replicas.id)
-                {
+                if group.is_some_and(|it| {
+                    it.leader == Some(image.node) && it.shard == self.replicas.shard.id
+                }) {
                     led.push((PartitionId { topic: id, index }, mirror.clone()));
                 }
             }

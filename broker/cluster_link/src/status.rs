@@ -70,7 +70,7 @@ pub fn status<'a>(
     name: &'a str,
 ) -> LocalBoxFuture<'a, Result<LinkStatus, LinkError>> {
     Box::pin(async move {
-        let image = shard.replicas.image();
+        let image = shard.replicas.images.current();
         let link = known_link(&image, name)?;
         let copied =
             image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);

@@ -50,8 +50,8 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     pub fn new(cluster: &Rc<ClusterShard>) -> Rc<Self> {
         let replicas = &cluster.replicas;
         replicas.router().register(CoordinatorRuntime {
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+            node: replicas.shard.node.clone(),
+            metrics: replicas.shard.metrics.clone(),
             replicas: replicas.clone(),
             cluster: cluster.clone(),
             missing_nodes_warning: LogRateLimiter::default(),
@@ -66,7 +66,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
 
     /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
+        self.replicas.images.current()
     }
 
     /// Sends a request to the key's coordinator, on whichever shard of this node it runs.
@@ -136,7 +136,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     {
         let call = async |index| {
             task::yield_if_slice_used().await;
-            self.call_partition(self.replicas.id, index, request.clone()).await
+            self.call_partition(self.replicas.shard.id, index, request.clone()).await
         };
         join_all(self.partitions().into_iter().map(call)).await
     }
@@ -193,8 +193,8 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             .into_iter()
             .flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (topic, index)))
             .filter_map(|(topic, index)| Some((index, image.placement(topic, index)?)))
-            .filter(|(_, placement)| placement.shard == self.replicas.id)
-            .filter(|(_, it)| self.replicas.leadership().leads_in_image(image, it.group))
+            .filter(|(_, placement)| placement.shard == self.replicas.shard.id)
+            .filter(|(_, it)| self.replicas.leadership.leads_in_image(image, it.group))
             .filter(|(_, placement)| !image.is_sealed(placement.id))
             .map(|(index, placement)| (index, (placement.id, placement.leader_epoch)))
             .collect();

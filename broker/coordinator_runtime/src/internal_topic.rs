@@ -75,7 +75,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             );
         }
         let created = self.image().topic(S::TOPIC).map(|topic| topic.id);
-        self.replicas.leaders_known(created.as_slice(), LEADER_WAIT_MAX).await;
+        self.replicas.images.leaders_known(created.as_slice(), LEADER_WAIT_MAX).await;
         Ok(())
     }
 }

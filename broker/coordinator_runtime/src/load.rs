@@ -68,12 +68,12 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Loads and opens the coordinator. Retries while the partition cannot be read.
     pub(crate) async fn load(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
         let began = Instant::now();
-        shard.replicas.moves().wait_arrived(self.partition).await;
+        shard.replicas.moves.wait_arrived(self.partition).await;
         for attempt in 1.. {
             match self.read(&shard, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {
                     // A new topic has 50 empty partitions, which are not worth a line each.
-                    let partition = shard.replicas.partition(self.partition);
+                    let partition = shard.replicas.partitions.get(self.partition);
                     if let Some(stored) = partition.filter(|it| !it.state.borrow().is_untouched()) {
                         let (partition, took) = (stored.name(), began.elapsed());
                         tracing::info!(
@@ -134,12 +134,12 @@ impl<S: Coordinator> CoordinatorShard<S> {
         mut source: Source,
     ) -> Result<S, LoadError> {
         let partition =
-            shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
+            shard.replicas.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
         let group = partition.state.borrow().group();
         // Entries of earlier terms must be applied first, or the end offset would be too low.
         shard.replicas.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
         let partition =
-            shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
+            shard.replicas.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
         let (start, end) = {
             let state = partition.state.borrow();
             (state.log_start_offset(), state.high_watermark())
@@ -228,7 +228,7 @@ async fn read_local<S: Coordinator>(
     offset: i64,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    if shard.replicas.partition(partition).is_some_and(|it| !it.state.borrow().leads()) {
+    if shard.replicas.partitions.get(partition).is_some_and(|it| !it.state.borrow().leads()) {
         return Err(ReadError::NotLeader);
     }
     shard.replicas.reader.read_committed_batches(partition, offset, bytes_max).await

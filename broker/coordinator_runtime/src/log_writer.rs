@@ -88,7 +88,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
     /// The topic's current limit on the size of a batch.
     fn batch_bytes_max(&self, shard: &CoordinatorRuntime<S>) -> usize {
-        shard.replicas.partition(self.partition).map_or(usize::MAX, |partition| {
+        shard.replicas.partitions.get(self.partition).map_or(usize::MAX, |partition| {
             let config = partition.state.borrow().config().clone();
             let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
             segment_bytes.min(config.max_message_bytes)

@@ -55,7 +55,7 @@ pub async fn run_topic_replication_loop<S: Coordinator>(shard: Rc<CoordinatorRun
         // The topic is seen as it is created, before an operator can have lowered its factor.
         match shard.image().topic(name).is_some() {
             true => sleep(CHECK_INTERVAL).await,
-            false => shard.replicas.next_image().await,
+            false => shard.replicas.images.next().await,
         }
         let image = shard.image();
         if image.topic(name).is_none() {

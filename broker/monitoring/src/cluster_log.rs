@@ -94,12 +94,12 @@ fn log_leader(before: &Image, image: &Image, group: RaftGroupId) {
 pub(crate) async fn run_quorum_check_loop(shard: Rc<MonitorShard>) {
     let replicas = &shard.replicas;
     loop {
-        while replicas.image().controller.is_some() {
-            replicas.next_image().await;
+        while replicas.images.current().controller.is_some() {
+            replicas.images.next().await;
         }
         let (since, reminder) = (Instant::now(), LogRateLimiter::default());
-        while replicas.image().controller.is_none() {
-            let is_overdue = since.elapsed() >= ELECTION_TIME_MAX && replicas.node.is_ready();
+        while replicas.images.current().controller.is_none() {
+            let is_overdue = since.elapsed() >= ELECTION_TIME_MAX && replicas.shard.node.is_ready();
             if is_overdue && reminder.is_due(REMINDER_INTERVAL) {
                 error!(
                     seconds = since.elapsed().as_secs(),

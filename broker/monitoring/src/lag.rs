@@ -24,7 +24,7 @@ const READ_TIME_MAX: Duration = Duration::from_millis(300);
 
 pub(crate) async fn measure(shard: &Rc<MonitorShard>, groups: Groups) -> Vec<GroupStats> {
     let Groups { mut stats, positions, .. } = groups;
-    let image = shard.replicas.image();
+    let image = shard.replicas.images.current();
     let mut by_source = BTreeMap::<PeerId, Vec<Position>>::new();
     for position in positions {
         if let Some(source) = source_of(shard, &image, position.partition) {

@@ -49,10 +49,10 @@ impl MonitorShard {
 
     /// Begins to serve snapshots and to log changes. Called on shard 0 once the node has started.
     pub fn start(self: &Rc<Self>) {
-        assert_eq!(self.replicas.id, METADATA_SHARD, "one shard monitors the node");
+        assert_eq!(self.replicas.shard.id, METADATA_SHARD, "one shard monitors the node");
         self.logs_changes.set(true);
         self.spawn(Class::Latency, collector::run_collector_loop);
-        if self.replicas.node.config.quorum.is_clustered() {
+        if self.replicas.shard.node.config.quorum.is_clustered() {
             self.spawn(Class::Background, cluster_log::run_quorum_check_loop);
         }
     }
@@ -60,7 +60,7 @@ impl MonitorShard {
     /// Calls a shard of this node or of another. `None` if that node is fenced, may be too old for
     /// the call, or does not respond.
     pub(crate) async fn call<C: PeerCall>(&self, to: PeerId, call: C) -> Option<C::Response> {
-        let (image, node) = (self.replicas.image(), NodeId(to.node));
+        let (image, node) = (self.replicas.images.current(), NodeId(to.node));
         let is_callable = image.format_version() >= FormatVersion::V4 && image.is_live(node);
         if node != image.node && !is_callable {
             return None;

@@ -60,7 +60,7 @@ pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
         yield_if_slice_used().await;
     }
     let calls = wanted.into_iter().map(|(leader, wanted)| read_from(shard, leader, wanted, groups));
-    let (found, image) = (join_all(calls).await, shard.replicas.image());
+    let (found, image) = (join_all(calls).await, shard.replicas.images.current());
     for (group, summaries) in found.into_iter().flatten() {
         for Summary { partition, start_offset, delivery_complete_count, .. } in summaries {
             if let Some(topic) = image.topic_by_id(TopicId(partition.topic_id)) {

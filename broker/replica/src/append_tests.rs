@@ -40,7 +40,7 @@ impl Bench {
     fn lose_leadership(&self) {
         let leadership = Leadership::Following(None);
         let change = LeadershipChange { raft_group: RaftGroupId(1), leadership, term: Term(1) };
-        self.shard.leadership().leadership_changed(change);
+        self.shard.leadership.leadership_changed(change);
     }
 
     /// Starts appending a batch of this size to each of these partitions.
@@ -54,7 +54,7 @@ impl Bench {
     }
 
     fn log_end(&self, index: i32) -> i64 {
-        let partition = self.shard.partition(PartitionId { topic: TOPIC, index }).unwrap();
+        let partition = self.shard.partitions.get(PartitionId { topic: TOPIC, index }).unwrap();
         partition.state.borrow().log_end_offset()
     }
 
@@ -128,8 +128,8 @@ fn a_batch_lost_with_leadership_is_not_acknowledged_by_a_new_replica_of_its_part
         let responses = bench.produce(vec![part(0, 0, 10)]).await;
         bench.lose_leadership();
         // The next leader has written other records at that offset, and deleted them.
-        let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        bench.run_with(bench.shard.reassigned().reset_partition(&partition, 5)).await.unwrap();
+        let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        bench.run_with(bench.shard.reassigned.reset_partition(&partition, 5)).await.unwrap();
         let response = responses.await.remove(0).1.map_err(|rejected| rejected.error);
         assert!(matches!(response, Err(AppendError::NotLeader)), "{response:?}");
     });
@@ -152,7 +152,7 @@ fn a_pending_delete_records_is_not_acknowledged_when_its_partition_is_reassigned
         bench.join_a_cluster();
         bench.write(0, 1_000).await;
         let id = PartitionId { topic: TOPIC, index: 0 };
-        let mut deletion = Box::pin(bench.shard.log_start().delete_records(
+        let mut deletion = Box::pin(bench.shard.log_start.delete_records(
             id,
             Offset(1),
             std::time::Duration::from_secs(60),
@@ -203,7 +203,7 @@ fn a_batch_after_one_lost_with_leadership_waits_for_it() {
     on_a_shard(|bench| async move {
         assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
         bench.lose_leadership();
-        let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
         assert!(!partition.state.borrow().leads());
         let epoch = partition.state.borrow().leader_epoch();
         partition.state.borrow_mut().lead(epoch);
@@ -218,7 +218,7 @@ fn a_batch_after_one_lost_with_leadership_waits_for_it() {
 fn a_memory_durability_batch_waits_for_earlier_disk_durability_batches() {
     on_a_shard(|bench| async move {
         let (_, first) = bench.append(&[0], 10).await;
-        let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
         let mut config = (**partition.state.borrow().config()).clone();
         config.durability = config::Durability::Memory;
         partition.state.borrow_mut().reconfigure(Arc::new(config));
@@ -257,7 +257,7 @@ fn a_request_that_outlasts_its_time_slice_is_not_overtaken() {
 fn an_append_that_finds_no_room_times_out() {
     on_a_shard(|bench| async move {
         let id = PartitionId { topic: TOPIC, index: 0 };
-        bench.shard.backlog.pinned.set(bench.shard.node.config.tail_cache_bytes + 1);
+        bench.shard.backlog.pinned.set(bench.shard.shard.node.config.tail_cache_bytes + 1);
         let mut batch = BatchBuilder::new();
         batch.push(1, None, Some(b"v"), &[]).unwrap();
         let records = Bytes::copy_from_slice(batch.finish().unwrap());

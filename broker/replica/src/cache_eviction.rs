@@ -79,7 +79,7 @@ mod tests {
             for _ in 0..12 {
                 bench.write_value(0, 1_000, &vec![0; MIB / 2]).await;
             }
-            let (flusher, metrics) = (bench.shard.flusher(), &bench.shard.metrics);
+            let (flusher, metrics) = (&bench.shard.flusher, &bench.shard.shard.metrics);
             assert!(metrics.tail_cache_bytes.get() > 6 << 20);
             flusher.flush_after_burst().await;
             flusher.release_caches();

@@ -11,14 +11,14 @@ use crate::checkpoint_format::{log_name, newest_logs, parse_log_name, within_seg
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 
 async fn checkpoint(bench: &Bench) -> Checkpoint {
-    bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
-    let path = checkpoint_path(&bench.shard.node.config.data_dir, 0);
+    bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
+    let path = checkpoint_path(&bench.shard.shard.node.config.data_dir, 0);
     Checkpoint::load(&path).await.unwrap().unwrap()
 }
 
 /// The total size of the journals, if there are any.
 async fn journal_bytes(bench: &Bench) -> Option<usize> {
-    let (dir, mut total) = (stream_dir(&bench.shard.node.config.data_dir, 0), None);
+    let (dir, mut total) = (stream_dir(&bench.shard.shard.node.config.data_dir, 0), None);
     for entry in fs::read_dir(&dir).await.unwrap() {
         if entry.name.ends_with(".journal") {
             *total.get_or_insert(0) += fs::read(dir.join(entry.name)).await.unwrap().len();
@@ -34,7 +34,7 @@ fn from_version_5_on_a_checkpoint_visits_and_writes_only_the_partition_that_chan
         let (topic, name) = (TopicId([8; 16]), "idle".to_owned());
         let create = MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] };
         bench.change(&[create]).await;
-        bench.shard.checkpointer().drop_carried();
+        bench.shard.checkpointer.drop_carried();
         bench.write(0, 1).await;
         bench.write(1, 1).await;
         assert_eq!((checkpoint(&bench).await.logs.len(), journal_bytes(&bench).await), (2, None));

@@ -46,7 +46,7 @@ impl Bench {
         let commit = async move {
             of_loop.raft.run(&*of_loop.applier, NoPeers).await.unwrap();
         };
-        create_topic(&node, shard.count).await;
+        create_topic(&node, shard.shard.count).await;
         let bench = Bench { shard, node, commit: RefCell::new(Box::pin(commit)) };
         bench.run_until(|| bench.leads(0) && bench.leads(1)).await;
         bench
@@ -72,7 +72,7 @@ impl Bench {
         let origin = Origin::Client { api_version: 9, all: true };
         let (_, response) = self.shard.appender.append(vec![part], origin, None).await.remove(0);
         let offset = response.unwrap().base_offset.0;
-        let partition = self.shard.partition(id).unwrap();
+        let partition = self.shard.partitions.get(id).unwrap();
         self.run_until(|| partition.state.borrow().high_watermark() > offset).await;
     }
 
@@ -90,14 +90,14 @@ impl Bench {
     }
 
     pub fn leads(&self, index: i32) -> bool {
-        let partition = self.shard.partition(PartitionId { topic: TOPIC, index });
+        let partition = self.shard.partitions.get(PartitionId { topic: TOPIC, index });
         partition.is_some_and(|partition| partition.state.borrow().leads())
     }
 
     /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.
     pub fn join_a_cluster(&self) {
         self.shard.membership.set_registered();
-        self.shard.checkpointer().drop_carried();
+        self.shard.checkpointer.drop_carried();
     }
 
     /// Runs the commit loop until the condition holds.
@@ -147,7 +147,7 @@ async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>
     let wal = Wal::start(stream.reader, wal_options(&node.config)).await.unwrap();
     let shard =
         ReplicaShard::new(&Router::new(context.id, context.count, context.mailbox), node, wal);
-    shard.group_host().keep_recovered(stream.groups);
+    shard.group_host.keep_recovered(stream.groups);
     let node = LoneNode::new(&shard);
     (shard, node)
 }
@@ -208,14 +208,14 @@ where
         let (path, finished) = (path.clone(), finished.clone());
         async move {
             let (shard, node) = empty_shard(context, &path).await;
-            shard.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
-            if shard.id != METADATA_SHARD {
-                return shard.router.finished().await;
+            shard.spawn(Class::Latency, |shard| async move { shard.shard.router.receive().await });
+            if shard.shard.id != METADATA_SHARD {
+                return shard.shard.router.finished().await;
             }
-            create_topic(&node, shard.count).await;
+            create_topic(&node, shard.shard.count).await;
             test(shard.clone()).await;
             finished.store(true, Ordering::Release);
-            shard.shards().for_each(|to| shard.send_to(to, |there| there.router.finish()));
+            shard.shards().for_each(|to| shard.send_to(to, |there| there.shard.router.finish()));
         }
     };
     runtime::shards::run(runtime::shards::Options { count: 2, ..Default::default() }, main)

@@ -248,7 +248,7 @@ mod tests {
                 bench.shard.group_host.state.recovered.borrow().contains_key(&GROUP),
                 "no image names it"
             );
-            bench.run_with(bench.shard.group_host().remove_deleted_groups()).await;
+            bench.run_with(bench.shard.group_host.remove_deleted_groups()).await;
         });
         on_a_shard_in(dir.path(), |bench| async move {
             assert!(bench.shard.group_host.state.recovered.borrow().is_empty());

@@ -219,9 +219,12 @@ mod tests {
             let sizes = [(0, 100 * KIB), (1, 10), (0, 100 * KIB), (2, 100 * KIB), (3, 10)];
             let parts = sizes.map(|(sequence, bytes)| part(0, sequence, Codec::None, bytes));
             assert_eq!(pipeline(&bench, parts.into()).await, [0, 1, 0, 2, 3].map(Ok));
-            assert_eq!(bench.shard.metrics.produce_offloaded_batches.get(), 3);
-            assert!(bench.shard.metrics.produce_bytes.get() < 1_000, "they are stored compressed");
-            assert_eq!(bench.shard.node.memory.reserved_bytes(MemoryShare::Compression), 0);
+            assert_eq!(bench.shard.shard.metrics.produce_offloaded_batches.get(), 3);
+            assert!(
+                bench.shard.shard.metrics.produce_bytes.get() < 1_000,
+                "they are stored compressed"
+            );
+            assert_eq!(bench.shard.shard.node.memory.reserved_bytes(MemoryShare::Compression), 0);
         });
     }
 
@@ -230,7 +233,7 @@ mod tests {
         on_a_shard(|bench| async move {
             let parts = vec![part(0, 0, Codec::Zstd, 3 * MIB), part(0, 1, Codec::Zstd, MIB)];
             assert_eq!(pipeline(&bench, parts).await, [Ok(0), Ok(1)]);
-            assert_eq!(bench.shard.metrics.produce_offloaded_batches.get(), 1);
+            assert_eq!(bench.shard.shard.metrics.produce_offloaded_batches.get(), 1);
         });
     }
 

@@ -299,21 +299,19 @@ mod tests {
             let (shard, mut applier) = (&bench.shard, &*bench.shard.applier);
             applier.apply(entry(GROUP, 2, &NEWER.to_le_bytes()));
             assert!(
-                shard.leadership().is_held(GROUP)
-                    && !shard.leadership().is_hold_limit_reached(GROUP)
+                shard.leadership.is_held(GROUP) && !shard.leadership.is_hold_limit_reached(GROUP)
             );
             applier.apply(entry(GROUP, 3, &vec![0; HELD_BYTES_MAX]));
-            assert!(shard.leadership().is_hold_limit_reached(GROUP));
+            assert!(shard.leadership.is_hold_limit_reached(GROUP));
             assert!(
-                !shard.leadership().is_hold_limit_reached(RaftGroupId(1)),
+                !shard.leadership.is_hold_limit_reached(RaftGroupId(1)),
                 "it waits for nothing"
             );
-            while shard.image().index < NEWER {
+            while shard.images.current().index < NEWER {
                 bench.change(&[]).await;
             }
             assert!(
-                !shard.leadership().is_held(GROUP)
-                    && !shard.leadership().is_hold_limit_reached(GROUP)
+                !shard.leadership.is_held(GROUP) && !shard.leadership.is_hold_limit_reached(GROUP)
             );
         });
     }
@@ -323,7 +321,7 @@ mod tests {
         on_a_shard(|bench| async move {
             let needs = entry(GROUP, 2, &NEWER.to_le_bytes());
             assert!(bench.shard.applier.must_hold(&needs));
-            bench.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
+            bench.shard.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
             assert!(!bench.shard.applier.must_hold(&needs));
         });
     }

@@ -70,7 +70,6 @@ mod replica_drives;
 mod segment_errors;
 mod segment_flush;
 mod segments;
-mod services;
 mod settings;
 mod shard;
 mod shard_moves;

@@ -243,12 +243,12 @@ mod tests {
                 bench.shard.lookups.list_offset(PARTITION, timestamp::MAX, LeaderEpoch::NONE, false)
             };
             bench.write(0, 1_000).await;
-            bench.shard.flusher().flush_throttled().await.unwrap();
+            bench.shard.flusher.flush_throttled().await.unwrap();
             bench.write(0, 2_000).await;
             let mut search = Box::pin(newest());
             let first = poll_fn(|cx| Poll::Ready(search.as_mut().poll(cx))).await;
             assert_eq!(first, Poll::Pending, "it opens a file");
-            bench.shard.flusher().flush_throttled().await.unwrap();
+            bench.shard.flusher.flush_throttled().await.unwrap();
             assert_eq!(search.await.unwrap().offset, Offset(1));
         });
     }
@@ -267,15 +267,15 @@ mod tests {
                 MetadataRecord::FinishReassignment { topic, index, partition },
             ];
             bench.change(&records).await;
-            let moved = shard.image().index;
+            let moved = shard.images.current().index;
             bench.run_until(|| bench.leads(0)).await;
-            let deletion = shard.log_start().delete_records(
+            let deletion = shard.log_start.delete_records(
                 PARTITION,
                 Offset(1),
                 std::time::Duration::from_secs(60),
             );
             assert_eq!(bench.run_with(deletion).await, Ok(Offset(1)));
-            assert_eq!(shard.leadership().bound_metadata(group), moved);
+            assert_eq!(shard.leadership.bound_metadata(group), moved);
         });
     }
 

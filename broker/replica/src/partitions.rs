@@ -235,17 +235,19 @@ mod tests {
             let group = MetadataRecord::CreateRaftGroup { group: crowded, voters: vec![NodeId(1)] };
             let topics = (0..5_000).map(|number| create(number, crowded));
             bench.change(&[group].into_iter().chain(topics).collect::<Vec<_>>()).await;
-            bench.run_until(|| shard.leadership().leads_in_image(&shard.image(), crowded)).await;
+            bench
+                .run_until(|| shard.leadership.leads_in_image(&shard.images.current(), crowded))
+                .await;
             assert!(metadata::visits::take() >= 5_000, "a walk is counted");
             let assert_few_visits = |change: &str| {
                 let visited = metadata::visits::take();
                 assert!(visited < 1_000, "{visited} visits for {change}");
             };
 
-            let term = shard.image().groups[&HERE].term;
+            let term = shard.images.current().groups[&HERE].term;
             let change = |leadership, term| {
                 let change = LeadershipChange { raft_group: HERE, leadership, term: Term(term) };
-                shard.leadership().leadership_changed(change);
+                shard.leadership.leadership_changed(change);
             };
             change(Leadership::Following(None), term + 1);
             assert!(!bench.leads(0));
@@ -267,14 +269,14 @@ mod tests {
                 runtime::task::yield_now().await;
                 assert_few_visits(&format!("{record:?}"));
             }
-            assert_eq!(shard.owned().len(), 5_001);
+            assert_eq!(shard.partitions.owned().len(), 5_001);
         });
     }
 
     #[test]
     fn open_logs_follow_inherited_configs_and_the_producer_id_expiration() {
         on_a_shard(|bench| async move {
-            let config = || bench.shard.partition(ID).unwrap().log.config();
+            let config = || bench.shard.partitions.get(ID).unwrap().log.config();
             bench.change(&[set(ConfigResource::Broker(None), "producer.id.expiration.ms")]).await;
             assert_eq!(config().producer_id_expiration_ms, 77_777);
             bench.change(&[set(ConfigResource::Broker(None), "log.retention.ms")]).await;
@@ -290,12 +292,12 @@ mod tests {
             let voters = vec![NodeId(2)];
             let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
             bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
-            shard.reassigned().open_adding_replica(&shard.image(), ID);
+            shard.reassigned.open_adding_replica(&shard.images.current(), ID);
             bench.change(&[set(ConfigResource::Topic(TOPIC), "retention.ms")]).await;
-            assert!(shard.partition(ID).is_some());
+            assert!(shard.partitions.get(ID).is_some());
             let cancel = MetadataRecord::CancelReassignment { topic: TOPIC, index: 0 };
             bench.change(&[cancel, begin(HERE)]).await;
-            assert!(shard.partition(ID).is_none());
+            assert!(shard.partitions.get(ID).is_none());
         });
     }
 
@@ -308,16 +310,16 @@ mod tests {
             let voters = vec![NodeId(2)];
             let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
             bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
-            let leads = shard.partition(ID).is_some_and(|there| there.state.borrow().leads());
+            let leads = shard.partitions.get(ID).is_some_and(|there| there.state.borrow().leads());
             assert!(!leads, "another node has it");
 
             // As happens once its files are gone.
-            shard.reassigned().open_adding_replica(&shard.image(), ID);
+            shard.reassigned.open_adding_replica(&shard.images.current(), ID);
             bench.change(&[finish(HERE)]).await;
-            let moved = shard.image().index;
+            let moved = shard.images.current().index;
             bench.run_until(|| bench.leads(0)).await;
             bench.write(0, 2_000).await;
-            let bound = shard.leadership().bound_metadata(HERE);
+            let bound = shard.leadership.bound_metadata(HERE);
             assert_eq!(bound, moved, "its first batch requires the reassignment's metadata");
         });
     }

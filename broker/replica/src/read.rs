@@ -151,11 +151,6 @@ pub struct PartitionReader {
 }
 
 impl PartitionReader {
-    /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
-    pub fn repair_if_corrupt(&self, partition: &Partition) {
-        self.segment_errors.repair_if_corrupt(partition);
-    }
-
     /// Reads `parts` in order within the limits.
     pub async fn read_parts(&self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
         self.read_within(parts, limits, ReadBudget::new(limits.bytes_max)).await

@@ -295,10 +295,10 @@ mod tests {
             bench.change(&[MetadataRecord::CreateRaftGroup { group: to, voters }]).await;
             for (index, recovers, suffix) in [(0, true, "-stray"), (1, false, "-delete")] {
                 let id = PartitionId { topic: TOPIC, index };
-                let dir = shard.partition(id).unwrap().log.dir().to_path_buf();
+                let dir = shard.partitions.get(id).unwrap().log.dir().to_path_buf();
                 bench.write(index, 1_000).await;
-                shard.flusher().flush_throttled().await.unwrap();
-                shard.node.is_recovering_alone.store(recovers, Ordering::Relaxed);
+                shard.flusher.flush_throttled().await.unwrap();
+                shard.shard.node.is_recovering_alone.store(recovers, Ordering::Relaxed);
                 let moved = [
                     MetadataRecord::BeginReassignment { topic: TOPIC, index, to, id: 0 },
                     MetadataRecord::FinishReassignment {
@@ -308,9 +308,9 @@ mod tests {
                     },
                 ];
                 bench.change(&moved).await;
-                assert!(shard.partition(id).is_none());
+                assert!(shard.partitions.get(id).is_none());
                 // The recovery ends before the files are removed.
-                shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
+                shard.shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
                 bench.run_until(|| shard.partitions.removing() == 0).await;
                 let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();
                 let name = format!("t-{index}.");

@@ -171,7 +171,8 @@ mod tests {
     fn a_corrupt_or_missing_checkpoint_is_named_with_the_remedy() {
         crate::fixture::on_a_shard(|bench| async move {
             bench.write(0, 1).await;
-            let (config, dir) = (&bench.shard.node.config, &bench.shard.node.config.data_dir);
+            let (config, dir) =
+                (&bench.shard.shard.node.config, &bench.shard.shard.node.config.data_dir);
             let error =
                 async || read_stream(dir, 0, config, |_| Ok(None)).await.err().unwrap().to_string();
             let file = data_dir::checkpoint_path(dir, 0);

@@ -161,13 +161,19 @@ mod tests {
                 bench.write(index, 1_000).await;
             }
             let ends = || -> Vec<i64> {
-                bench.shard.owned().iter().map(|partition| partition.log.end_offset()).collect()
+                bench
+                    .shard
+                    .partitions
+                    .owned()
+                    .iter()
+                    .map(|partition| partition.log.end_offset())
+                    .collect()
             };
             let mut polls = 0;
             while ends() != [1, 1] {
-                assert!(bench.shard.segment_flush.is_dirty(), "cancelled after {polls} polls");
+                assert!(bench.shard.backlog.is_dirty(), "cancelled after {polls} polls");
                 polls += 1;
-                let mut work = Box::pin(bench.shard.flusher().flush_throttled());
+                let mut work = Box::pin(bench.shard.flusher.flush_throttled());
                 for _ in 0..polls {
                     let done = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_ready())).await;
                     if done {

@@ -4,18 +4,15 @@
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
 use std::cell::{Cell, RefCell};
-use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-use config::NodeConfig;
 use context::drives::DriveLease;
-use context::{ImageSubscriber, Images, NodeContext, Router, ShardContext, Sharded};
+use context::{Images, NodeContext, Router, ShardContext, Sharded};
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
-use metadata::{Image, PartitionId, RaftGroupId, TopicId};
+use metadata::PartitionId;
 use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
@@ -179,6 +176,8 @@ pub struct ReplicaShard {
     pub reader: Rc<PartitionReader>,
     /// Looks up offsets, leader epochs and producers.
     pub lookups: Rc<OffsetLookup>,
+    /// The check before an append, for topics that ask for one.
+    pub append_check: Hook<dyn AppendCheck>,
     /// Serves the offsets below the local logs.
     pub cold_reader: Hook<dyn ColdReader>,
     /// Interprets the partitions' descriptions of those offsets.
@@ -224,10 +223,6 @@ pub struct ReplicaShard {
     #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) recovered: Rc<RecoveredLogs>,
-
-    /// The check before an append, for topics that ask for one.
-    pub append_check: Hook<dyn AppendCheck>,
-    pub(crate) segment_flush: Rc<Backlog>,
 }
 
 impl ReplicaShard {
@@ -349,7 +344,6 @@ impl ReplicaShard {
             extent_queues,
             recovered,
             append_check,
-            segment_flush: backlog.clone(),
             shard,
             images,
             partitions,
@@ -377,82 +371,6 @@ impl ReplicaShard {
             disk,
             events,
         })
-    }
-}
-
-// Transitional forwarders.
-impl ReplicaShard {
-    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
-        let events = Rc::downgrade(events);
-        self.events.set(events);
-    }
-
-    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
-        self.images.subscribe(subscriber);
-    }
-
-    pub fn has_other_replicas(&self, id: PartitionId) -> bool {
-        self.membership.has_other_replicas(id)
-    }
-
-    pub fn tail_shrank(&self, bytes: usize) {
-        self.tail.shrank(bytes);
-    }
-
-    pub fn clock_ms(&self) -> i64 {
-        runtime::time::wall_clock_ms()
-    }
-
-    pub fn image(&self) -> Arc<Image> {
-        self.images.current()
-    }
-
-    pub fn partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.partitions.get(id)
-    }
-
-    pub fn is_elsewhere(&self, id: PartitionId) -> bool {
-        self.partitions.is_elsewhere(id)
-    }
-
-    pub fn still_has(&self, partition: &Rc<Partition>) -> bool {
-        self.partitions.still_has(partition)
-    }
-
-    pub fn owned(&self) -> Vec<Rc<Partition>> {
-        self.partitions.owned()
-    }
-
-    pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
-        self.partitions.owned_in(group)
-    }
-
-    pub fn settings(&self) -> Rc<NodeConfig> {
-        self.images.settings()
-    }
-
-    pub async fn wait_leaders_confirmed(&self) {
-        self.images.wait_leaders_confirmed().await;
-    }
-
-    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
-        self.images.leaders_known(topics, time_limit).await;
-    }
-
-    pub async fn next_image(&self) {
-        self.images.next().await;
-    }
-
-    pub fn events(&self) -> Rc<dyn ClusterEvents> {
-        self.events.wired()
-    }
-}
-
-impl Deref for ReplicaShard {
-    type Target = ShardContext;
-
-    fn deref(&self) -> &ShardContext {
-        &self.shard
     }
 }
 

@@ -47,7 +47,7 @@ async fn keep(shard: &Rc<ReplicaShard>, image: &Image) -> Result<(), CheckpointF
         let Some(from) = unreplayed_from(shard, image, id, group) else { continue };
         let mut batches = wal.batches(id, group);
         batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.base_offset >= from));
-        let dir = shard.node.drives.home().join(log_name(id));
+        let dir = shard.shard.node.drives.home().join(log_name(id));
         keep_batches(&shard.log_store, &dir, id.topic.0, &batches).await?;
     }
     Ok(())

@@ -100,7 +100,7 @@ pub(crate) async fn acquire_parts(
             Ok((Attempt::Acquired(acquired), hosted)) => {
                 let records: i64 = acquired.ranges.iter().map(AcquiredRange::records).sum();
                 shard.metrics.share_records_acquired.add(records as u64);
-                if let Some(partition) = shard.replicas.partition(id) {
+                if let Some(partition) = shard.replicas.partitions.get(id) {
                     partition.load.count_out(acquired.bytes());
                     shard.replicas.traffic.of(id.topic).count_out(records as u64, acquired.bytes());
                 }

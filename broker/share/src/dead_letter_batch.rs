@@ -56,7 +56,7 @@ pub(crate) async fn build(
             Err(_) => return Err(Failure::Retriable),
         }
     }
-    let (image, now_ms) = (hosted.shard.replicas.image(), hosted.shard.replicas.clock_ms());
+    let (image, now_ms) = (hosted.shard.replicas.images.current(), runtime::time::wall_clock_ms());
     let topic = &image.topic_by_id(hosted.id.topic).ok_or(Failure::Retriable)?.name;
     let partition = hosted.id.index.to_string();
     let mut batch = BatchBuilder::new();

@@ -67,7 +67,7 @@ impl ShareShard {
 
 /// Resolves when any of the partitions may have acquirable records. Safe to cancel.
 async fn wait_for_change(shard: &Rc<ShareShard>, member: &Member, seen: Vec<Seen>) {
-    let id = (shard.replicas.id, shard.replicas.watcher.next_watch());
+    let id = (shard.replicas.shard.id, shard.replicas.watcher.next_watch());
     let plan = shard.by_shard(seen, |seen| seen.id);
     let _watches = Watches { shard, id, on: plan.iter().map(|(to, _)| *to).collect() };
     let changed = plan.into_iter().map(|(to, seen)| {

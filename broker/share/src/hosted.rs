@@ -83,7 +83,8 @@ impl Hosted {
             return Ok(hosted);
         }
         let mut all = shard.hosted.borrow_mut();
-        if all.len() >= shard.replicas.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX) {
+        if all.len() >= shard.replicas.shard.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX)
+        {
             return Err(ShareGroupError::TooManyPartitions);
         }
         let hosted = Rc::new(Hosted {

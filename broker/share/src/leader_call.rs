@@ -120,7 +120,7 @@ impl HighWatermark {
 }
 
 pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> Option<i64> {
-    call(shard, shard.replicas.image().placement_by_id(id), HighWatermark(id)).await?
+    call(shard, shard.replicas.images.current().placement_by_id(id), HighWatermark(id)).await?
 }
 
 #[derive(Serialize, Deserialize)]
@@ -134,7 +134,7 @@ impl PeerCall for Append {
 impl Append {
     pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Result<(), Failure> {
         // Validation rejects an invalid batch with the reason.
-        let records = with_timestamp(&self.1, shard.replicas.clock_ms());
+        let records = with_timestamp(&self.1, runtime::time::wall_clock_ms());
         let records = records.unwrap_or_else(|| self.1.into());
         let part = AppendPart { slot: 0, partition: self.0, records, missing: None };
         let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
@@ -157,6 +157,6 @@ pub(crate) async fn append(
     id: PartitionId,
     batch: Bytes,
 ) -> Result<(), Failure> {
-    let partition = shard.replicas.image().placement_by_id(id);
+    let partition = shard.replicas.images.current().placement_by_id(id);
     call(shard, partition, Append(id, batch.into())).await.unwrap_or(Err(Failure::Retriable))
 }

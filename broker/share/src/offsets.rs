@@ -29,7 +29,7 @@ pub struct Position {
 impl ShareShard {
     /// Whether any share group has stored state.
     pub fn has_state(&self) -> bool {
-        self.replicas.image().topic(SHARE_STATE_TOPIC).is_some()
+        self.replicas.images.current().topic(SHARE_STATE_TOPIC).is_some()
     }
 
     /// The group's positions in the `wanted` partitions that it has fetched, ordered by id.

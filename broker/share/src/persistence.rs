@@ -83,7 +83,9 @@ async fn start_offset(hosted: &Hosted, latest: i64) -> Result<i64, ReadError> {
     let timestamp = match hosted.config().offset_reset {
         ShareOffsetReset::Latest => return Ok(latest),
         ShareOffsetReset::Earliest => timestamp::EARLIEST,
-        ShareOffsetReset::ByDuration(ms) => replicas.clock_ms().saturating_sub(ms).max(0),
+        ShareOffsetReset::ByDuration(ms) => {
+            runtime::time::wall_clock_ms().saturating_sub(ms).max(0)
+        }
     };
     let epoch = LeaderEpoch(hosted.leader_epoch);
     let found = replicas.lookups.list_offset(hosted.id, timestamp, epoch, false).await;

@@ -32,7 +32,7 @@ impl ShareShard {
             if epoch != INITIAL_EPOCH {
                 return std::future::ready(sessions.fetch(&key, epoch, requested, &forgotten));
             }
-            let shards = there.replicas.node.metrics.shards.iter();
+            let shards = there.replicas.shard.node.metrics.shards.iter();
             let on_node: usize = shards.map(|it| it.share_sessions.get() as usize).sum();
             let sessions_max = there.config.sessions_max.saturating_sub(on_node - sessions.count());
             let opened = sessions.open(key, connection_id, requested, sessions_max);
@@ -90,7 +90,8 @@ impl ShareShard {
     }
 
     fn session_shard(&self, member: &Member) -> ShardId {
-        let by_id = || ShardId(partition_of(&member.member_id, self.replicas.count as i32) as u16);
+        let by_id =
+            || ShardId(partition_of(&member.member_id, self.replicas.shard.count as i32) as u16);
         member.direct_shard.unwrap_or_else(by_id)
     }
 }

@@ -55,12 +55,12 @@ impl ShareShard {
     pub fn new(groups: &Rc<GroupShard>) -> Rc<ShareShard> {
         let replicas = groups.replicas.clone();
         let session_partitions =
-            replicas.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
+            replicas.shard.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
         let shard = groups.router().register(ShareShard {
             coordinators: ShareStateShard::new(&groups.cluster),
             groups: groups.clone(),
-            metrics: replicas.metrics.clone(),
-            config: ShareNodeConfig::of(&replicas.node.config.values),
+            metrics: replicas.shard.metrics.clone(),
+            config: ShareNodeConfig::of(&replicas.shard.node.config.values),
             hosted: RefCell::default(),
             sessions: RefCell::new(ShareSessions::within(session_partitions)),
             session_connections: RefCell::default(),
@@ -76,7 +76,7 @@ impl ShareShard {
 
     /// The effective configs of a group.
     pub fn group_config(&self, group_id: &str) -> Rc<ShareGroupConfig> {
-        let (image, mut configs) = (self.replicas.image(), self.configs.borrow_mut());
+        let (image, mut configs) = (self.replicas.images.current(), self.configs.borrow_mut());
         if self.configs_version.replace(image.version) != image.version {
             configs.clear();
         }
@@ -98,9 +98,9 @@ impl ShareShard {
 
     /// The partition, if this shard leads it.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
-        match self.replicas.partition(id) {
+        match self.replicas.partitions.get(id) {
             Some(partition) if partition.state.borrow().leads() => Ok(partition),
-            None if !self.replicas.is_elsewhere(id) => Err(ReadError::UnknownPartition),
+            None if !self.replicas.partitions.is_elsewhere(id) => Err(ReadError::UnknownPartition),
             _ => Err(ReadError::NotLeader),
         }
     }
@@ -112,9 +112,9 @@ impl ShareShard {
         parts: impl IntoIterator<Item = T>,
         id: impl Fn(&T) -> PartitionId,
     ) -> Vec<(ShardId, Vec<T>)> {
-        let (image, mut shards) = (self.replicas.image(), Vec::<(ShardId, Vec<T>)>::new());
+        let (image, mut shards) = (self.replicas.images.current(), Vec::<(ShardId, Vec<T>)>::new());
         for part in parts {
-            let owner = image.shard_of(id(&part)).unwrap_or(self.replicas.id);
+            let owner = image.shard_of(id(&part)).unwrap_or(self.replicas.shard.id);
             match shards.iter_mut().find(|(shard, _)| *shard == owner) {
                 Some((_, parts)) => parts.push(part),
                 None => shards.push((owner, vec![part])),

@@ -74,7 +74,7 @@ pub async fn fetch<'a>(
         let mut bytes_min = limits.bytes_min;
         if results.iter().any(|(_, result)| result.as_ref().is_ok_and(|read| read.is_loading)) {
             let began = *loading_since.get_or_insert_with(Instant::now);
-            let wait_max = shard.replicas.settings().remote.fetch_wait_max;
+            let wait_max = shard.replicas.images.settings().remote.fetch_wait_max;
             // A load that ends before the watch begins wakes no task, so the fetch also polls.
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
             (wait, bytes_min) = (wait.max(wait_max.saturating_sub(began.elapsed())).min(poll), 1);
@@ -133,9 +133,9 @@ async fn wait_for_update(
     results: &[ReadResult],
     wait: Duration,
 ) {
-    let watches = Watches { shard, plan, id: (shard.id, shard.watcher.next_watch()) };
+    let watches = Watches { shard, plan, id: (shard.shard.id, shard.watcher.next_watch()) };
     if let [(to, parts)] = plan
-        && *to == shard.id
+        && *to == shard.shard.id
     {
         // The results of one shard are in the order of its parts.
         let seen = parts.iter().zip(results).map(|(part, it)| (part.partition, high_watermark(it)));
@@ -226,7 +226,7 @@ mod tests {
     async fn remembered(shard: &Rc<ApiShard>, on: u16) -> (usize, usize) {
         let count = move |there: Rc<ReplicaShard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
-            let polls = there.partition(partition).unwrap().waiters.borrow().polls();
+            let polls = there.partitions.get(partition).unwrap().waiters.borrow().polls();
             (there.watcher.count(), polls)
         };
         shard.replicas.on(ShardId(on), count).await

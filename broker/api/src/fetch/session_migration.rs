@@ -30,7 +30,7 @@ pub async fn migrate_session(shard: &Rc<ApiShard>, id: i32) {
     });
     let found = join_all(lookups).await.into_iter().flatten().next();
     if let Some(parts) = found {
-        let now_ms = shard.replicas.clock_ms().max(0) as u64;
+        let now_ms = runtime::time::wall_clock_ms().max(0) as u64;
         claim_free_slots(shard);
         let mut sessions = shard.sessions.borrow_mut();
         sessions.put(id, Session::from_parts(parts), now_ms);

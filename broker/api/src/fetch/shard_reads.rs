@@ -38,7 +38,7 @@ async fn read_on(
     limits: ReadLimits,
     budget: ReadBudget,
 ) -> Vec<ReadResult> {
-    if to == shard.id {
+    if to == shard.shard.id {
         return shard.reader.read_within(parts, &limits, budget).await;
     }
     let parts = parts.to_vec();

@@ -59,7 +59,7 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
     let done = ctx.scatter(orders, move |replicas, parts| async move {
         // Run concurrently, so that they share commits.
         let moves = parts.into_iter().map(|(id, (place, before))| {
-            let moved = replicas.log_start().delete_records(id, Offset(before), timeout);
+            let moved = replicas.log_start.delete_records(id, Offset(before), timeout);
             async move {
                 yield_if_slice_used().await;
                 (place, moved.await)

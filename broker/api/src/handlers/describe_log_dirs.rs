@@ -161,7 +161,7 @@ fn replicas(shard: &Rc<ApiShard>) -> Vec<Replica> {
         let records = state.high_watermark() - state.log_start_offset();
         Replica { id: partition.id, drive, bytes: partition.size_bytes(), records, moving }
     };
-    shard.replicas.owned().into_iter().map(describe).collect()
+    shard.replicas.partitions.owned().into_iter().map(describe).collect()
 }
 
 fn saturated(bytes: u64) -> i64 {

@@ -114,7 +114,7 @@ impl RequestContext {
 
     /// The fetch sessions of this shard, and the time for them in milliseconds.
     pub fn fetch_sessions(&self) -> (RefMut<'_, FetchSessions>, u64) {
-        (self.shard.sessions.borrow_mut(), self.shard.replicas.clock_ms().max(0) as u64)
+        (self.shard.sessions.borrow_mut(), runtime::time::wall_clock_ms().max(0) as u64)
     }
 
     /// Runs `f` once on each shard that owns any of the partitions, with all its parts. Returns one

@@ -166,12 +166,12 @@ impl RequestContext {
 
     /// Waits briefly while the leader of any Raft group is in doubt.
     pub async fn wait_leaders_confirmed(&self) {
-        self.shard.replicas.wait_leaders_confirmed().await;
+        self.shard.replicas.images.wait_leaders_confirmed().await;
     }
 
     /// Waits until every partition of these topics has a leader, or for `timeout`.
     pub async fn wait_for_leaders(&self, topics: &[TopicId], timeout: Duration) {
-        self.shard.replicas.leaders_known(topics, timeout).await;
+        self.shard.replicas.images.leaders_known(topics, timeout).await;
     }
 
     /// The topics that this shard is auto-creating.

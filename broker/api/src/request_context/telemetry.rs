@@ -34,7 +34,7 @@ impl RequestContext {
         let served = self.shard.on(ShardId(0), move |there| async move {
             there.telemetry.update(|| there.image()).await;
             let mut receiver = there.telemetry.receiver.borrow_mut();
-            serve(&mut receiver, &client, there.replicas.clock_ms())
+            serve(&mut receiver, &client, runtime::time::wall_clock_ms())
         });
         served.await
     }

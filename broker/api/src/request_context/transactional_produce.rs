@@ -70,14 +70,15 @@ impl Transaction {
         partitions: Vec<PartitionId>,
     ) -> Vec<Result<(), VerifyError>> {
         let (image, TxnProducer { id, epoch, bumps_epoch }) =
-            (shard.replicas.image(), self.producer);
+            (shard.replicas.images.current(), self.producer);
         if image.format_version() < FormatVersion::V3 {
             return vec![
                 Err(VerifyError::NotInTransaction { is_abortable: false });
                 partitions.len()
             ];
         }
-        let checks_only_epoch = !bumps_epoch && !shard.replicas.settings().verifies_transactions;
+        let checks_only_epoch =
+            !bumps_epoch && !shard.replicas.images.settings().verifies_transactions;
         let writer = &shard.replicas.transactions;
         if checks_only_epoch && !partitions.iter().any(|it| writer.lacks_fences(*it)) {
             return vec![Ok(()); partitions.len()];

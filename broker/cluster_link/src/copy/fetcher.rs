@@ -104,7 +104,7 @@ impl Fetcher<'_> {
         // An idle long poll holds no memory. Until there is some, the response waits in the socket.
         let bytes = self.connection.receive_size().await?;
         let permit = self.copier.buffers.permits.acquire(bytes).await;
-        let reservation = self.copier.replicas.node.memory.reserve(MemoryShare::Links, bytes);
+        let reservation = self.copier.replicas.shard.node.memory.reserve(MemoryShare::Links, bytes);
         let response: FetchResponse = self.connection.receive_body(bytes, version).await?;
         self.session.responded(&response);
         let session_errors =

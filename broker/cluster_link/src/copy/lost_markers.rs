@@ -38,7 +38,7 @@ impl Gap {
         member: &Member,
         records: &[u8],
     ) -> Option<Gap> {
-        let partition = replicas.partition(member.cursor.id)?;
+        let partition = replicas.partitions.get(member.cursor.id)?;
         let state = partition.state.borrow();
         if state.producers().is_empty() {
             return None;

@@ -40,7 +40,8 @@ pub(crate) async fn call_syncer<C: PeerCall>(
     call: C,
     limit: Duration,
 ) -> Option<C::Response> {
-    let to = PeerId { node: syncing_node(&shard.replicas.image())?.0, shard: METADATA_SHARD };
+    let to =
+        PeerId { node: syncing_node(&shard.replicas.images.current())?.0, shard: METADATA_SHARD };
     shard.cluster.peers.call(to, call, limit).await
 }
 
@@ -149,7 +150,7 @@ impl Syncer {
         shard: &LinkShard,
         is_final: bool,
     ) -> Result<SyncedTopics, SourceError> {
-        let (image, mut synced) = (shard.replicas.image(), SyncedTopics::default());
+        let (image, mut synced) = (shard.replicas.images.current(), SyncedTopics::default());
         let Some(link) = image.links.get(&self.name) else { return Ok(synced) };
         let names = wanted_names(&image, link, &self.pool.source.settings);
         if names.as_ref().is_some_and(Vec::is_empty) {
@@ -233,7 +234,7 @@ impl Syncer {
         let names: Vec<&str> = names.skip(round % parts).step_by(parts).collect();
         let configs = self.pool.with_any(async |it| describe_configs(it, &names).await).await?;
         let mut configs: BTreeMap<&str, _> = names.iter().copied().zip(configs).collect();
-        let (image, mut changed) = (shard.replicas.image(), Vec::new());
+        let (image, mut changed) = (shard.replicas.images.current(), Vec::new());
         let rules = ConfigRules::new(image.defaults());
         for (id, (name, source)) in &synced.present {
             let configs = configs.remove(name.as_str()).transpose().unwrap_or_else(|error| {
@@ -268,7 +269,7 @@ impl Syncer {
         if mirrors.is_empty() || settings.groups.is_empty() {
             return SyncedGroups { is_read: true, ..SyncedGroups::default() };
         }
-        let stamp = (shard.replicas.image().index, shard.offset_writer.next_reading());
+        let stamp = (shard.replicas.images.current().index, shard.offset_writer.next_reading());
         let mut known: BTreeSet<String> = settings.groups.names().map(str::to_owned).collect();
         known.extend(self.last_reading.borrow().groups.keys().filter(|_| is_final).cloned());
         let read = read_groups(&self.pool, mirrors, known, is_final).await;

@@ -207,7 +207,7 @@ pub async fn write_local_markers(
     replicas: Rc<ReplicaShard>,
     markers: Vec<(PartitionId, Marker)>,
 ) -> Vec<Result<(), MarkerError>> {
-    let offsets_topic = replicas.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);
+    let offsets_topic = replicas.images.current().topic(OFFSETS_TOPIC).map(|topic| topic.id);
     let is_offsets = |id: &PartitionId| Some(id.topic) == offsets_topic;
     let data = markers.iter().filter(|(id, _)| !is_offsets(id));
     let data = data.map(|(id, marker)| (*id, to_txn_marker(*marker))).collect();
@@ -232,12 +232,12 @@ async fn write_offsets_marker(
     let groups: Rc<GroupShard> = replicas.router().service();
     let is_commit = marker.is_commit || Mutant::AbortedOffsetsCommitted.is_on();
     let marker = Marker { is_commit, ..marker };
-    let error = match groups.call_partition(replicas.id, index, Request::WriteMarker(marker)).await
-    {
-        Ok(Response::WriteMarker(None)) => return Ok(()),
-        Ok(Response::WriteMarker(Some(error))) | Err(error) => error,
-        Ok(other) => unreachable!("{other:?} is not the response to a marker"),
-    };
+    let error =
+        match groups.call_partition(replicas.shard.id, index, Request::WriteMarker(marker)).await {
+            Ok(Response::WriteMarker(None)) => return Ok(()),
+            Ok(Response::WriteMarker(Some(error))) | Err(error) => error,
+            Ok(other) => unreachable!("{other:?} is not the response to a marker"),
+        };
     Err(match error {
         GroupError::NotCoordinator => MarkerError::NotLeader,
         GroupError::InvalidProducerEpoch => MarkerError::ProducerFenced,

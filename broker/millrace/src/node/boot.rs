@@ -155,10 +155,10 @@ async fn run_shard(
     }
     wal.protect_last_write();
     let shard = Shard::new(Router::new(id, count, boot.mailbox.clone()), boot.node.clone(), wal);
-    shard.replicas.logs().open_file_system().await;
-    shard.replicas.group_host().keep_recovered(hosted.groups);
-    shard.replicas.logs().keep_recovered_logs(hosted.logs);
-    shard.replicas.checkpointer().carry(start.carried);
+    shard.replicas.logs.open_file_system().await;
+    shard.replicas.group_host.keep_recovered(hosted.groups);
+    shard.replicas.logs.keep_recovered_logs(hosted.logs);
+    shard.replicas.checkpointer.carry(start.carried);
     if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {
         shard.cluster.metadata_writer.applied().restore(&stored).map_err(BootError::Metadata)?;
     }
@@ -359,16 +359,16 @@ async fn coordinate_boot(
     join_all(host).await;
     join_all(shard.shards().map(|to| {
         shard.on(to, |there| async move {
-            there.replicas.reassigned().open_recovered_adding_replicas().await
+            there.replicas.reassigned.open_recovered_adding_replicas().await
         })
     }))
     .await;
     shard.upkeep.strays.collect_abandoned_replicas(&mut moved_away).await;
     let ready = shard.shards().map(|to| {
         shard.on(to, |there| async move {
-            there.replicas.extent_replay().wait_loaded().await?;
+            there.replicas.extent_replay.wait_loaded().await?;
             there.cluster.startup.groups_ready().await?;
-            there.replicas.extent_replay().finish().await.map_err(BootError::from)
+            there.replicas.extent_replay.finish().await.map_err(BootError::from)
         })
     });
     for result in join_all(ready).await {
@@ -445,7 +445,7 @@ async fn finish_resharding(
     let gone: Vec<u16> = left_over_streams(streams, shard.count).collect();
     // An interrupted start may have relocated the groups but not yet their logs.
     let carries =
-        |there: Rc<Shard>| async move { there.replicas.checkpointer().carries_for_others() };
+        |there: Rc<Shard>| async move { there.replicas.checkpointer.carries_for_others() };
     let carried = join_all(shard.shards().map(|to| shard.on(to, carries))).await;
     if !gone.is_empty() || !stale_copies.is_empty() || carried.contains(&true) {
         // A group becomes durable in its new stream, is then marked as removed in the old one, and
@@ -468,9 +468,9 @@ async fn finish_resharding(
         Some(drives) => drives.require_streams(shard.shards().map(|it| it.0).collect()).await?,
         None => stream_count::settle(&shard.node.config.data_dir, &gone, shard.count).await?,
     }
-    let dropped = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.replicas.checkpointer().drop_carried() })
-    });
+    let dropped = shard
+        .shards()
+        .map(|to| shard.on(to, |there| async move { there.replicas.checkpointer.drop_carried() }));
     join_all(dropped).await;
     Ok(())
 }
@@ -482,8 +482,7 @@ const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 async fn checkpoint_all_shards(shard: &Rc<Shard>) -> Result<(), BootError> {
     loop {
         let stored = shard.shards().map(|to| {
-            shard
-                .on(to, |there| async move { there.replicas.checkpointer().checkpoint_now().await })
+            shard.on(to, |there| async move { there.replicas.checkpointer.checkpoint_now().await })
         });
         match join_all(stored).await.into_iter().find_map(Result::err) {
             None => return Ok(()),

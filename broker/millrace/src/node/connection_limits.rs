@@ -13,7 +13,7 @@ impl ImageSubscriber for Shard {
         if !delta.defaults_changed() {
             return;
         }
-        let limits = &self.replicas.settings().limits;
+        let limits = &self.replicas.images.settings().limits;
         if self.id == METADATA_SHARD {
             let overrides = limits.address_overrides();
             self.node.connections.set(
@@ -31,7 +31,7 @@ impl ImageSubscriber for Shard {
 
 /// Adds the host names of `max.connections.per.ip.overrides` to the limits, in the background.
 pub(super) fn resolve_connection_overrides(shard: &Rc<Shard>) {
-    let (shard, settings) = (shard.clone(), shard.replicas.settings());
+    let (shard, settings) = (shard.clone(), shard.replicas.images.settings());
     if shard.id != METADATA_SHARD || settings.limits.connections_per_ip_overrides.hosts.is_empty() {
         return;
     }
@@ -49,7 +49,7 @@ pub(super) fn resolve_connection_overrides(shard: &Rc<Shard>) {
         }
         overrides.extend(limits.address_overrides());
         // Newer settings have started a task of their own.
-        if Rc::ptr_eq(&settings, &shard.replicas.settings()) {
+        if Rc::ptr_eq(&settings, &shard.replicas.images.settings()) {
             let connections = &shard.node.connections;
             connections.set(limits.connections_max, limits.connections_per_ip_max, overrides);
         }

@@ -232,7 +232,7 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     let copied = join_all(shard.shards().map(|to| {
         shard.on(
             to,
-            |there| async move { there.replicas.reassigned().started_adding_replicas().await },
+            |there| async move { there.replicas.reassigned.started_adding_replicas().await },
         )
     }))
     .await;
@@ -252,7 +252,7 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
         result?;
     }
     let stored = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.replicas.checkpointer().checkpoint_now().await })
+        shard.on(to, |there| async move { there.replicas.checkpointer.checkpoint_now().await })
     });
     for result in join_all(stored).await {
         result?;

@@ -84,7 +84,7 @@ impl Shard {
 
     fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
         let limits = self.node.connections.clone();
-        let options = options(&self.replicas.settings(), &self.node.memory);
+        let options = options(&self.replicas.images.settings(), &self.node.memory);
         let server = Server::bind(options, limits, listeners);
         let server = server.map_err(|e| {
             format!("{e}; stop the process that uses the address or change `listeners`")
@@ -135,7 +135,7 @@ impl Shard {
 /// Writes the files that Kafka writes at a clean shutdown.
 async fn write_shutdown_files(shard: &Rc<Shard>) {
     let has_closed =
-        |there: Rc<Shard>| async move { there.replicas.checkpointer().has_closed_logs() };
+        |there: Rc<Shard>| async move { there.replicas.checkpointer.has_closed_logs() };
     let is_closed =
         !join_all(shard.shards().map(|to| shard.on(to, has_closed))).await.contains(&false);
     let left = join_all(shard.shards().map(|to| {
@@ -168,36 +168,36 @@ pub fn stop_requested() -> impl Future<Output = ()> {
 /// requests, responds to the accepted ones, flushes everything to segments and ends the shards.
 pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
-    let stop = async move {
-        requested.await;
-        shard.node.set_ready(false);
-        shard.tiering.catalog.flush_all_shards().await;
-        join_all(shard.shards().map(|to| {
-            shard.on(
-                to,
-                |there| async move { there.cluster.transfers.transfer_all_leadership().await },
+    let stop =
+        async move {
+            requested.await;
+            shard.node.set_ready(false);
+            shard.tiering.catalog.flush_all_shards().await;
+            join_all(shard.shards().map(|to| {
+                shard.on(to, |there| async move {
+                    there.cluster.transfers.transfer_all_leadership().await
+                })
+            }))
+            .await;
+            join_all(
+                shard
+                    .shards()
+                    .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
             )
-        }))
-        .await;
-        join_all(
-            shard
-                .shards()
-                .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
-        )
-        .await;
-        let flushed = join_all(shard.shards().map(|to| {
-            shard.on(to, |there| async move { there.replicas.group_host().stop().await })
-        }))
-        .await;
-        let is_clean = flushed.iter().all(|durable| *durable);
-        if is_clean {
-            write_shutdown_files(&shard).await;
-        }
-        tracing::info!(is_clean, "node stopped");
-        for to in shard.shards().filter(|to| *to != shard.id) {
-            shard.send_to(to, |there| there.router.finish());
-        }
-        shard.router.finish();
-    };
+            .await;
+            let flushed = join_all(shard.shards().map(|to| {
+                shard.on(to, |there| async move { there.replicas.group_host.stop().await })
+            }))
+            .await;
+            let is_clean = flushed.iter().all(|durable| *durable);
+            if is_clean {
+                write_shutdown_files(&shard).await;
+            }
+            tracing::info!(is_clean, "node stopped");
+            for to in shard.shards().filter(|to| *to != shard.id) {
+                shard.send_to(to, |there| there.router.finish());
+            }
+            shard.router.finish();
+        };
     task::spawn(Class::Latency, stop).detach();
 }

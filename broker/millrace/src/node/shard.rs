@@ -61,10 +61,10 @@ impl Shard {
         let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
         let api = ApiShard::new(&groups, &recovery);
         let shard = router.register(Shard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+            id: replicas.shard.id,
+            count: replicas.shard.count,
+            node: replicas.shard.node.clone(),
+            metrics: replicas.shard.metrics.clone(),
             router: router.clone(),
             schemas: SchemaValidator::new(&cluster),
             replicas,
@@ -81,19 +81,19 @@ impl Shard {
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
             shard.cluster.peers.set_security(peers);
         }
-        shard.replicas.connect(&shard.cluster);
+        shard.replicas.events.set(Rc::downgrade(&shard.cluster) as _);
         shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
-        shard.replicas.subscribe(&shard.monitor);
+        shard.replicas.images.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
-        shard.replicas.subscribe(&shard.cluster.peers);
-        shard.replicas.subscribe(&shard.groups);
-        shard.replicas.subscribe(&shard.transactions);
-        shard.replicas.subscribe(&shard.api.share.coordinators);
-        shard.replicas.subscribe(&shard.api.links);
-        shard.replicas.subscribe(&shard.api);
-        shard.replicas.subscribe(&shard.tiering.catalog);
-        shard.replicas.subscribe(&shard);
+        shard.replicas.images.subscribe(&shard.cluster.peers);
+        shard.replicas.images.subscribe(&shard.groups);
+        shard.replicas.images.subscribe(&shard.transactions);
+        shard.replicas.images.subscribe(&shard.api.share.coordinators);
+        shard.replicas.images.subscribe(&shard.api.links);
+        shard.replicas.images.subscribe(&shard.api);
+        shard.replicas.images.subscribe(&shard.tiering.catalog);
+        shard.replicas.images.subscribe(&shard);
         shard
     }
 
@@ -109,7 +109,7 @@ impl Shard {
     }
 
     pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
+        self.replicas.images.current()
     }
 }
 

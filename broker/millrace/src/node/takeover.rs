@@ -31,7 +31,7 @@ pub(super) async fn final_offsets(shard: &Rc<Shard>, is_closed: bool) -> Vec<Fin
         let topic = image.topic_by_id(partition.id.topic)?;
         (!state.is_untouched()).then(|| (topic.name.to_string(), partition.id.index, start, end))
     };
-    shard.replicas.owned().into_iter().filter_map(left).collect()
+    shard.replicas.partitions.owned().into_iter().filter_map(left).collect()
 }
 
 /// Writes the offset checkpoint files and, if the logs are closed, the clean shutdown marker.

@@ -34,7 +34,7 @@ const OTHER: PeerId = PeerId { node: 3, shard: ShardId(0) };
 fn a_late_copy_does_not_overwrite_the_producer_state_of_a_leader() {
     on_a_shard(|bench| async move {
         let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
-        let partition = bench.shard.partition(ID).unwrap();
+        let partition = bench.shard.partitions.get(ID).unwrap();
         assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
         bench.run_until(|| partition.state.borrow().high_watermark() == 1).await;
         let copy = PartitionCopy::of(&partition);
@@ -80,7 +80,7 @@ fn a_slow_copy_satisfies_its_initial_offer_and_a_fast_one_the_newest() {
 fn a_compaction_gap_may_overlap_records_that_arrived_as_entries() {
     on_a_shard(|bench| async move {
         bench.write(0, 1_000).await;
-        let partition = bench.shard.partition(ID).unwrap();
+        let partition = bench.shard.partitions.get(ID).unwrap();
         let gap = replica::without_records(0, 5, 0);
         let gap = BatchHeader::parse(&gap).unwrap();
         partition.state.borrow_mut().commit_stored([(&gap, &[][..])], &[], 5, 0);
@@ -94,7 +94,7 @@ fn a_copy_stops_when_log_entries_advance_its_partition() {
         let cluster = ClusterShard::new(&bench.shard);
         let recovery = Recovery::new(&cluster);
         cluster.enter_cluster();
-        let partition = bench.shard.partition(ID).unwrap();
+        let partition = bench.shard.partitions.get(ID).unwrap();
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         bench.write(0, 1_000).await;
         let copy = PartitionCopy { end: 5, ..PartitionCopy::of(&partition) };
@@ -103,7 +103,7 @@ fn a_copy_stops_when_log_entries_advance_its_partition() {
             .fetch_copy(OTHER, &partition, &copy, &mut copied, false, 0)
             .await;
         assert!(matches!(fetched, Err(CopyError::NotNeeded)), "{fetched:?}");
-        let begun = bench.shard.reassigned().reset_partition(&partition, 1).await.unwrap();
+        let begun = bench.shard.reassigned.reset_partition(&partition, 1).await.unwrap();
         assert!(Rc::ptr_eq(&begun, &partition), "existing data is kept");
     });
 }

@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn a_source_of_an_older_release_causes_one_rebuild_at_most() {
         on_a_shard(|bench| async move {
-            let partition = bench.shard.partition(ID).unwrap();
+            let partition = bench.shard.partitions.get(ID).unwrap();
             let to = |offset| Destination::extending(&partition, offset);
             let chunk = |cleaned, is_estimate| {
                 let source = SourceOffsets { compacted: cleaned, purged: cleaned };

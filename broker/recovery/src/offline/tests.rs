@@ -33,7 +33,7 @@ async fn restore_dir(partition: &Partition) {
 }
 
 async fn checkpoint(bench: &Bench) {
-    bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
+    bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
 }
 
 async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
@@ -49,7 +49,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
 /// The timestamps of all batches, which the tests use as record numbers.
 async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
     let freed = partition.state.borrow_mut().evict_cache(usize::MAX);
-    bench.shard.tail_shrank(freed);
+    bench.shard.tail.shrank(freed);
     let bytes = bench.shard.reader.read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
     record::batches(&bytes).map(|batch| batch.unwrap().header.max_timestamp).collect()
 }
@@ -58,14 +58,14 @@ async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
 fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
     on_a_shard(|bench| async move {
         let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
-        let (shard, partition) = (&bench.shard, bench.shard.partition(ID).unwrap());
+        let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
         bench.write(0, 10).await;
         checkpoint(&bench).await;
         for timestamp in [11, 12] {
             bench.write(0, timestamp).await;
             bench.write(1, 99).await;
         }
-        shard.flusher().flush_throttled().await.unwrap();
+        shard.flusher.flush_throttled().await.unwrap();
         assert_eq!(timestamps(&bench, &partition).await, [10, 11, 12]);
         bench.write(0, 13).await;
         replace_dir_by_file(&partition).await;
@@ -74,7 +74,7 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
         let spill = partition.flush_log();
         assert_eq!((spill.log_start_offset(), spill.end_offset()), (1, 4));
         assert!(matches!(append(&bench, Duration::ZERO).await, AppendError::Offline));
-        let stored = Checkpoint::load(&checkpoint_path(&shard.node.config.data_dir, 0)).await;
+        let stored = Checkpoint::load(&checkpoint_path(&shard.shard.node.config.data_dir, 0)).await;
         let logs = stored.unwrap().unwrap().logs.into_values();
         let ends = logs.map(|log| (log.state.end_offset, OfflineCheckpoint::matches(&log.blob)));
         assert_eq!(ends.collect::<Vec<_>>(), [(4, true), (2, false)]);
@@ -94,10 +94,10 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
 fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
     on_a_shard(|bench| async move {
         let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
-        let partition = bench.shard.partition(ID).unwrap();
+        let partition = bench.shard.partitions.get(ID).unwrap();
         for timestamp in 0..3 {
             bench.write(0, timestamp).await;
-            bench.shard.flusher().flush_throttled().await.unwrap();
+            bench.shard.flusher.flush_throttled().await.unwrap();
             replace_dir_by_file(&partition).await;
             checkpoint(&bench).await;
             assert!(partition.is_offline());

@@ -23,7 +23,7 @@ async fn finalize(bench: &Bench) {
 }
 
 fn partition(bench: &Bench) -> Rc<Partition> {
-    bench.shard.partition(ID).unwrap()
+    bench.shard.partitions.get(ID).unwrap()
 }
 
 fn segment(bench: &Bench) -> PathBuf {
@@ -47,7 +47,7 @@ async fn produce(bench: &Bench, batches: &[(i32, usize)]) -> Vec<i64> {
 
 /// Flushes, and reads the batch at an offset from the segments.
 async fn stored(bench: &Bench, offset: i64) -> Result<Bytes, LogError> {
-    bench.shard.flusher().flush_throttled().await.unwrap();
+    bench.shard.flusher.flush_throttled().await.unwrap();
     let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
     partition(bench).log.read(request).await.map(|read| read.bytes)
 }
@@ -64,7 +64,7 @@ fn after_a_crash<F: Future<Output = ()> + 'static>(
         for batch in [(0, 10), (1, LARGE), (2, 10)] {
             produce(&bench, &[batch]).await;
         }
-        assert_eq!(bench.shard.metrics.produce_extents.get(), 1);
+        assert_eq!(bench.shard.shard.metrics.produce_extents.get(), 1);
         let file = File::open(segment(&bench), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
         file.write_all_at(file.len().await.unwrap(), vec![0xee; 9_000].into()).await.unwrap();
     });
@@ -75,7 +75,7 @@ fn after_a_crash<F: Future<Output = ()> + 'static>(
 #[test]
 fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
     on_a_shard(|bench| async move {
-        let metrics = &bench.shard.metrics;
+        let metrics = &bench.shard.shard.metrics;
         assert_eq!(produce(&bench, &[(0, LARGE)]).await, [0]);
         assert_eq!(metrics.produce_extents.get(), 0);
         finalize(&bench).await;
@@ -99,7 +99,8 @@ fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
 fn a_roll_waits_for_the_extents_and_the_next_segment_for_a_checkpoint() {
     on_a_shard(|bench| async move {
         finalize(&bench).await;
-        let (log, extents) = (partition(&bench).log.clone(), &bench.shard.metrics.produce_extents);
+        let (log, extents) =
+            (partition(&bench).log.clone(), &bench.shard.shard.metrics.produce_extents);
         produce(&bench, &[(0, LARGE)]).await;
         stored(&bench, 0).await.unwrap();
         produce(&bench, &[(1, LARGE)]).await;
@@ -110,7 +111,7 @@ fn a_roll_waits_for_the_extents_and_the_next_segment_for_a_checkpoint() {
         produce(&bench, &[(3, LARGE)]).await;
         assert_eq!(extents.get(), 2);
         assert!(bench.shard.extent_queues.state.awaits_checkpoint.get());
-        bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
+        bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
         assert_eq!(log.synced_state().active.base_offset, 2);
         produce(&bench, &[(4, LARGE)]).await;
         assert_eq!(extents.get(), 3);
@@ -139,7 +140,7 @@ fn a_lost_extent_keeps_its_offsets_and_is_not_served() {
         #[allow(clippy::disallowed_methods, reason = "no shard is running")]
         |dir| std::fs::remove_dir_all(dir).unwrap(),
         |bench| async move {
-            bench.shard.extent_replay().finish().await.unwrap();
+            bench.shard.extent_replay.finish().await.unwrap();
             assert_eq!(partition(&bench).state.borrow().tail().start(), None);
             assert!(matches!(stored(&bench, 1).await, Err(LogError::Corrupt { .. })));
             assert!(stored(&bench, 0).await.is_ok() && stored(&bench, 2).await.is_ok());
@@ -154,7 +155,7 @@ fn a_batch_whose_extent_cannot_be_written_goes_into_the_wal() {
         finalize(&bench).await;
         fs::write_atomic(&*partition(&bench).log.dir(), b"not a directory").await.unwrap();
         assert_eq!(produce(&bench, &[(0, LARGE), (1, LARGE)]).await, [0, 1]);
-        assert_eq!(bench.shard.metrics.produce_extents.get(), 0);
+        assert_eq!(bench.shard.shard.metrics.produce_extents.get(), 0);
         assert_eq!(bench.shard.extent_queues.state.queued_bytes.get(), 0);
     });
 }

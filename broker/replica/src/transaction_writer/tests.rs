@@ -96,7 +96,7 @@ fn the_oldest_open_transaction_holds_back_readers_and_shows_in_the_gauges() {
         assert_eq!(visible(&bench, 0).await, (1, vec![]));
         assert_eq!(read_committed(&bench, 1).await.bytes, 0);
         bench.shard.transactions.update_gauges().await;
-        let metrics = &bench.shard.metrics;
+        let metrics = &bench.shard.shard.metrics;
         assert_eq!(
             (metrics.open_transactions.get(), metrics.last_stable_offset_lag_max.get()),
             (1, 3)
@@ -113,9 +113,9 @@ fn a_checkpoint_has_the_transactions_that_are_open_at_the_end_of_the_segments() 
             begin(&bench, producer_id).await;
         }
         end(&bench, 1, false).await;
-        bench.run_with(bench.shard.flusher().flush_throttled()).await.unwrap();
+        bench.run_with(bench.shard.flusher.flush_throttled()).await.unwrap();
         end(&bench, 2, false).await;
-        let state = bench.shard.partition(ID).unwrap();
+        let state = bench.shard.partitions.get(ID).unwrap();
         assert_eq!(
             state.state.borrow().flushed_stable_offset(),
             1,
@@ -125,7 +125,7 @@ fn a_checkpoint_has_the_transactions_that_are_open_at_the_end_of_the_segments() 
         let at_flush = crate::ProducerStates::restore(&extra.producers, i64::MAX).unwrap().active();
         let open: Vec<_> = at_flush.iter().map(|producer| producer.transaction_start).collect();
         assert_eq!(open, [None, Some(1), Some(2)]);
-        bench.run_with(bench.shard.checkpointer().checkpoint_now()).await.unwrap();
+        bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
         state.state.borrow_mut().trim_cache(5);
         state.state.borrow_mut().release_aborted(5);
         assert_eq!(state.state.borrow().transactions().listed_from(), 5);
@@ -136,11 +136,11 @@ fn a_checkpoint_has_the_transactions_that_are_open_at_the_end_of_the_segments() 
 #[test]
 fn the_markers_of_one_group_share_an_entry() {
     on_a_shard(|bench| async move {
-        let before = bench.shard.metrics.entries_committed.get();
+        let before = bench.shard.shard.metrics.entries_committed.get();
         let markers = (0..64).map(|n| (PartitionId { index: n % 2, ..ID }, marker(n.into(), true)));
         let write = bench.shard.transactions.write_markers(markers.collect(), TIME_LIMIT);
         assert!(bench.run_with(write).await.iter().all(Result::is_ok));
-        assert_eq!(bench.shard.metrics.entries_committed.get(), before + 1);
+        assert_eq!(bench.shard.shard.metrics.entries_committed.get(), before + 1);
     });
 }
 
@@ -200,7 +200,7 @@ fn a_producer_cannot_write_outside_its_open_transaction() {
 #[test]
 fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
     on_a_shard(|bench| async move {
-        let partition = bench.shard.partition(ID).unwrap();
+        let partition = bench.shard.partitions.get(ID).unwrap();
         let verification = async {
             let writer = &bench.shard.transactions;
             writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
