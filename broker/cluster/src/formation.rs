@@ -303,7 +303,6 @@ mod tests {
     use metadata::{FormatVersion, MetadataRecord};
     use metadata::{METADATA_GROUP, NodeId, TopicId};
     use replica::fixture::on_a_shard;
-    use replica::replica_of;
 
     #[test]
     fn a_node_that_is_older_than_the_finalized_format_is_rejected_with_the_remedy() {

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use context::Sharded;
-use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, RaftGroupId};
+use metadata::{Image, LeaderAnnouncement, METADATA_SHARD, RaftGroupId, node_of};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange};
-use replica::{ClusterEvents, node_of};
+use replica::ClusterEvents;
 use runtime::task::Class;
 
 use crate::shard::ClusterShard;

@@ -12,7 +12,7 @@ use crate::partition_table::Partitions;
 use crate::reassigned_replicas::ReassignedReplicas;
 use crate::segments::LogOpener;
 use crate::shard::Partition;
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 
 /// Applies an image to single partitions.
 pub(crate) struct Adopter {
@@ -20,7 +20,7 @@ pub(crate) struct Adopter {
     pub partitions: Partitions,
     pub observers: Observers,
     pub leadership: Rc<LeaderTracker>,
-    pub moves: Rc<ShardMoves>,
+    pub handovers: Rc<HandoverStages>,
     pub logs: Rc<LogOpener>,
     pub reassigned: Rc<ReassignedReplicas>,
 }
@@ -36,7 +36,7 @@ impl Adopter {
                 false => self.reassigned.leave(placement.id),
             };
         }
-        if self.moves.is_arriving(placement.id) {
+        if self.handovers.is_arriving(placement.id) {
             return None;
         }
         let leads = self.leadership.leads_in_image(image, placement.group);

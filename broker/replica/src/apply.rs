@@ -32,7 +32,7 @@ use crate::partition_table::Partitions;
 use crate::producer_bound::ProducerLimiter;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::Partition;
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::tail_bytes::TailBytes;
 
 /// Batches below this size are copied out of their frames.
@@ -60,7 +60,7 @@ pub struct Applier {
     pub(crate) producers: Rc<ProducerLimiter>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) leadership: Rc<LeaderTracker>,
-    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) handovers: Rc<HandoverStages>,
     pub(crate) state: ApplyState,
 }
 
@@ -235,7 +235,7 @@ impl Applier {
 
     fn lacks(&self, committed: &Committed) -> Option<u64> {
         let awaits_extents = committed.kind == EntryKind::ExtentRef && self.loading_extents() > 0;
-        if self.moves.blocks(committed) || awaits_extents {
+        if self.handovers.blocks(committed) || awaits_extents {
             // No later image is needed: the arrival or the replay applies the deferred events.
             return Some(0);
         }

@@ -2,7 +2,7 @@
 //!
 //! Lives on: every shard. A reassignment between groups that different shards host finishes like
 //! any other: the partition is sealed and checkpointed on its old shard, and then the metadata
-//! names the new group. The hand-over follows that image, and is a restart of one partition:
+//! names the new group. The handover follows that image, and is a restart of one partition:
 //!
 //! 1. The old shard stops leading the partition. The new shard notes that it is *arriving*, and
 //!    defers a group's entries from the first that concerns it (`leadership.rs`).
@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //! - At every crash point a checkpoint has the partition, and startup gives the newest entry of
-//!   any checkpoint to the shard that the metadata names. Entries count their hand-overs, so the
+//!   any checkpoint to the shard that the metadata names. Entries count their handovers, so the
 //!   new shard's is always the newer one.
 //! - Until step 4 has ended the partition is not reassigned again, its files are not deleted, and
 //!   it is not added to this node again.
@@ -42,7 +42,7 @@ use crate::reassigned_replicas::ReassignedReplicas;
 use crate::recovered_logs::RecoveredLog;
 use crate::segments::LogOpener;
 use crate::shard::Partition;
-use crate::shard_moves::{ShardMoves, Stage};
+use crate::shard_moves::{HandoverStages, Stage};
 use crate::spill::Spills;
 use crate::traffic::TrafficCounters;
 
@@ -50,7 +50,7 @@ use crate::traffic::TrafficCounters;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// An arriving partition, as the image that moved it describes it.
+/// An arriving partition, as the image that assigned it here describes it.
 type Arrival = (Arc<Topic>, PartitionPlacement);
 
 /// What the old shard returns.
@@ -61,7 +61,7 @@ struct Released {
     index: u64,
 }
 
-/// Moves partitions between the shards of this node.
+/// Hands partitions over between the shards of this node.
 pub(crate) struct Handover {
     pub shard: ShardContext,
     pub images: Images,
@@ -71,7 +71,7 @@ pub(crate) struct Handover {
     pub spills: Rc<Spills>,
     pub producers: Rc<ProducerLimiter>,
     pub checkpointer: Rc<Checkpointer>,
-    pub moves: Rc<ShardMoves>,
+    pub handovers: Rc<HandoverStages>,
     pub applier: Rc<Applier>,
     pub logs: Rc<LogOpener>,
     pub reassigned: Rc<ReassignedReplicas>,
@@ -79,7 +79,7 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    /// Starts to receive the partitions that `delta` moves here from other shards.
+    /// Starts to receive the partitions that `delta` assigns here from other shards.
     pub fn expect_arrivals(self: &Rc<Self>, delta: &ImageDelta<'_>) {
         let here = |placement: &PartitionPlacement| placement.replicas.contains(&delta.image.node);
         let mut by_shard: BTreeMap<ShardId, Vec<Arrival>> = BTreeMap::new();
@@ -92,7 +92,7 @@ impl Handover {
                     && to.shard == self.shard.id
                     && from.shard != to.shard
                 {
-                    self.moves.set(to.id, Stage::Arriving);
+                    self.handovers.set(to.id, Stage::Arriving);
                     by_shard.entry(from.shard).or_default().push((new.clone(), to));
                 }
             }
@@ -105,7 +105,7 @@ impl Handover {
         }
     }
 
-    /// Runs steps 2 to 4 for partitions of shard `from` that metadata entry `index` has moved.
+    /// Runs steps 2 to 4 for partitions of shard `from` that metadata entry `index` assigns here.
     async fn receive(self: &Rc<Self>, from: ShardId, index: u64, arrivals: Vec<Arrival>) {
         let ids: Vec<PartitionId> = arrivals.iter().map(|(_, placement)| placement.id).collect();
         let asked = ids.clone();
@@ -117,7 +117,7 @@ impl Handover {
         let (mut left, mut deleted) = (Vec::new(), Vec::new());
         for (topic, placement) in arrivals {
             let image = self.images.current();
-            self.moves.set(placement.id, Stage::Arrived);
+            self.handovers.set(placement.id, Stage::Arrived);
             let Some(log) = released.logs.remove(&placement.id) else {
                 let now = image.placement_by_id(placement.id);
                 let is_wanted = now.is_some_and(|now| now.replicas.contains(&image.node));
@@ -180,7 +180,7 @@ impl Handover {
             let spill = self.spills.take(&partition).map(|spill| spill.log);
             let stage =
                 Stage::Departed { spill: spill.as_ref().map(|log| log.dir().to_path_buf()) };
-            self.moves.set(*id, stage);
+            self.handovers.set(*id, stage);
             self.logs.close(std::slice::from_ref(&partition));
             open.extend(spill.into_iter().chain([partition.log.clone()]));
             yield_if_slice_used().await;
@@ -217,18 +217,18 @@ impl Handover {
 
     fn end(&self, ids: &[PartitionId]) {
         for id in ids {
-            self.moves.end(*id);
+            self.handovers.end(*id);
         }
         self.advance();
     }
 
     fn advance(&self) {
         self.shard.metrics.partitions.set(self.partitions.count() as u64);
-        self.moves.wake_waiters();
+        self.handovers.wake_waiters();
     }
 }
 
-/// A hand-over takes milliseconds, which simulated batches, images and crashes would rarely hit.
+/// A handover takes milliseconds, which simulated batches, images and crashes would rarely hit.
 async fn pause_in_simulation() {
     if cfg!(simulation) && runtime::random::u64().is_multiple_of(3) {
         sleep(Duration::from_millis(runtime::random::u64() % 1_000)).await;

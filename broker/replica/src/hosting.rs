@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::ShardContext;
-use metadata::{Image, METADATA_GROUP, MetadataRecord, RaftGroupId, decode_records};
+use metadata::{Image, METADATA_GROUP, MetadataRecord, RaftGroupId, decode_records, replica_of};
 use raft_group::{
     EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, Transport,
 };
@@ -27,8 +27,6 @@ use crate::shard::Raft;
 /// to the election timeout.
 const CAMPAIGN_ATTEMPTS_MAX: u32 = 20;
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(25);
-
-pub use metadata::replica_of;
 
 /// The minimum time that a shutdown waits for accepted batches to become durable.
 const FLUSH_TIME_MIN: Duration = Duration::from_secs(5);

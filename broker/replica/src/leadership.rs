@@ -76,8 +76,6 @@ impl Held {
     }
 }
 
-pub use metadata::node_of;
-
 /// The groups that a shard leads, and those that wait for metadata.
 #[derive(Default)]
 pub(crate) struct LeadershipState {

@@ -33,7 +33,7 @@ use crate::pace::Pace;
 use crate::partition_table::Partitions;
 use crate::segments::LogOpener;
 use crate::shard::Partition;
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::spill::Spills;
 
 /// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
@@ -52,7 +52,7 @@ pub struct ReassignedReplicas {
     pub(crate) maintenance: Semaphore,
     pub(crate) spills: Rc<Spills>,
     pub(crate) checkpointer: Rc<Checkpointer>,
-    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) handovers: Rc<HandoverStages>,
     pub(crate) logs: Rc<LogOpener>,
 }
 
@@ -177,7 +177,7 @@ impl ReassignedReplicas {
             sleep(RETRY_AFTER).await;
         }
         for partition in &left {
-            self.moves.wait_ended(partition.id).await;
+            self.handovers.wait_ended(partition.id).await;
             if let Err(error) = Surplus::of(&partition.log).secure().await {
                 tracing::debug!(%error, "failed to check a removed replica for surplus records");
             }
@@ -205,7 +205,7 @@ impl ReassignedReplicas {
     /// that await removal.
     pub fn is_gone(&self, id: PartitionId, index: u64) -> bool {
         let removing = self.partitions.is_removing(id);
-        let is_in_use = removing || self.moves.is_moving(id);
+        let is_in_use = removing || self.handovers.is_in_progress(id);
         self.images.current().index >= index && self.partitions.get(id).is_none() && !is_in_use
     }
 

@@ -12,7 +12,7 @@ use context::{Images, NodeContext, Router, ShardContext, Sharded};
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
-use metadata::PartitionId;
+use metadata::{PartitionId, replica_of};
 use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
@@ -36,7 +36,7 @@ use crate::files::Files;
 use crate::flush_task::FlushTask;
 use crate::handover::Handover;
 use crate::hook::Hook;
-use crate::hosting::{GroupHost, replica_of};
+use crate::hosting::GroupHost;
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeaderTracker;
 use crate::log_start::LogStartProposer;
@@ -56,7 +56,7 @@ use crate::rejected::RetryTracker;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
 use crate::segments::{self, LogOpener};
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
@@ -206,8 +206,8 @@ pub struct ReplicaShard {
     pub transactions: Rc<TransactionWriter>,
     /// Appends batches of another cluster at their original offsets.
     pub mirrored: Rc<MirroredAppender>,
-    /// The hand-overs of partitions between shards that are in progress.
-    pub moves: Rc<ShardMoves>,
+    /// The handovers of partitions between shards that are in progress.
+    pub handovers: Rc<HandoverStages>,
     /// Recovers the batches that the WAL refers to.
     pub extent_replay: Rc<ExtentReplay>,
     /// Opens partitions and their logs.
@@ -303,9 +303,9 @@ impl ReplicaShard {
         let mirrored = Rc::new(
             part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
         );
-        let moves = Rc::new(ShardMoves::default());
+        let handovers = Rc::new(HandoverStages::default());
         let applier = Rc::new(
-            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, handovers; Default::default()),
         );
         let extent_replay = Rc::new(
             part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
@@ -313,11 +313,11 @@ impl ReplicaShard {
         let logs = Rc::new(
             part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
         );
-        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
+        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, handovers, logs));
         let adopter = Rc::new(
-            part!(Adopter: shard, partitions, observers, leadership, moves, logs, reassigned),
+            part!(Adopter: shard, partitions, observers, leadership, handovers, logs, reassigned),
         );
-        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, moves, applier, logs, reassigned, adopter));
+        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, handovers, applier, logs, reassigned, adopter));
         let group_host = Rc::new(
             part!(GroupHost: shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier, extent_replay; Default::default()),
         );
@@ -333,7 +333,7 @@ impl ReplicaShard {
             appender,
             transactions,
             mirrored,
-            moves,
+            handovers,
             extent_replay,
             logs,
             reassigned,

@@ -1,4 +1,4 @@
-//! The stage of each hand-over between shards in which this shard takes part (`handover.rs`).
+//! The stage of each handover between shards in which this shard takes part (`handover.rs`).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use runtime::sync::Notify;
 
 use crate::entry;
 
-/// A shard's part in the hand-over of one partition.
+/// A shard's part in the handover of one partition.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The partition belongs here, and its old shard still has it.
@@ -22,25 +22,25 @@ pub(crate) enum Stage {
     Departed { spill: Option<PathBuf> },
 }
 
-/// The hand-overs in progress on one shard.
+/// The handovers in progress on one shard.
 #[derive(Default)]
-pub struct ShardMoves {
+pub struct HandoverStages {
     stages: RefCell<BTreeMap<PartitionId, Stage>>,
     advanced: Notify,
 }
 
-impl ShardMoves {
+impl HandoverStages {
     /// Whether the partition belongs to this shard and another shard still has it.
     pub fn is_arriving(&self, id: PartitionId) -> bool {
         self.stages.borrow().get(&id) == Some(&Stage::Arriving)
     }
 
-    /// Whether this shard takes part in an unfinished hand-over of the partition.
-    pub fn is_moving(&self, id: PartitionId) -> bool {
+    /// Whether this shard takes part in an unfinished handover of the partition.
+    pub fn is_in_progress(&self, id: PartitionId) -> bool {
         self.stages.borrow().contains_key(&id)
     }
 
-    /// The number of partitions whose hand-over to this shard has not ended.
+    /// The number of partitions whose handover to this shard has not ended.
     pub fn incoming(&self) -> usize {
         let stages = self.stages.borrow();
         stages.values().filter(|stage| !matches!(stage, Stage::Departed { .. })).count()
@@ -55,7 +55,7 @@ impl ShardMoves {
 
     /// Waits until no other shard's checkpoint lists the partition.
     pub(crate) async fn wait_ended(&self, id: PartitionId) {
-        while self.is_moving(id) {
+        while self.is_in_progress(id) {
             self.advanced.notified().await;
         }
     }
@@ -78,12 +78,12 @@ impl ShardMoves {
         self.stages.borrow().values().filter_map(spill).collect()
     }
 
-    /// Records the stage of a hand-over. Waiters see it after [`ShardMoves::wake_waiters`].
+    /// Records the stage of a handover. Waiters see it after [`HandoverStages::wake_waiters`].
     pub(crate) fn set(&self, id: PartitionId, stage: Stage) {
         self.stages.borrow_mut().insert(id, stage);
     }
 
-    /// Ends this shard's part in a hand-over.
+    /// Ends this shard's part in a handover.
     pub(crate) fn end(&self, id: PartitionId) {
         self.stages.borrow_mut().remove(&id);
     }

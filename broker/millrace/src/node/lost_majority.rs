@@ -30,10 +30,10 @@ use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::{
     FormatVersion, Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord,
-    RaftGroupId, ReassignmentState, RedundancyRecord,
+    RaftGroupId, ReassignmentState, RedundancyRecord, node_of,
 };
 use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
-use replica::{RecoveredLog, newest_logs, node_of, recovery};
+use replica::{RecoveredLog, newest_logs, recovery};
 use runtime::{Mutant, fs};
 
 use super::BootError;

@@ -8,11 +8,10 @@ use std::task::Poll;
 
 use cluster::messages::{UNAVAILABLE, decode_call, encode};
 use cluster::{ClusterShard, ReadBatches};
-use metadata::{Extensions, NodeId, PartitionId, RaftGroupId, TopicId};
+use metadata::{Extensions, NodeId, PartitionId, RaftGroupId, TopicId, replica_of};
 use raft_group::{LogStart, Membership, RaftIndex, SnapshotOffer, Term};
 use record::BatchHeader;
 use replica::fixture::{TOPIC, on_a_shard};
-use replica::replica_of;
 use rpc::PeerId;
 use runtime::shards::ShardId;
 use serde::Serialize;

@@ -15,8 +15,8 @@ use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use record::BatchHeader;
 use replica::{
-    Backlog, DiskState, Hook, Partition, Partitions, ProducerLimiter, ReassignedReplicas,
-    ReplicaShard, ShardMoves, without_records,
+    Backlog, DiskState, HandoverStages, Hook, Partition, Partitions, ProducerLimiter,
+    ReassignedReplicas, ReplicaShard, without_records,
 };
 use rpc::PeerId;
 use runtime::Mutant;
@@ -69,7 +69,7 @@ pub(crate) struct PartitionCopier {
     disk: Rc<DiskState>,
     producers: Rc<ProducerLimiter>,
     reassigned: Rc<ReassignedReplicas>,
-    moves: Rc<ShardMoves>,
+    handovers: Rc<HandoverStages>,
 }
 
 impl PartitionCopier {
@@ -97,7 +97,7 @@ impl PartitionCopier {
             disk: replicas.disk.clone(),
             producers: replicas.producers.clone(),
             reassigned: replicas.reassigned.clone(),
-            moves: replicas.moves.clone(),
+            handovers: replicas.handovers.clone(),
         })
     }
 
@@ -112,7 +112,7 @@ impl PartitionCopier {
         pause: u32,
     ) -> Result<(), CopyError> {
         let id = copy.id();
-        self.moves.wait_arrived(id).await;
+        self.handovers.wait_arrived(id).await;
         let Some(mut partition) = self.partitions.get(id) else {
             return Ok(()); // The partition was deleted in the meantime.
         };

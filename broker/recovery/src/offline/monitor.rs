@@ -10,10 +10,9 @@ use std::time::Duration;
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
-use metadata::{NodeId, OfflineSet, PartitionId};
+use metadata::{NodeId, OfflineSet, PartitionId, replica_of};
 use replica::{
     Backlog, Checkpointer, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver, Spills,
-    replica_of,
 };
 use rpc::PeerId;
 use runtime::sync::Notify;

@@ -15,7 +15,7 @@ use local_store::log::{Log, LogError, LogStore, Proof, ReadRequest, RenameReason
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
-    Checkpointer, Membership, Partitions, ReplicaObserver, ReplicaShard, ShardMoves, Spills,
+    Checkpointer, HandoverStages, Membership, Partitions, ReplicaObserver, ReplicaShard, Spills,
     is_deleted, partition_of_spill,
 };
 use runtime::fs;
@@ -30,7 +30,7 @@ pub(crate) struct UnusedSpills {
     log_store: Rc<LogStore>,
     spills: Rc<Spills>,
     checkpointer: Rc<Checkpointer>,
-    moves: Rc<ShardMoves>,
+    handovers: Rc<HandoverStages>,
 }
 
 impl Sharded for UnusedSpills {
@@ -49,7 +49,7 @@ impl UnusedSpills {
             log_store: replicas.log_store.clone(),
             spills: replicas.spills.clone(),
             checkpointer: replicas.checkpointer.clone(),
-            moves: replicas.moves.clone(),
+            handovers: replicas.handovers.clone(),
         });
         replicas.observers.add(&part);
         part
@@ -90,7 +90,7 @@ impl UnusedSpills {
     }
 
     fn used_spills(&self) -> Vec<PathBuf> {
-        self.spills.dirs().into_iter().chain(self.moves.departed_spills()).collect()
+        self.spills.dirs().into_iter().chain(self.handovers.departed_spills()).collect()
     }
 
     async fn is_obsolete(self: &Rc<Self>, id: PartitionId, spill: &Path) -> Result<bool, LogError> {

@@ -13,7 +13,7 @@ use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use metadata::{Image, PartitionId, RaftGroupId};
 use raft_group::RaftIndex;
-use replica::{Backlog, Checkpointer, DiskState, LeaderTracker, Partitions, ShardMoves};
+use replica::{Backlog, Checkpointer, DiskState, HandoverStages, LeaderTracker, Partitions};
 use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
@@ -38,7 +38,7 @@ pub(crate) struct SealResponder {
     disk: Rc<DiskState>,
     checkpointer: Rc<Checkpointer>,
     leadership: Rc<LeaderTracker>,
-    moves: Rc<ShardMoves>,
+    handovers: Rc<HandoverStages>,
 }
 
 impl Sharded for SealResponder {
@@ -64,7 +64,7 @@ impl SealResponder {
             disk: replicas.disk.clone(),
             checkpointer: replicas.checkpointer.clone(),
             leadership: replicas.leadership.clone(),
-            moves: replicas.moves.clone(),
+            handovers: replicas.handovers.clone(),
         });
         let peers = &cluster.peers;
         peers.register(&part, async |ReassignmentProgress(asked), part| {
@@ -101,7 +101,7 @@ impl SealResponder {
                 image.group_of(id).is_some_and(|it| image.voters(it).contains(&image.node));
             let holder = image.shard_of(id).filter(|_| is_replica).unwrap_or(self.shard.id);
             // An earlier hand-over must end first.
-            if !self.moves.is_moving(id) {
+            if !self.handovers.is_in_progress(id) {
                 let (positions, of_shard) = by_shard.entry(holder).or_default();
                 positions.push(position);
                 of_shard.push(one);
@@ -142,7 +142,7 @@ impl SealResponder {
         let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
         let is_busy = partition.log.is_under_maintenance() || self.disk.is_full();
-        self.checkpointer.is_settled() && !self.moves.is_moving(id) && (stays || !is_busy)
+        self.checkpointer.is_settled() && !self.handovers.is_in_progress(id) && (stays || !is_busy)
     }
 
     /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
@@ -178,7 +178,7 @@ impl SealResponder {
             *complete &= self
                 .partitions
                 .get(reassignment.partition())
-                .is_some_and(|it| !it.is_offline() && !self.moves.is_moving(it.id));
+                .is_some_and(|it| !it.is_offline() && !self.handovers.is_in_progress(it.id));
         }
         complete
     }

@@ -61,7 +61,7 @@ pub(super) fn needs_version_5(subject: &str) -> String {
 /// The reassignments, and the hand-overs between this node's shards that follow them.
 async fn moving(shard: &Rc<ApiShard>) -> usize {
     let of_shard = |there: Rc<ApiShard>| async move {
-        (there.image().reassignments.len(), there.replicas.moves.incoming())
+        (there.image().reassignments.len(), there.replicas.handovers.incoming())
     };
     let counts = join_all(shard.shards().map(|to| shard.on(to, of_shard))).await;
     let reassignments = counts.iter().map(|(reassignments, _)| *reassignments).max().unwrap_or(0);
