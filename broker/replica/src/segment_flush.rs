@@ -165,7 +165,7 @@ mod tests {
             };
             let mut polls = 0;
             while ends() != [1, 1] {
-                assert!(bench.shard.segment_flush.is_dirty(), "cancelled after {polls} polls");
+                assert!(bench.shard.backlog.is_dirty(), "cancelled after {polls} polls");
                 polls += 1;
                 let mut work = Box::pin(bench.shard.flusher().flush_throttled());
                 for _ in 0..polls {

@@ -227,7 +227,6 @@ pub struct ReplicaShard {
 
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
-    pub(crate) segment_flush: Rc<Backlog>,
 }
 
 impl ReplicaShard {
@@ -349,7 +348,6 @@ impl ReplicaShard {
             extent_queues,
             recovered,
             append_check,
-            segment_flush: backlog.clone(),
             shard,
             images,
             partitions,
