@@ -301,7 +301,7 @@ mod tests {
     use crate::peers::Extended;
     use controller::Join;
     use metadata::{FormatVersion, MetadataRecord};
-    use metadata::{METADATA_GROUP, NodeId, TopicId};
+    use metadata::{METADATA_GROUP, NodeId, TopicId, replica_of};
     use replica::fixture::on_a_shard;
 
     #[test]
