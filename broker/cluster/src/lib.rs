@@ -25,9 +25,9 @@
 //! - `replica_reads.rs`: the call that reads from another replica;
 //! - `reassignment`: a partition changes its Raft group, and with it its replicas;
 //! - `balancing`: reassignments that even out the measured load;
-//! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
-//!   disks;
+//! - `entry_admission.rs`: how followers cope with full disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
+//! - `replica_events.rs`, `receiver.rs`: what arrives from the layer below, and from peers;
 //! - `raft_transport.rs`: Raft messages between shards;
 //! - `messages.rs`, `methods.rs`: the numbers of the peer protocol;
 //! - `peers`: typed calls and messages, also for the layers above.
@@ -64,6 +64,7 @@ mod producer_ids;
 mod quorum;
 mod raft_transport;
 mod reassignment;
+mod receiver;
 mod recent_metadata;
 mod redundancy;
 mod registration;
@@ -94,6 +95,7 @@ pub use reassignment::{
     CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt,
 };
 pub use registration::StartError;
+pub use replica_events::ReplicaEvents;
 pub use replica_reads::{CHUNK_BYTES, ReadBatches};
 pub use shard::ClusterShard;
 pub use startup::Startup;

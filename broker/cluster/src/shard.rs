@@ -26,6 +26,7 @@ use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
 use crate::reassignment::ReassignmentDriver;
 use crate::registration::Registration;
+use crate::replica_events::ReplicaEvents;
 use crate::startup::Startup;
 use crate::upgrade::FormatUpgrades;
 use crate::voters::Voters;
@@ -70,6 +71,8 @@ pub struct ClusterShard {
     pub upgrades: Rc<FormatUpgrades>,
     /// Collects the problems of the nodes.
     pub health: Rc<Health>,
+    /// Handles the events of the layer below, once the wiring connects it.
+    pub events: Rc<ReplicaEvents>,
     pub(crate) liveness: Rc<Liveness>,
     pub(crate) driver: Rc<ReassignmentDriver>,
     pub(crate) isr: Rc<IsrTracker>,
@@ -103,6 +106,9 @@ impl ClusterShard {
             &registration,
         );
         let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
+        let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
+        let events =
+            ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
         replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
@@ -114,10 +120,11 @@ impl ClusterShard {
             balancer: Balancer::new(shard, images, &peers, &writer, &meter),
             raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
-            liveness: Liveness::new(shard, raft, &peers, &writer, &voters),
             health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer),
+            events,
+            liveness,
             upgrades,
             formation,
             voters,

@@ -1,56 +1,20 @@
-//! Starts the peer communication and the tasks of the layer, and routes what arrives from peers.
+//! Starts the peer communication and the tasks of the layer.
 
-use std::rc::{Rc, Weak};
-
-use bytes::Bytes;
 use metadata::METADATA_SHARD;
 use replica::ReplicaShard;
-use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId};
 use runtime::task::{self, Class};
 
 use crate::cluster_id::run_publish_loop;
 use crate::left_over_groups::run_group_retirement_loop;
-use crate::messages::RAFT;
+use crate::receiver::Receiver;
 use crate::redundancy::run_redundancy_loop;
 use crate::shard::ClusterShard;
-
-/// Dispatches the messages and calls that this shard receives from peers.
-struct Receiver {
-    shard: Weak<ClusterShard>,
-}
-
-impl Handler for Receiver {
-    fn message(&self, from: PeerId, kind: u16, body: Bytes, sum: u32) -> Result<(), BadMessage> {
-        let Some(shard) = self.shard.upgrade() else { return Ok(()) };
-        match kind {
-            RAFT => shard.raft_receiver.handle_raft_messages(from, body, sum),
-            other => shard.peers.receive(other, from, &body),
-        }
-    }
-
-    fn call(
-        &self,
-        from: PeerId,
-        method: u16,
-        body: Bytes,
-    ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
-        let shard = self.shard.upgrade();
-        let served = shard.and_then(|shard| shard.peers.serve_encoded(method, from, body));
-        served.unwrap_or_else(|| Box::pin(async move { Err(CallFailure::unknown_method(method)) }))
-    }
-
-    fn unreachable(&self, to: PeerId) {
-        if let Some(shard) = self.shard.upgrade() {
-            shard.peer_failures.suspect(to);
-        }
-    }
-}
 
 impl ClusterShard {
     /// Makes this a shard of a registered cluster node that reaches no other node.
     #[cfg(any(test, feature = "fixture"))]
-    pub fn enter_cluster(self: &Rc<Self>) {
-        let receiver = Rc::new(Receiver { shard: Rc::downgrade(self) });
+    pub fn enter_cluster(&self) {
+        let receiver = Receiver::new(&self.peers, &self.raft_receiver, &self.peer_failures);
         self.replicas.membership.set_registered();
         self.peers.open_unreachable(receiver);
     }
@@ -59,15 +23,15 @@ impl ClusterShard {
     ///
     /// # Errors
     /// A message if the peer listener cannot be bound.
-    pub fn start_cluster(self: &Rc<Self>) -> Result<(), String> {
-        let receiver = Rc::new(Receiver { shard: Rc::downgrade(self) });
+    pub fn start_cluster(&self) -> Result<(), String> {
+        let receiver = Receiver::new(&self.peers, &self.raft_receiver, &self.peer_failures);
         self.peers.listen(receiver, self.formation.nodes_in_log())?;
         self.replicas.membership.join();
         spawn(Class::Control, self.raft_receiver.clone().run_tick_loop());
         spawn(Class::Control, self.leaders.clone().run_leader_announcement_loop());
         spawn(Class::Latency, self.isr.clone().run_isr_loop());
-        if self.id == METADATA_SHARD {
-            let ReplicaShard { shard, images, raft, .. } = &*self.replicas;
+        let ReplicaShard { shard, images, raft, .. } = &*self.replicas;
+        if shard.id == METADATA_SHARD {
             let writer = || self.metadata_writer.clone();
             spawn(
                 Class::Latency,

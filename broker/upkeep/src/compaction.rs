@@ -21,7 +21,6 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::Peers;
 use config::NodeConfig;
 use context::{Images, ShardContext};
 use local_store::log::{Compacted, CompactionBounds, LogError};
@@ -36,7 +35,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout, wall_clock_ms};
 
 use crate::cleaner_buffer::CleanerBuffer;
-use crate::compaction_peers::compaction_of_peers;
+use crate::compaction_peers::CompactionPeers;
 
 /// The least time between two checkpoints that only make closed segments compactible.
 const CHECKPOINT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -66,7 +65,7 @@ pub(crate) struct Compactor {
     pub flusher: Rc<Flusher>,
     pub checkpointer: Rc<Checkpointer>,
     pub segment_errors: Rc<SegmentErrors>,
-    pub peers: Rc<Peers>,
+    pub compaction_peers: Rc<CompactionPeers>,
     pub buffer: Rc<CleanerBuffer>,
 }
 
@@ -263,7 +262,7 @@ impl Compactor {
         let is_replicated = self.membership.has_other_replicas(id)
             || (self.membership.is_member() && image.reassignment_of(id).is_some());
         let peers = match is_replicated {
-            true => compaction_of_peers(&self.peers, &image, id).await,
+            true => self.compaction_peers.ask(&image, id).await,
             false => PeerCompaction::NONE,
         };
         let absence_ms_max = (image.format_version() >= FormatVersion::V7)

@@ -4,6 +4,7 @@
 //! Lives on: the shards that own the partition.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use cluster::{Extended, Method, PeerCall, Peers};
 use metadata::{Image, PartitionId};
@@ -23,9 +24,22 @@ impl PeerCall for CleanedOffset {
     type Response = Extended<i64, bool>;
 }
 
-impl CleanedOffset {
-    pub(crate) fn serve(self, partitions: &Partitions) -> Extended<i64, bool> {
-        let (cleaned_offset, is_absent) = match partitions.get(self.0) {
+/// Exchanges cleaned offsets with the other replicas.
+pub(crate) struct CompactionPeers {
+    partitions: Partitions,
+    peers: Rc<Peers>,
+}
+
+impl CompactionPeers {
+    pub fn new(partitions: &Partitions, peers: &Rc<Peers>) -> Rc<CompactionPeers> {
+        let part =
+            Rc::new(CompactionPeers { partitions: partitions.clone(), peers: peers.clone() });
+        peers.register(&part, async |call: CleanedOffset, part: Rc<Self>| part.serve(call.0));
+        part
+    }
+
+    fn serve(&self, id: PartitionId) -> Extended<i64, bool> {
+        let (cleaned_offset, is_absent) = match self.partitions.get(id) {
             None => (0, true),
             // A rebuild that is under way must be awaited, or it would become stale again and again.
             Some(partition) if partition.is_offline() => (0, partition.log.is_offline()),
@@ -36,44 +50,43 @@ impl CleanedOffset {
         };
         Extended(cleaned_offset, Some(is_absent))
     }
-}
 
-/// Asks the other replicas, including those that a reassignment adds.
-pub(crate) async fn compaction_of_peers(
-    peers: &Peers,
-    image: &Image,
-    id: PartitionId,
-) -> PeerCompaction {
-    // A node that is in both groups has the partition on the shard of the current one.
-    let groups = image.reassignment_of(id).map(|it| it.to).into_iter().chain(image.group_of(id));
-    let mut replicas = BTreeMap::new();
-    for group in groups {
-        replicas.extend(image.voters(group).iter().map(|node| (*node, group)));
-    }
-    replicas.remove(&image.node);
-    let mut found = PeerCompaction::NONE;
-    for (node, group) in replicas {
-        if !image.nodes.contains_key(&node) {
-            found.has_unregistered = true;
-            continue;
+    /// Asks the other replicas, including those that a reassignment adds.
+    pub async fn ask(&self, image: &Image, id: PartitionId) -> PeerCompaction {
+        // A node that is in both groups has the partition on the shard of the current one.
+        let groups =
+            image.reassignment_of(id).map(|it| it.to).into_iter().chain(image.group_of(id));
+        let mut replicas = BTreeMap::new();
+        for group in groups {
+            replicas.extend(image.voters(group).iter().map(|node| (*node, group)));
         }
-        let cleaned = match peers.host_on(node, group).filter(|_| image.is_live(node)) {
-            Some(host) => cleaned_offset_of(peers, PeerId { node: node.0, shard: host }, id).await,
-            None => None,
-        };
-        match cleaned {
-            Some(cleaned) => found.cleaned_offset = found.cleaned_offset.min(cleaned),
-            None => found.has_absent = true,
+        replicas.remove(&image.node);
+        let mut found = PeerCompaction::NONE;
+        for (node, group) in replicas {
+            if !image.nodes.contains_key(&node) {
+                found.has_unregistered = true;
+                continue;
+            }
+            let cleaned = match self.peers.host_on(node, group).filter(|_| image.is_live(node)) {
+                Some(host) => {
+                    self.cleaned_offset_of(PeerId { node: node.0, shard: host }, id).await
+                }
+                None => None,
+            };
+            match cleaned {
+                Some(cleaned) => found.cleaned_offset = found.cleaned_offset.min(cleaned),
+                None => found.has_absent = true,
+            }
         }
+        found
     }
-    found
-}
 
-/// `None` if the replica is absent.
-async fn cleaned_offset_of(peers: &Peers, peer: PeerId, id: PartitionId) -> Option<i64> {
-    let call = peers.call_remote(peer, CleanedOffset(id), REPLICA_WAIT_MAX);
-    let Extended(cleaned_offset, is_absent) = call.await.ok()?;
-    (is_absent != Some(true)).then_some(cleaned_offset)
+    /// `None` if the replica is absent.
+    async fn cleaned_offset_of(&self, peer: PeerId, id: PartitionId) -> Option<i64> {
+        let call = self.peers.call_remote(peer, CleanedOffset(id), REPLICA_WAIT_MAX);
+        let Extended(cleaned_offset, is_absent) = call.await.ok()?;
+        (is_absent != Some(true)).then_some(cleaned_offset)
+    }
 }
 
 #[cfg(test)]

@@ -38,6 +38,14 @@ const SCARCE_BYTES_MIN: u64 = 1 << 20;
 const DRIVE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FULL_DRIVE_RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 
+/// What the shards have told the monitor; on shard 0.
+#[derive(Default)]
+pub(crate) struct Signals {
+    /// A write has failed with ENOSPC since the last periodic check.
+    write_failed: Cell<bool>,
+    check_requested: Notify,
+}
+
 /// A shard's part of the monitor.
 pub struct DiskMonitor {
     pub(crate) shard: ShardContext,
@@ -47,10 +55,7 @@ pub struct DiskMonitor {
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) retention: Rc<Retention>,
     pub(crate) reports: Rc<DiskReports>,
-    /// On shard 0: a write has failed with ENOSPC since the last periodic check.
-    pub(crate) write_failed: Cell<bool>,
-    /// On shard 0.
-    pub(crate) check_requested: Notify,
+    pub(crate) signals: Signals,
 }
 
 impl DiskMonitor {
@@ -65,13 +70,13 @@ impl DiskMonitor {
     async fn run_monitor_loop(self: Rc<Self>) {
         loop {
             let was_full = self.disk.is_full();
-            self.check(self.write_failed.take()).await;
+            self.check(self.signals.write_failed.take()).await;
             if was_full || self.disk.is_full() {
                 self.reports.exchange_soon();
             }
             let began = Instant::now();
             while let Some(left) = DiskState::CHECK_INTERVAL.checked_sub(began.elapsed())
-                && time::timeout(left, self.check_requested.notified()).await.is_ok()
+                && time::timeout(left, self.signals.check_requested.notified()).await.is_ok()
             {
                 if let Some(available) = available_bytes(&self.shard).await {
                     self.worsen(available);
@@ -92,7 +97,7 @@ impl DiskMonitor {
     async fn check(self: &Rc<Self>, write_failed: bool) {
         let Some(available) = available_bytes(&self.shard).await else { return };
         self.worsen(available);
-        if write_failed || self.write_failed.get() {
+        if write_failed || self.signals.write_failed.get() {
             return;
         }
         let (full, scarce) = self.state_at(available);
@@ -171,13 +176,13 @@ impl ReplicaObserver for DiskMonitor {
     }
 
     fn space_consumed(self: Rc<Self>) {
-        self.send_to(METADATA_SHARD, |there| there.check_requested.notify_one());
+        self.send_to(METADATA_SHARD, |there| there.signals.check_requested.notify_one());
     }
 
     /// Rejects produce until a check interval passes without another such write.
     fn write_found_no_space(self: Rc<Self>) {
         self.send_to(METADATA_SHARD, |there| {
-            there.write_failed.set(true);
+            there.signals.write_failed.set(true);
             if !there.disk.is_full() {
                 tracing::error!(
                     "a write to {} found no space: produce is rejected until data is deleted or the volume grows",

@@ -13,7 +13,7 @@ use cluster::messages::UNAVAILABLE;
 use cluster::{Method, PeerCall, Peers};
 use context::Images;
 use futures_util::future::join_all;
-use metadata::{Image, PartitionId};
+use metadata::PartitionId;
 use replica::{Partition, Partitions};
 use rpc::{CallError, CallFailure, PeerId};
 use serde::{Deserialize, Serialize};
@@ -25,18 +25,11 @@ pub(crate) const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Asks for a replica's log start offset.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LogStart(PartitionId);
+struct LogStart(PartitionId);
 
 impl PeerCall for LogStart {
     const METHOD: Method = Method::LogStart;
     type Response = i64;
-}
-
-impl LogStart {
-    pub fn serve(self, partitions: &Partitions) -> Result<i64, CallFailure> {
-        let start = partitions.get(self.0).map(|it| it.state.borrow().log_start_offset());
-        start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))
-    }
 }
 
 /// The lowest log start offset among the other replicas that respond.
@@ -48,42 +41,61 @@ pub async fn log_start_of_peers(peers: &Peers, id: PartitionId) -> Option<i64> {
     starts.into_iter().min()
 }
 
-/// Schedules the leader's log start offset for the next checkpoint of each partition.
-pub(crate) async fn adopt_leaders_log_starts(
-    peers: &Peers,
-    images: &Images,
-    partitions: Vec<Rc<Partition>>,
-) {
-    let mut by_leader: BTreeMap<PeerId, Vec<Rc<Partition>>> = BTreeMap::new();
-    for partition in partitions {
-        if let Some(leader) = remote_leader(peers, &images.current(), partition.id) {
-            by_leader.entry(leader).or_default().push(partition);
-        }
+/// Serves this shard's log start offsets, and adopts those of leaders.
+pub(crate) struct LogStartPeers {
+    images: Images,
+    partitions: Partitions,
+    peers: Rc<Peers>,
+}
+
+impl LogStartPeers {
+    pub fn new(images: &Images, partitions: &Partitions, peers: &Rc<Peers>) -> Rc<LogStartPeers> {
+        let (images, partitions) = (images.clone(), partitions.clone());
+        let part = Rc::new(LogStartPeers { images, partitions, peers: peers.clone() });
+        peers
+            .register_fallible(&part, async |call: LogStart, part: Rc<Self>, _| part.serve(call.0));
+        part
     }
-    let ask_leader = async |(leader, partitions): (PeerId, Vec<Rc<Partition>>)| {
-        for chunk in partitions.chunks(CALLS_MAX) {
-            let calls = chunk.iter().map(|partition| adopt_log_start(peers, leader, partition));
-            if join_all(calls).await.contains(&false) {
-                return;
+
+    fn serve(&self, id: PartitionId) -> Result<i64, CallFailure> {
+        let start = self.partitions.get(id).map(|it| it.state.borrow().log_start_offset());
+        start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))
+    }
+
+    /// Schedules the leader's log start offset for the next checkpoint of each partition.
+    pub async fn adopt_leaders_log_starts(&self, partitions: Vec<Rc<Partition>>) {
+        let mut by_leader: BTreeMap<PeerId, Vec<Rc<Partition>>> = BTreeMap::new();
+        for partition in partitions {
+            if let Some(leader) = self.remote_leader(partition.id) {
+                by_leader.entry(leader).or_default().push(partition);
             }
         }
-    };
-    join_all(by_leader.into_iter().map(ask_leader)).await;
-}
-
-/// Returns whether the leader responded.
-async fn adopt_log_start(peers: &Peers, leader: PeerId, partition: &Partition) -> bool {
-    match peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
-        Ok(start) => {
-            partition.log.retention().request_log_start(start);
-            true
-        }
-        Err(error) => matches!(error, CallError::Failed(_)),
+        let ask_leader = async |(leader, partitions): (PeerId, Vec<Rc<Partition>>)| {
+            for chunk in partitions.chunks(CALLS_MAX) {
+                let calls = chunk.iter().map(|partition| self.adopt_log_start(leader, partition));
+                if join_all(calls).await.contains(&false) {
+                    return;
+                }
+            }
+        };
+        join_all(by_leader.into_iter().map(ask_leader)).await;
     }
-}
 
-fn remote_leader(peers: &Peers, image: &Image, id: PartitionId) -> Option<PeerId> {
-    let placement = image.placement_by_id(id)?;
-    let leader = placement.leader.filter(|leader| *leader != image.node)?;
-    Some(PeerId { node: leader.0, shard: peers.host_on(leader, placement.group)? })
+    /// Returns whether the leader responded.
+    async fn adopt_log_start(&self, leader: PeerId, partition: &Partition) -> bool {
+        match self.peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
+            Ok(start) => {
+                partition.log.retention().request_log_start(start);
+                true
+            }
+            Err(error) => matches!(error, CallError::Failed(_)),
+        }
+    }
+
+    fn remote_leader(&self, id: PartitionId) -> Option<PeerId> {
+        let image = self.images.current();
+        let placement = image.placement_by_id(id)?;
+        let leader = placement.leader.filter(|leader| *leader != image.node)?;
+        Some(PeerId { node: leader.0, shard: self.peers.host_on(leader, placement.group)? })
+    }
 }

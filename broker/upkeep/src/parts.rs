@@ -8,12 +8,12 @@ use replica::ReplicaShard;
 
 use crate::cleaner_buffer::CleanerBuffer;
 use crate::compaction::Compactor;
-use crate::compaction_peers::CleanedOffset;
+use crate::compaction_peers::CompactionPeers;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_reports::DiskReports;
-use crate::log_start_peers::LogStart;
+use crate::log_start_peers::LogStartPeers;
 use crate::retention::Retention;
-use crate::scrubber::{ScrubRate, Scrubber};
+use crate::scrubber::Scrubber;
 use crate::strays::{StrayCounter, StrayDirs, UnconfirmedStrays};
 
 /// Builds a part from what it uses; the fields after the semicolon are its own state.
@@ -47,37 +47,30 @@ impl Upkeep {
             read_fallback, logs, reassigned, ..
         } = &*cluster.replicas;
         let (peers, router) = (&cluster.peers, &shard.router);
+        let log_start_peers = LogStartPeers::new(images, partitions, peers);
         let retention = Rc::new(part!(Retention:
             shard, images, partitions, tail, wal, maintenance, backlog, disk, observers,
-            checkpointer, log_start, producers, segment_errors, peers; queue));
+            checkpointer, log_start, producers, segment_errors, log_start_peers; queue));
         let buffer = router.register(part!(CleanerBuffer: shard, images; grants));
+        let compaction_peers = CompactionPeers::new(partitions, peers);
         let compactor = Rc::new(part!(Compactor:
             shard, images, partitions, membership, tail, backlog, observers, flusher, checkpointer,
-            segment_errors, peers, buffer));
-        let rate = ScrubRate::new(shard.node.config.scrub_bytes_per_second, shard.count);
-        let scrubber = rate.map(|rate| Rc::new(part!(Scrubber:
-            shard, partitions, membership, backlog, observers, checkpointer, rate;
-            corrupt_segments)));
+            segment_errors, compaction_peers, buffer));
+        let scrubber =
+            Scrubber::new(shard, partitions, membership, backlog, observers, checkpointer);
         let reports = router.register(part!(DiskReports: shard, images, disk, peers));
         let disk_monitor = router.register(part!(DiskMonitor:
-            shard, membership, disk, log_store, backlog, retention, reports;
-            write_failed, check_requested));
+            shard, membership, disk, log_store, backlog, retention, reports; signals));
         let strays = router.register(part!(StrayDirs:
             shard, images, partitions, membership, log_store, checkpointer, logs, reassigned));
         let unconfirmed = router.register(part!(UnconfirmedStrays:
             shard, images, partitions, membership, log_store, reader, read_fallback, peers;
-            listed, changed));
+            listing));
         let stray_counter = router.register(part!(StrayCounter: shard, log_store, unconfirmed));
 
         observers.add(&retention);
         observers.add(&stray_counter);
         observers.add(&disk_monitor);
-        peers.register_fallible(&retention, async |call: LogStart, part: Rc<Retention>, _| {
-            call.serve(&part.partitions)
-        });
-        peers.register(&compactor, async |call: CleanedOffset, part: Rc<Compactor>| {
-            call.serve(&part.partitions)
-        });
         if shard.id == METADATA_SHARD {
             peers.register_fallible(&reports, DiskReports::serve);
         }

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::Peers;
 use context::{Images, ShardContext};
 use local_store::log::LogError;
 use local_store::wal::Wal;
@@ -28,7 +27,7 @@ use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
 use runtime::time::{self, Instant, wall_clock_ms};
 
-use crate::log_start_peers::adopt_leaders_log_starts;
+use crate::log_start_peers::LogStartPeers;
 
 /// Longest interval between checks while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,7 +56,7 @@ pub(crate) struct Retention {
     pub log_start: Rc<LogStartProposer>,
     pub producers: Rc<ProducerLimiter>,
     pub segment_errors: Rc<SegmentErrors>,
-    pub peers: Rc<Peers>,
+    pub log_start_peers: Rc<LogStartPeers>,
     pub queue: RetentionQueue,
 }
 
@@ -147,7 +146,7 @@ impl Retention {
             }
             task::yield_now().await;
         }
-        adopt_leaders_log_starts(&self.peers, &self.images, followed).await;
+        self.log_start_peers.adopt_leaders_log_starts(followed).await;
     }
 
     /// The log start offset that retention calls for, if a segment has expired.

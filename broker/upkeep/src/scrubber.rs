@@ -1,8 +1,8 @@
 //! Finds corruption that no consumer reads, by verifying the shard's segments in the background.
 //!
 //! Lives on: every shard, one task, for leaders and followers alike. A pass scans each partition up
-//! to the end offset that it has when the pass reaches it. It publishes corrupt
-//! segments as the event `corruption_found`.
+//! to the end offset that it has when the pass reaches it. It publishes corrupt segments as
+//! the event `corruption_found`.
 //!
 //! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
 //! often than it completes a pass still covers all partitions over time.
@@ -26,13 +26,13 @@ const STEP_COST_BYTES_MIN: u64 = 32 << 10;
 
 /// One shard's share of `millrace.scrub.bytes.per.second`.
 #[derive(Clone, Copy)]
-pub(crate) struct ScrubRate {
+struct ScrubRate {
     bytes_per_second: f64,
 }
 
 impl ScrubRate {
     /// `None` if scrubbing is disabled.
-    pub fn new(node_bytes_per_second: u64, shards: usize) -> Option<ScrubRate> {
+    fn new(node_bytes_per_second: u64, shards: usize) -> Option<ScrubRate> {
         let bytes_per_second = node_bytes_per_second as f64 / shards as f64;
         (node_bytes_per_second > 0).then_some(ScrubRate { bytes_per_second })
     }
@@ -45,18 +45,39 @@ impl ScrubRate {
 
 /// The scrubber of one shard.
 pub(crate) struct Scrubber {
-    pub shard: ShardContext,
-    pub partitions: Partitions,
-    pub membership: Membership,
-    pub backlog: Rc<Backlog>,
-    pub observers: Observers,
-    pub checkpointer: Rc<Checkpointer>,
-    pub rate: ScrubRate,
+    shard: ShardContext,
+    partitions: Partitions,
+    membership: Membership,
+    backlog: Rc<Backlog>,
+    observers: Observers,
+    checkpointer: Rc<Checkpointer>,
+    rate: ScrubRate,
     /// Corrupt segments found in the current pass.
-    pub corrupt_segments: Cell<u64>,
+    corrupt_segments: Cell<u64>,
 }
 
 impl Scrubber {
+    /// `None` if scrubbing is disabled.
+    pub fn new(
+        shard: &ShardContext,
+        partitions: &Partitions,
+        membership: &Membership,
+        backlog: &Rc<Backlog>,
+        observers: &Observers,
+        checkpointer: &Rc<Checkpointer>,
+    ) -> Option<Rc<Scrubber>> {
+        Some(Rc::new(Scrubber {
+            rate: ScrubRate::new(shard.node.config.scrub_bytes_per_second, shard.count)?,
+            shard: shard.clone(),
+            partitions: partitions.clone(),
+            membership: membership.clone(),
+            backlog: backlog.clone(),
+            observers: observers.clone(),
+            checkpointer: checkpointer.clone(),
+            corrupt_segments: Cell::new(0),
+        }))
+    }
+
     /// Starts the background task.
     pub fn start(self: Rc<Self>) {
         task::spawn(Class::Background, self.run()).detach();

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use cluster::{ClusterShard, Trigger, UpgradeError};
+use cluster::{Trigger, UpgradeError};
 use context::Sharded;
 use metadata::{FormatVersion, METADATA_SHARD};
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -17,6 +17,7 @@ use protocol::{ErrorCode, StrBytes};
 use super::api_versions::features;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
+use crate::shard::ApiShard;
 
 /// The lowest and highest valid upgrade types.
 const UPGRADE: i8 = 1;
@@ -40,10 +41,10 @@ pub async fn handle(ctx: RequestContext, request: UpdateFeaturesRequest) -> Upda
     let level = formats.filter_map(|update| u8::try_from(update.max_version_level).ok()).max();
     let Some(level) = level.filter(|_| response.error_code == 0) else { return response };
     let trigger = Trigger::Request { validate_only: request.validate_only };
-    let finalize = move |there: Rc<ClusterShard>| async move {
-        there.upgrades.finalize(FormatVersion(level), trigger).await
+    let finalize = move |there: Rc<ApiShard>| async move {
+        there.cluster.upgrades.finalize(FormatVersion(level), trigger).await
     };
-    match cluster.shard().cluster.on(METADATA_SHARD, finalize).await {
+    match cluster.shard().on(METADATA_SHARD, finalize).await {
         Ok(()) => response,
         Err(UpgradeError::Commit(error)) => failure(ErrorCode::NotController, &error.to_string()),
         Err(error) => {

@@ -76,7 +76,7 @@ impl Shard {
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
             shard.cluster.peers.set_security(peers);
         }
-        shard.replicas.connect(&shard.cluster);
+        shard.replicas.connect(&shard.cluster.events);
         shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
         shard.replicas.subscribe(&shard.monitor);

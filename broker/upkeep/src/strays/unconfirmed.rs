@@ -58,6 +58,13 @@ struct Sample {
     last: BatchHeader,
 }
 
+/// A listing of the drives that the task has yet to take.
+#[derive(Default)]
+pub(crate) struct Listing {
+    dirs: RefCell<Option<Vec<PathBuf>>>,
+    changed: Notify,
+}
+
 /// The unconfirmed strays of a node.
 pub(crate) struct UnconfirmedStrays {
     pub shard: ShardContext,
@@ -68,22 +75,20 @@ pub(crate) struct UnconfirmedStrays {
     pub reader: Rc<PartitionReader>,
     pub read_fallback: Hook<dyn ReadFallback>,
     pub peers: Rc<Peers>,
-    /// A listing of the drives that the task has yet to take.
-    pub listed: RefCell<Option<Vec<PathBuf>>>,
-    pub changed: Notify,
+    pub listing: Listing,
 }
 
 impl UnconfirmedStrays {
     /// Replaces the directories to be examined.
     pub fn set(&self, dirs: Vec<PathBuf>) {
-        self.listed.replace(Some(dirs));
-        self.changed.notify_one();
+        self.listing.dirs.replace(Some(dirs));
+        self.listing.changed.notify_one();
     }
 
     pub async fn run_loop(self: Rc<Self>) {
         let mut pending: BTreeMap<PathBuf, Option<Sample>> = BTreeMap::new();
         loop {
-            if let Some(dirs) = self.listed.take() {
+            if let Some(dirs) = self.listing.dirs.take() {
                 let known = std::mem::take(&mut pending);
                 for dir in dirs {
                     let sample = known.get(&dir).copied().flatten();
@@ -91,7 +96,7 @@ impl UnconfirmedStrays {
                 }
             }
             if pending.is_empty() {
-                self.changed.notified().await;
+                self.listing.changed.notified().await;
                 continue;
             }
             // A directory may have been listed while its files were still being moved into it.
