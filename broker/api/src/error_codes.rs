@@ -7,12 +7,12 @@ use coordinator_runtime::MarkerError;
 use group_coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
-use remote_catalog::CustodyError;
 use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
 use security::ResourceType;
 use share::ShareGroupError;
 use share_coordinator::AcknowledgeError;
 use telemetry::TelemetryError;
+use tiering::CustodyError;
 use transaction_coordinator::TransactionError;
 
 use crate::fetch::SessionError;

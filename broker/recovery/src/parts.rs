@@ -8,9 +8,7 @@ use replica::Hook;
 use runtime::task::{self, Class};
 
 use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
-use crate::copy::{
-    Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogCopier, RemoteLogSource,
-};
+use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;
@@ -60,7 +58,6 @@ impl Recovery {
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 DriveFailures::new(replicas, &offline),
                 Relocator::new(replicas, &leftovers),
-                RemoteLogCopier::wire(cluster, &partition_copier.remote_logs),
                 partition_copier.clone(),
                 offers.clone(),
             ],

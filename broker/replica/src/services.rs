@@ -72,11 +72,6 @@ impl ReplicaShard {
     pub fn reassigned(&self) -> &Rc<ReassignedReplicas> {
         &self.reassigned
     }
-
-    /// Uploads, reads and deletes remote segments.
-    pub fn tiering(self: &Rc<Self>) -> crate::Tiering<'_> {
-        crate::Tiering { shard: self }
-    }
 }
 
 // Transitional.

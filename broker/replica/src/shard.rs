@@ -11,9 +11,7 @@ use std::time::Duration;
 
 use config::NodeConfig;
 use context::drives::DriveLease;
-use context::{
-    ImageSubscriber, Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded,
-};
+use context::{ImageSubscriber, Images, NodeContext, Router, ShardContext, Sharded};
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
@@ -31,6 +29,7 @@ use crate::append_check::AppendCheck;
 use crate::apply::Applier;
 use crate::backlog::Backlog;
 use crate::checkpointing::Checkpointer;
+use crate::cold_logs::ColdLogs;
 use crate::cold_reader::ColdReader;
 use crate::disk_state::DiskState;
 use crate::events::ClusterEvents;
@@ -57,7 +56,6 @@ use crate::reassigned_replicas::ReassignedReplicas;
 use crate::recovered_logs::RecoveredLogs;
 use crate::recovery::within_wal_files;
 use crate::rejected::RetryTracker;
-use crate::remote::TieringState;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
 use crate::segments::{self, LogOpener};
@@ -183,6 +181,8 @@ pub struct ReplicaShard {
     pub lookups: Rc<OffsetLookup>,
     /// Serves the offsets below the local logs.
     pub cold_reader: Hook<dyn ColdReader>,
+    /// Interprets the partitions' descriptions of those offsets.
+    pub cold_logs: Hook<dyn ColdLogs>,
     /// The features that follow the replicas.
     pub observers: Observers,
     /// Serves the reads that fail on this replica.
@@ -224,15 +224,9 @@ pub struct ReplicaShard {
     #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) recovered: Rc<RecoveredLogs>,
-    pending: std::cell::OnceCell<Rc<crate::pending_features::PendingFeatures>>,
-
-    /// Rate-limits the log line about unreadable segments.
-    pub(crate) unreadable_segment_log: LogRateLimiter,
 
     /// The check before an append, for topics that ask for one.
     pub append_check: Hook<dyn AppendCheck>,
-    pub(crate) segment_flush: Rc<Backlog>,
-    pub(crate) tiering: TieringState,
 }
 
 impl ReplicaShard {
@@ -277,6 +271,7 @@ impl ReplicaShard {
         );
         let events = Hook::default();
         let cold_reader = Hook::default();
+        let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
         let aborts = Rc::new(part!(AbortLookup: partitions, tail, segment_errors, read_fallback));
         let reader = Rc::new(
@@ -314,13 +309,13 @@ impl ReplicaShard {
         );
         let moves = Rc::new(ShardMoves::default());
         let applier = Rc::new(
-            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
         );
         let extent_replay = Rc::new(
             part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
         );
         let logs = Rc::new(
-            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
+            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
         );
         let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
         let adopter = Rc::new(
@@ -333,7 +328,7 @@ impl ReplicaShard {
         let installer = Rc::new(
             part!(ImageInstaller: shard, images, partitions, membership, traffic, observers, retries, flush_task, applier, logs, reassigned, adopter, handover, group_host),
         );
-        let replicas = router.register(ReplicaShard {
+        router.register(ReplicaShard {
             flusher,
             checkpointer,
             leadership,
@@ -352,11 +347,7 @@ impl ReplicaShard {
             #[cfg(test)]
             extent_queues,
             recovered,
-            pending: Default::default(),
-            unreadable_segment_log: LogRateLimiter::default(),
             append_check,
-            segment_flush: backlog.clone(),
-            tiering: TieringState::new(&node),
             shard,
             images,
             partitions,
@@ -370,6 +361,7 @@ impl ReplicaShard {
             reader,
             lookups,
             cold_reader,
+            cold_logs,
             tail,
             raft,
             wal,
@@ -382,12 +374,7 @@ impl ReplicaShard {
             observers,
             disk,
             events,
-        });
-        replicas.cold_reader.set(Rc::downgrade(&replicas) as _);
-        let pending =
-            || Rc::new(crate::pending_features::PendingFeatures(Rc::downgrade(&replicas)));
-        replicas.observers.add(replicas.pending.get_or_init(pending));
-        replicas
+        })
     }
 }
 

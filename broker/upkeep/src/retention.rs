@@ -133,7 +133,7 @@ impl Retention {
         let mut followed = Vec::new();
         for partition in self.partitions.owned() {
             let expired = self.retention_start(&partition).await;
-            if !partition.state.borrow().is_tiered()
+            if !partition.state.borrow().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
                 expired
@@ -151,9 +151,9 @@ impl Retention {
 
     /// The log start offset that retention calls for, if a segment has expired.
     async fn retention_start(&self, partition: &Partition) -> Option<i64> {
-        // Remote segments are older, and expire first (`remote/retention.rs`).
-        let has_remote = partition.state.borrow().remote_end().is_some();
-        if !partition.files.are_usable() || has_remote {
+        // The cold log is older, and its owner expires it first.
+        let has_cold = partition.state.borrow().cold_end().is_some();
+        if !partition.files.are_usable() || has_cold {
             return None;
         }
         let start = partition.log.retention().expired_until(wall_clock_ms()).await;
