@@ -81,7 +81,7 @@ impl Shard {
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
             shard.cluster.peers.set_security(peers);
         }
-        shard.replicas.events.set(Rc::downgrade(&shard.cluster) as _);
+        shard.replicas.events.set(Rc::downgrade(&shard.cluster.events) as _);
         shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
         shard.replicas.images.subscribe(&shard.monitor);
