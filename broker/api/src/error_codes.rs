@@ -3,7 +3,6 @@
 //! Exhaustive matches only: a new variant does not compile until it has a code here.
 
 use cluster::{ChangeError, UnregisterError, VoterChangeError};
-use coordinator_runtime::MarkerError;
 use group_coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
@@ -14,6 +13,7 @@ use share::ShareGroupError;
 use share_coordinator::AcknowledgeError;
 use telemetry::TelemetryError;
 use transaction_coordinator::TransactionError;
+use transactions::MarkerError;
 
 use crate::fetch::SessionError;
 use crate::request_context::{CommitError, Denied, TopicError};

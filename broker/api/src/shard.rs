@@ -7,13 +7,14 @@ use std::sync::Arc;
 use cluster::ClusterShard;
 use cluster_link::LinkShard;
 use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
-use coordinator_runtime::GroupShard;
+use groups::GroupShard;
 use metadata::{Image, ImageDelta};
 use recovery::{DriveContents, Recovery};
 use replica::{ImageSubscriber, ReplicaShard};
 use runtime::shards::ShardId;
 use server::RunningServer;
 use share::ShareShard;
+use transactions::Transactions;
 
 use crate::client_telemetry::ClientTelemetry;
 use crate::connection_moves::MovePolicy;
@@ -45,6 +46,7 @@ pub struct ApiShard {
     pub cluster: Rc<ClusterShard>,
     /// The group coordinators.
     pub groups: Rc<GroupShard>,
+    pub(crate) transactions: Transactions,
     /// The share partitions, share sessions and share coordinators.
     pub share: Rc<ShareShard>,
     /// The links to other clusters.
@@ -71,8 +73,13 @@ pub struct ApiShard {
 
 impl ApiShard {
     /// The layer above `groups`.
-    pub fn new(groups: &Rc<GroupShard>, recovery: &Recovery) -> Rc<ApiShard> {
-        let replicas = &groups.replicas;
+    pub fn new(
+        cluster: &Rc<ClusterShard>,
+        groups: &Rc<GroupShard>,
+        transactions: &Transactions,
+        recovery: &Recovery,
+    ) -> Rc<ApiShard> {
+        let replicas = &cluster.replicas;
         let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
         let shard = replicas.router().register(ApiShard {
@@ -82,10 +89,11 @@ impl ApiShard {
             metrics: replicas.metrics.clone(),
             api_metrics: replicas.metrics.apis.get_or_init(apis).clone(),
             replicas: replicas.clone(),
-            cluster: groups.cluster.clone(),
+            cluster: cluster.clone(),
             groups: groups.clone(),
-            share: ShareShard::new(groups),
-            links: LinkShard::new(groups, crate::handlers::topics::create_topics::decide),
+            transactions: transactions.clone(),
+            share: ShareShard::new(cluster, groups),
+            links: LinkShard::new(cluster, groups, crate::handlers::topics::create_topics::decide),
             drive_contents: recovery.drive_contents.clone(),
             telemetry: ClientTelemetry::new(&replicas.node),
             server: RefCell::new(None),

@@ -43,7 +43,7 @@ pub fn define<'a>(
     is_update: bool,
 ) -> LocalBoxFuture<'a, Result<Definition, LinkError>> {
     Box::pin(async move {
-        let image = shard.replicas.image();
+        let image = shard.images.current();
         if image.format_version() < FormatVersion::V5 {
             return Err(LinkError::FormatVersion);
         }

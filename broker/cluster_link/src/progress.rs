@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, Method, PeerCall};
+use cluster::{Method, PeerCall};
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
 use rpc::PeerId;
@@ -46,7 +46,7 @@ impl ProgressCall {
     pub(crate) async fn serve(self, shard: Rc<LinkShard>) -> Vec<Option<Progress>> {
         let copier = shard.copier(&self.link);
         let progress = |id| {
-            let partition = shard.replicas.partition(id)?;
+            let partition = shard.partitions.get(id)?;
             let (state, cursor) =
                 (partition.state.borrow(), copier.as_ref().and_then(|it| it.cursor(id)));
             state.leads().then(|| Progress {
@@ -63,15 +63,15 @@ impl ProgressCall {
 
 /// The progress of all partitions of `topics` whose leaders respond.
 pub(crate) async fn collect(
-    cluster: &Rc<ClusterShard>,
+    shard: &LinkShard,
     link: &str,
     topics: impl Iterator<Item = TopicId>,
 ) -> BTreeMap<PartitionId, Progress> {
-    let image = cluster.replicas.image();
+    let image = shard.images.current();
     let mut by_leader = BTreeMap::<PeerId, Vec<PartitionId>>::new();
     for topic in topics.filter_map(|id| image.topic_by_id(id)) {
         for placement in (0..).map_while(|index| image.placement(topic, index)) {
-            if let Some(leader) = cluster.peers.leader_of(&placement) {
+            if let Some(leader) = shard.peers.leader_of(&placement) {
                 by_leader.entry(leader).or_default().push(placement.id);
             }
             yield_if_slice_used().await;
@@ -81,7 +81,7 @@ pub(crate) async fn collect(
         let mut found = Vec::new();
         for chunk in partitions.chunks(PARTITIONS_PER_CALL_MAX) {
             let call = ProgressCall { link: link.to_owned(), partitions: chunk.to_vec() };
-            let Some(response) = cluster.peers.call(leader, call, CALL_TIMEOUT).await else {
+            let Some(response) = shard.peers.call(leader, call, CALL_TIMEOUT).await else {
                 break;
             };
             found.extend(chunk.iter().zip(response).filter_map(|(id, it)| Some((*id, it?))));

@@ -49,7 +49,7 @@ pub fn prepare_promotion<'a>(
     force: bool,
 ) -> LocalBoxFuture<'a, Result<Promotion, LinkError>> {
     Box::pin(async move {
-        let image = shard.replicas.image();
+        let image = shard.images.current();
         let is_done = unpromoted(&image, link, &topics)?.is_empty()
             && (!topics.is_empty() || known_link(&image, link)?.is_promoted);
         let call = DrainCall { link: link.to_owned(), topics: topics.clone(), force };
@@ -171,7 +171,7 @@ async fn drain(
     names: &[String],
 ) -> Result<BTreeMap<TopicId, usize>, LinkError> {
     let _lock = syncer.lock.acquire(1).await;
-    reject_failed(&shard.replicas.image(), &syncer.name, names)?;
+    reject_failed(&shard.images.current(), &syncer.name, names)?;
     let mut synced = syncer.sync_topics(shard, true).await.map_err(not_drained)?;
     if synced.has_more {
         return Err(not_drained("mirror topics are still being created or changed"));
@@ -179,7 +179,7 @@ async fn drain(
     if names.is_empty() {
         reject_skipped(&synced.skipped)?;
     }
-    let image = shard.replicas.image();
+    let image = shard.images.current();
     let mut sources = BTreeMap::new();
     for (id, mirror) in unpromoted(&image, &syncer.name, names)? {
         let absent = || {
@@ -195,7 +195,7 @@ async fn drain(
         return Err(just_deleted());
     }
     let ends = source_ends(&syncer.pool, &sources).await?;
-    let progress = progress::collect(&shard.cluster, &syncer.name, sources.keys().copied()).await;
+    let progress = progress::collect(shard, &syncer.name, sources.keys().copied()).await;
     for (id, end) in ends.iter().filter(|_| !Mutant::LinkPromotesUndrained.is_on()) {
         let name = &sources[&id.topic].0;
         let checked = check_partition(progress.get(id), *end);

@@ -8,15 +8,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Change, ClusterShard};
+use cluster::{Change, ClusterShard, MetadataWriter, Peers};
 use config::NodeConfig;
 use context::snapshot::LinkStats;
-use context::{MemoryShare, Router, Sharded};
-use coordinator_runtime::GroupShard;
+use context::{ImageSubscriber, Images, MemoryShare, Router, ShardContext, Sharded};
+use groups::GroupShard;
 use metadata::{Image, ImageDelta, Link, METADATA_SHARD, Mirror, MirrorState, PartitionId};
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_response::CreatableTopicResult;
-use replica::{ImageSubscriber, ReplicaShard};
+use replica::{MirroredAppender, PartitionReader, Partitions};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class, Task, yield_if_slice_used};
 use runtime::time::{sleep, timeout};
@@ -56,8 +56,13 @@ type Services<T> = RefCell<BTreeMap<String, Running<T>>>;
 
 /// The link layer of one shard.
 pub struct LinkShard {
-    pub(crate) replicas: Rc<ReplicaShard>,
-    pub(crate) cluster: Rc<ClusterShard>,
+    pub(crate) context: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) reader: Rc<PartitionReader>,
+    pub(crate) mirrored: Rc<MirroredAppender>,
+    pub(crate) peers: Rc<Peers>,
+    pub(crate) metadata_writer: Rc<MetadataWriter>,
     pub(crate) groups: Rc<GroupShard>,
     pub(crate) create_topics: CreateTopics,
     pub(crate) offset_writer: OffsetWriter,
@@ -70,11 +75,21 @@ pub struct LinkShard {
 
 impl LinkShard {
     /// The layer above `groups`. The caller subscribes it to images.
-    pub fn new(groups: &Rc<GroupShard>, create_topics: CreateTopics) -> Rc<LinkShard> {
-        let bytes = groups.node.memory.shard_bytes(MemoryShare::Links).max(1);
+    pub fn new(
+        cluster: &ClusterShard,
+        groups: &Rc<GroupShard>,
+        create_topics: CreateTopics,
+    ) -> Rc<LinkShard> {
+        let replicas = &cluster.replicas;
+        let bytes = replicas.shard.node.memory.shard_bytes(MemoryShare::Links).max(1);
         let shard = groups.router().register(LinkShard {
-            replicas: groups.replicas.clone(),
-            cluster: groups.cluster.clone(),
+            context: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            reader: replicas.reader.clone(),
+            mirrored: replicas.mirrored.clone(),
+            peers: cluster.peers.clone(),
+            metadata_writer: cluster.metadata_writer.clone(),
             groups: groups.clone(),
             create_topics,
             offset_writer: OffsetWriter::default(),
@@ -84,7 +99,7 @@ impl LinkShard {
             is_started: Cell::new(false),
             changed: Notify::new(),
         });
-        let peers = &groups.cluster.peers;
+        let peers = &cluster.peers;
         peers.register(&shard, ProgressCall::serve);
         peers.register(&shard, CommitCall::serve);
         peers.register(&shard, DrainCall::serve);
@@ -102,7 +117,7 @@ impl LinkShard {
 
     /// This shard's part of the metrics of each link.
     pub async fn stats(&self) -> Vec<LinkStats> {
-        let (image, mut all) = (self.replicas.image(), Vec::new());
+        let (image, mut all) = (self.images.current(), Vec::new());
         for link in image.links.iter() {
             let mut stats = LinkStats { name: link.name.as_str().into(), ..LinkStats::default() };
             if let Some(syncer) = self.syncer(&link.name) {
@@ -115,7 +130,7 @@ impl LinkShard {
             stats.copied_bytes = copier.as_ref().map_or(0, |it| it.copied_bytes.get());
             for cursor in copier.map(|it| it.cursors()).unwrap_or_default() {
                 yield_if_slice_used().await;
-                let Some(partition) = self.replicas.partition(cursor.id) else { continue };
+                let Some(partition) = self.partitions.get(cursor.id) else { continue };
                 let end = partition.state.borrow().high_watermark();
                 stats.partitions += 1;
                 stats.partitions_interrupted += u64::from(cursor.error.borrow().is_some());
@@ -130,11 +145,11 @@ impl LinkShard {
 
     async fn run_supervisor_loop(self: Rc<Self>) {
         loop {
-            let image = self.replicas.image();
+            let image = self.images.current();
             // Images replay old changes during startup.
-            let is_ready = self.replicas.node.is_ready();
+            let is_ready = self.context.node.is_ready();
             let syncs =
-                self.replicas.id == METADATA_SHARD && syncing_node(&image) == Some(image.node);
+                self.context.id == METADATA_SHARD && syncing_node(&image) == Some(image.node);
             stop_outdated(&self.copiers, &image, is_ready);
             stop_outdated(&self.syncers, &image, is_ready && syncs);
             for link in image.links.iter().filter(|_| is_ready) {
@@ -145,7 +160,7 @@ impl LinkShard {
                 }
             }
             sleep(CHECK_PAUSE).await;
-            if self.replicas.image().links.is_empty() && image.links.is_empty() {
+            if self.images.current().links.is_empty() && image.links.is_empty() {
                 return self.is_started.set(false);
             }
             let _ = timeout(CHECK_INTERVAL, self.changed.notified()).await;
@@ -159,7 +174,7 @@ impl LinkShard {
             for (index, record) in (0..).zip(topic.iter().flat_map(|it| it.partitions.iter())) {
                 let group = image.groups.get(&record.group);
                 if group
-                    .is_some_and(|it| it.leader == Some(image.node) && it.shard == self.replicas.id)
+                    .is_some_and(|it| it.leader == Some(image.node) && it.shard == self.context.id)
                 {
                     led.push((PartitionId { topic: id, index }, mirror.clone()));
                 }
@@ -167,8 +182,7 @@ impl LinkShard {
             yield_if_slice_used().await;
         }
         if !led.is_empty() {
-            let create =
-                |source| Copier::new(&self.cluster, &link.name, source, self.buffers.clone());
+            let create = |source| Copier::new(self, &link.name, source, self.buffers.clone());
             start(&self.copiers, link, create, Copier::run_copier_loop);
         }
         if let Some(copier) = self.copier(&link.name) {
@@ -207,7 +221,7 @@ fn start<T, F: Future<Output = ()> + 'static>(
 
 impl Sharded for LinkShard {
     fn router(&self) -> &Router {
-        self.replicas.router()
+        &self.context.router
     }
 }
 

@@ -70,12 +70,12 @@ pub fn status<'a>(
     name: &'a str,
 ) -> LocalBoxFuture<'a, Result<LinkStatus, LinkError>> {
     Box::pin(async move {
-        let image = shard.replicas.image();
+        let image = shard.images.current();
         let link = known_link(&image, name)?;
         let copied =
             image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);
         let (mut progress, notices) = join(
-            progress::collect(&shard.cluster, name, copied.map(|(id, _)| id)),
+            progress::collect(shard, name, copied.map(|(id, _)| id)),
             call_syncer(shard, NoticesCall(name.to_owned()), CALL_TIMEOUT),
         )
         .await;

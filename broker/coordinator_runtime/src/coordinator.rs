@@ -1,6 +1,5 @@
 //! [`Coordinator`]: what connects a pure state machine to a node.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use config::NodeConfig;
@@ -10,11 +9,21 @@ use metadata::PartitionId;
 
 use crate::CoordinatorRuntime;
 
-/// A state machine with its internal topic, its configuration and its outbound calls.
+/// A request to the state machine of `S`.
+pub(crate) type RequestOf<S> = <<S as Coordinator>::Machine as StateMachine>::Request;
+/// A response of the state machine of `S`.
+pub(crate) type ResponseOf<S> = <<S as Coordinator>::Machine as StateMachine>::Response;
+/// An outbound call of the state machine of `S`.
+pub(crate) type CallOf<S> = <<S as Coordinator>::Machine as StateMachine>::Call;
+
+/// A type of state machine with its internal topic, its configuration and its outbound calls. Each
+/// shard has one value, which holds what those calls use.
 #[allow(async_fn_in_trait, reason = "the futures never leave their shard")]
-pub trait Coordinator: StateMachine {
+pub trait Coordinator: Sized + 'static {
+    /// The state of one partition of the topic.
+    type Machine: StateMachine;
     /// The error of a request that the state machine did not respond to.
-    type Error: From<RuntimeError> + Send + 'static;
+    type Error: Send + 'static;
 
     /// The internal topic that stores the state.
     const TOPIC: &'static str;
@@ -23,20 +32,23 @@ pub trait Coordinator: StateMachine {
     /// The config key of [`TopicSettings::replication_factor`].
     const REPLICATION_FACTOR_KEY: &'static str;
 
+    /// Converts the reason for which the state machine did not respond.
+    fn error(error: RuntimeError) -> Self::Error;
+
     /// How the topic is created.
     fn topic_settings(config: &NodeConfig) -> TopicSettings;
 
     /// Creates a state machine that is ready to replay its partition.
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self;
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self::Machine;
 
     /// The memory of stored state that [`StateMachine::shared_bytes`] does not count.
-    fn stored_bytes(&self) -> usize {
+    fn stored_bytes(_machine: &Self::Machine) -> usize {
         0
     }
 
     /// Sets the sum of [`Self::stored_bytes`] over the shard's other state machines. Called before
     /// each request that may append.
-    fn set_stored_bytes_elsewhere(&mut self, _bytes: usize) {}
+    fn set_stored_bytes_elsewhere(_machine: &mut Self::Machine, _bytes: usize) {}
 
     /// The timeout of requests with [`coordinator_core::RequestPolicy::has_commit_timeout`].
     fn commit_timeout(config: &NodeConfig) -> Duration {
@@ -44,10 +56,14 @@ pub trait Coordinator: StateMachine {
     }
 
     /// Performs an outbound call. The future is dropped if the state machine is unloaded.
-    async fn perform(context: CallContext<Self>, call: Self::Call) -> Self::CallResult;
+    async fn perform(
+        &self,
+        context: CallContext,
+        call: CallOf<Self>,
+    ) -> <Self::Machine as StateMachine>::CallResult;
 
     /// Logs the state changes of the event that was just handled.
-    fn log_changes(&mut self) {}
+    fn log_changes(_machine: &mut Self::Machine) {}
 
     /// Updates the shard's gauges; called whenever the runtime's timer wakes.
     fn publish_metrics(runtime: &CoordinatorRuntime<Self>);
@@ -63,8 +79,8 @@ pub struct TopicSettings {
 }
 
 /// The state machine that makes an outbound call.
-pub struct CallContext<S: Coordinator> {
-    pub runtime: Rc<CoordinatorRuntime<S>>,
+#[derive(Clone, Copy, Debug)]
+pub struct CallContext {
     pub partition: PartitionId,
     /// The partition's leader epoch, which Kafka calls the coordinator epoch.
     pub leader_epoch: i32,

@@ -7,32 +7,53 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::ClusterShard;
-use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
+use cluster::{ClusterShard, MetadataWriter, Peers};
+use context::{ImageSubscriber, Images, LogRateLimiter, Router, ShardContext, Sharded};
+use coordinator_core::{EventOf, StateMachine};
 use futures_util::future::join_all;
 use metadata::{Image, ImageDelta};
-use replica::{ImageSubscriber, ReplicaShard};
+use record::Scratch;
+use replica::{
+    Appender, LeaderTracker, OffsetLookup, PartitionReader, Partitions, Raft, ShardMoves,
+    TransactionWriter,
+};
 use runtime::shards::ShardId;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
 use server::MemoryPermit;
 
+use crate::coordinator::{RequestOf, ResponseOf};
 use crate::coordinator_shard::{CoordinatorShard, PendingResponse, clock};
 use crate::{Coordinator, RuntimeError, image_metadata};
 
-/// The state machines of type `S` whose partitions this shard leads.
+type Handle<S> =
+    fn(&Rc<CoordinatorShard<S>>, &Rc<CoordinatorRuntime<S>>, EventOf<<S as Coordinator>::Machine>);
+
+/// The state machines of `S` whose partitions this shard leads.
 pub struct CoordinatorRuntime<S: Coordinator> {
-    /// Read-only state shared by all shards of the node.
-    pub node: Arc<NodeContext>,
-    /// This shard's metrics.
-    pub metrics: Arc<ShardMetrics>,
-    /// The partitions of this shard.
-    pub replicas: Rc<ReplicaShard>,
-    /// The metadata log and the other nodes.
-    pub cluster: Rc<ClusterShard>,
+    /// Performs the outbound calls.
+    pub coordinator: S,
+    /// The shard's identity, metrics and mailbox.
+    pub shard: ShardContext,
+    /// The installed metadata.
+    pub images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    leadership: Rc<LeaderTracker>,
+    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) reader: Rc<PartitionReader>,
+    pub(crate) lookups: Rc<OffsetLookup>,
+    pub(crate) scratch: Rc<RefCell<Scratch>>,
+    pub(crate) appender: Rc<Appender>,
+    pub(crate) transactions: Rc<TransactionWriter>,
+    pub(crate) peers: Rc<Peers>,
+    pub(crate) metadata_writer: Rc<MetadataWriter>,
+    /// Requests and images enter through these pointers, so that the loader, the writer and the
+    /// outbound calls are compiled only in the crate that calls [`Self::new`].
+    pub(crate) handle_request: Handle<S>,
+    handle_image: fn(&Rc<Self>, &ImageDelta<'_>),
     /// Rate-limits the warning that the internal topic waits for nodes.
     pub(crate) missing_nodes_warning: LogRateLimiter,
     coordinator_shards: RefCell<BTreeMap<i32, Rc<CoordinatorShard<S>>>>,
@@ -47,13 +68,26 @@ pub struct CoordinatorRuntime<S: Coordinator> {
 
 impl<S: Coordinator> CoordinatorRuntime<S> {
     /// Creates the runtime of a shard. It has no coordinators until it is subscribed to images.
-    pub fn new(cluster: &Rc<ClusterShard>) -> Rc<Self> {
+    /// Called from the crate that owns `S`.
+    pub fn new(cluster: &ClusterShard, coordinator: S) -> Rc<Self> {
         let replicas = &cluster.replicas;
-        replicas.router().register(CoordinatorRuntime {
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
-            replicas: replicas.clone(),
-            cluster: cluster.clone(),
+        replicas.shard.router.register(CoordinatorRuntime {
+            coordinator,
+            shard: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            raft: replicas.raft.clone(),
+            leadership: replicas.leadership.clone(),
+            moves: replicas.moves.clone(),
+            reader: replicas.reader.clone(),
+            lookups: replicas.lookups.clone(),
+            scratch: replicas.scratch.clone(),
+            appender: replicas.appender.clone(),
+            transactions: replicas.transactions.clone(),
+            peers: cluster.peers.clone(),
+            metadata_writer: cluster.metadata_writer.clone(),
+            handle_request: CoordinatorShard::handle,
+            handle_image: Self::follow_image,
             missing_nodes_warning: LogRateLimiter::default(),
             coordinator_shards: RefCell::default(),
             sleeps_until: Cell::new(0),
@@ -64,11 +98,6 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         })
     }
 
-    /// The image currently installed on this shard.
-    pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
-    }
-
     /// Sends a request to the key's coordinator, on whichever shard of this node it runs.
     ///
     /// # Errors
@@ -76,9 +105,10 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     pub async fn call_coordinator(
         self: &Rc<Self>,
         key: &str,
-        request: S::Request,
-    ) -> Result<S::Response, S::Error> {
-        let placement = self.placement_of(key).ok_or(RuntimeError::NotCoordinator)?;
+        request: RequestOf<S>,
+    ) -> Result<ResponseOf<S>, S::Error> {
+        let placement =
+            self.placement_of(key).ok_or_else(|| S::error(RuntimeError::NotCoordinator))?;
         self.call_partition(placement.shard, placement.id.index, request).await
     }
 
@@ -90,12 +120,12 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         self: &Rc<Self>,
         to: ShardId,
         index: i32,
-        request: S::Request,
-    ) -> Result<S::Response, S::Error> {
+        request: RequestOf<S>,
+    ) -> Result<ResponseOf<S>, S::Error> {
         let call = move |there: Rc<Self>| async move {
             there.coordinator_shard(index)?.submit(&there, request).await?.response().await
         };
-        Ok(self.on(to, call).await?)
+        self.on(to, call).await.map_err(S::error)
     }
 
     /// Like [`Self::call_coordinator`], for requests that may wait long, such as for a rebalance.
@@ -106,10 +136,11 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     pub async fn call_coordinator_deferred(
         self: &Rc<Self>,
         key: &str,
-        request: S::Request,
+        request: RequestOf<S>,
         held: MemoryPermit,
-    ) -> Result<S::Response, S::Error> {
-        let placement = self.placement_of(key).ok_or(RuntimeError::NotCoordinator)?;
+    ) -> Result<ResponseOf<S>, S::Error> {
+        let placement =
+            self.placement_of(key).ok_or_else(|| S::error(RuntimeError::NotCoordinator))?;
         let index = placement.id.index;
         let submit = move |there: Rc<Self>| async move {
             let pending = there.coordinator_shard(index)?.submit(&there, request).await?;
@@ -117,43 +148,43 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             there.pending.borrow_mut().insert(number, pending);
             Ok::<_, RuntimeError>(number)
         };
-        let number = self.on(placement.shard, submit).await?;
+        let number = self.on(placement.shard, submit).await.map_err(S::error)?;
         drop(held);
         let response = move |there: Rc<Self>| async move {
             let pending = there.pending.borrow_mut().remove(&number);
             pending.ok_or(RuntimeError::NotAvailable)?.response().await
         };
-        Ok(self.on(placement.shard, response).await?)
+        self.on(placement.shard, response).await.map_err(S::error)
     }
 
     /// Sends a request to every coordinator of this shard. The results are in partition order.
     pub async fn call_local_coordinators(
         self: &Rc<Self>,
-        request: S::Request,
-    ) -> Vec<Result<S::Response, S::Error>>
+        request: RequestOf<S>,
+    ) -> Vec<Result<ResponseOf<S>, S::Error>>
     where
-        S::Request: Clone,
+        RequestOf<S>: Clone,
     {
         let call = async |index| {
             task::yield_if_slice_used().await;
-            self.call_partition(self.replicas.id, index, request.clone()).await
+            self.call_partition(self.shard.id, index, request.clone()).await
         };
         join_all(self.partitions().into_iter().map(call)).await
     }
 
     /// Reads a value from each loaded state machine of this shard.
-    pub fn inspect<T>(&self, read: impl Fn(&S) -> T) -> Vec<T> {
+    pub fn inspect<T>(&self, read: impl Fn(&S::Machine) -> T) -> Vec<T> {
         self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).collect()
     }
 
     /// The sum of a value over the loaded state machines of this shard.
-    pub(crate) fn sum(&self, read: impl Fn(&S) -> usize) -> usize {
+    pub(crate) fn sum(&self, read: impl Fn(&S::Machine) -> usize) -> usize {
         self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).sum()
     }
 
     /// The memory of the state that clients have created on this shard.
     pub fn memory_bytes(&self) -> usize {
-        self.sum(|machine| machine.shared_bytes() + machine.stored_bytes())
+        self.sum(|machine| machine.shared_bytes() + S::stored_bytes(machine))
     }
 
     /// The partitions of the internal topic that have a coordinator on this shard.
@@ -162,7 +193,11 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     }
 
     /// Reads a value from the state machine of one partition, if it is loaded on this shard.
-    pub fn inspect_partition<T>(&self, index: i32, read: impl FnOnce(&S) -> T) -> Option<T> {
+    pub fn inspect_partition<T>(
+        &self,
+        index: i32,
+        read: impl FnOnce(&S::Machine) -> T,
+    ) -> Option<T> {
         self.coordinator_shards.borrow().get(&index)?.inspect(read)
     }
 
@@ -186,6 +221,21 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         self.coordinator_shards.borrow().values().cloned().collect()
     }
 
+    fn follow_image(self: &Rc<Self>, delta: &ImageDelta<'_>) {
+        if delta.affects_topic(S::TOPIC) {
+            self.update_coordinators(delta.image);
+        }
+        let coordinator_shards = self.all();
+        if coordinator_shards.is_empty() {
+            return;
+        }
+        let metadata = image_metadata::view(self.images.current());
+        let delta = image_metadata::delta(delta);
+        for coordinator_shard in coordinator_shards {
+            coordinator_shard.on_metadata(self, &metadata, &delta);
+        }
+    }
+
     /// Starts and stops coordinators to match the partitions that this shard leads.
     fn update_coordinators(self: &Rc<Self>, image: &Image) {
         let owned: BTreeMap<i32, _> = image
@@ -193,8 +243,8 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             .into_iter()
             .flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (topic, index)))
             .filter_map(|(topic, index)| Some((index, image.placement(topic, index)?)))
-            .filter(|(_, placement)| placement.shard == self.replicas.id)
-            .filter(|(_, it)| self.replicas.leadership().leads_in_image(image, it.group))
+            .filter(|(_, placement)| placement.shard == self.shard.id)
+            .filter(|(_, it)| self.leadership.leads_in_image(image, it.group))
             .filter(|(_, placement)| !image.is_sealed(placement.id))
             .map(|(index, placement)| (index, (placement.id, placement.leader_epoch)))
             .collect();
@@ -250,23 +300,12 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
 
 impl<S: Coordinator> ImageSubscriber for CoordinatorRuntime<S> {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        if delta.affects_topic(S::TOPIC) {
-            self.update_coordinators(delta.image);
-        }
-        let coordinator_shards = self.all();
-        if coordinator_shards.is_empty() {
-            return;
-        }
-        let metadata = image_metadata::view(self.image());
-        let delta = image_metadata::delta(delta);
-        for coordinator_shard in coordinator_shards {
-            coordinator_shard.on_metadata(&self, &metadata, &delta);
-        }
+        (self.handle_image)(&self, delta);
     }
 }
 
 impl<S: Coordinator> Sharded for CoordinatorRuntime<S> {
     fn router(&self) -> &Router {
-        self.replicas.router()
+        &self.shard.router
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use context::Sharded;
 use coordinator_core::{
-    Clock, ClusterMetadata, EffectsOf, Event, EventOf, MetadataDelta, RequestToken,
+    Clock, ClusterMetadata, EffectsOf, Event, EventOf, MetadataDelta, RequestToken, StateMachine,
 };
 use metadata::PartitionId;
 use runtime::collections::HashMap;
@@ -23,6 +23,7 @@ use runtime::task::Class;
 use runtime::time::Instant;
 
 use crate::commit_deadlines::CommitDeadlines;
+use crate::coordinator::{CallOf, RequestOf, ResponseOf};
 use crate::outbox::Outbox;
 use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, image_metadata};
 
@@ -39,17 +40,17 @@ pub(crate) struct CoordinatorShard<S: Coordinator> {
     pub(crate) writing: Cell<bool>,
     /// Notified when the state changes or the writer becomes idle.
     pub(crate) changed: Notify,
-    state: RefCell<State<S>>,
-    waiting: RefCell<HashMap<RequestToken, oneshot::Sender<S::Response>>>,
+    state: RefCell<State<S::Machine>>,
+    waiting: RefCell<HashMap<RequestToken, oneshot::Sender<ResponseOf<S>>>>,
     next_token: Cell<u64>,
     /// Deadlines of the requests that have a commit timeout.
     deadlines: RefCell<CommitDeadlines>,
 }
 
-enum State<S> {
+enum State<M> {
     /// Reading the partition; topics deleted meanwhile are remembered.
     Loading(Vec<(Arc<str>, [u8; 16])>),
-    Ready(S),
+    Ready(M),
     /// The partition is gone from this shard.
     Closed,
 }
@@ -63,12 +64,12 @@ pub(crate) fn clock() -> Clock {
 /// The pending response to a submitted request.
 pub(crate) struct PendingResponse<S: Coordinator> {
     coordinator_shard: Rc<CoordinatorShard<S>>,
-    receiver: oneshot::Receiver<S::Response>,
+    receiver: oneshot::Receiver<ResponseOf<S>>,
 }
 
 impl<S: Coordinator> PendingResponse<S> {
     /// Waits for the response, which may take as long as a rebalance.
-    pub(crate) async fn response(self) -> Result<S::Response, RuntimeError> {
+    pub(crate) async fn response(self) -> Result<ResponseOf<S>, RuntimeError> {
         self.receiver.await.map_err(|_| match self.coordinator_shard.is_closed() {
             true => RuntimeError::NotCoordinator,
             false => RuntimeError::NotAvailable,
@@ -94,11 +95,11 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Submits a request to the coordinator, after a short wait if it is still loading.
     pub(crate) async fn submit(
         self: Rc<Self>,
-        shard: &Rc<CoordinatorRuntime<S>>,
-        request: S::Request,
+        runtime: &Rc<CoordinatorRuntime<S>>,
+        request: RequestOf<S>,
     ) -> Result<PendingResponse<S>, RuntimeError> {
-        let policy = S::policy(&request);
-        if policy.confirms_leadership && !shard.replicas.lookups.still_leads(self.partition).await {
+        let policy = S::Machine::policy(&request);
+        if policy.confirms_leadership && !runtime.lookups.still_leads(self.partition).await {
             return Err(RuntimeError::NotCoordinator);
         }
         if matches!(&*self.state.borrow(), State::Loading(_)) {
@@ -113,35 +114,38 @@ impl<S: Coordinator> CoordinatorShard<S> {
             return Err(RuntimeError::NotAvailable);
         }
         if policy.may_append {
-            let all = shard.sum(S::stored_bytes);
-            self.modify(|machine| machine.set_stored_bytes_elsewhere(all - machine.stored_bytes()));
+            let all = runtime.sum(S::stored_bytes);
+            self.modify(|machine| {
+                let elsewhere = all - S::stored_bytes(machine);
+                S::set_stored_bytes_elsewhere(machine, elsewhere);
+            });
         }
         if policy.uses_shared_memory {
-            let all: usize = shard.inspect(S::shared_bytes).into_iter().sum();
+            let all: usize = runtime.inspect(S::Machine::shared_bytes).into_iter().sum();
             self.modify(|machine| machine.set_shared_bytes_elsewhere(all - machine.shared_bytes()));
         }
         let token = RequestToken(self.next_token.replace(self.next_token.get() + 1));
         let (tx, receiver) = oneshot::channel();
         self.waiting.borrow_mut().insert(token, tx);
-        self.handle(shard, Event::Request(token, request));
+        (runtime.handle_request)(&self, runtime, Event::Request(token, request));
         if policy.has_commit_timeout {
-            self.start_commit_timeout(shard, token);
+            self.start_commit_timeout(runtime, token);
         }
         Ok(PendingResponse { coordinator_shard: self, receiver })
     }
 
     /// On expiry the client gets a retriable error, and the request's records may still be
     /// committed later.
-    fn start_commit_timeout(&self, shard: &CoordinatorRuntime<S>, token: RequestToken) {
+    fn start_commit_timeout(&self, runtime: &CoordinatorRuntime<S>, token: RequestToken) {
         if !self.waiting.borrow().contains_key(&token) {
             return;
         }
-        let timeout_ms = S::commit_timeout(&shard.node.config).as_millis();
+        let timeout_ms = S::commit_timeout(&runtime.shard.node.config).as_millis();
         let timeout_ms = i64::try_from(timeout_ms).unwrap_or(i64::MAX);
         let at = clock().monotonic_ms.saturating_add(timeout_ms);
         self.forget_completed();
         self.deadlines.borrow_mut().push(at, token);
-        shard.schedule_deadline(Some(at));
+        runtime.schedule_deadline(Some(at));
     }
 
     fn forget_completed(&self) {
@@ -150,7 +154,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     }
 
     /// Expires requests that waited too long for the log, and runs the coordinator's due timers.
-    pub(crate) fn tick(self: &Rc<Self>, shard: &Rc<CoordinatorRuntime<S>>, now_ms: i64) {
+    pub(crate) fn tick(self: &Rc<Self>, runtime: &Rc<CoordinatorRuntime<S>>, now_ms: i64) {
         self.forget_completed();
         let mut timed_out = false;
         while let Some(token) = self.deadlines.borrow_mut().pop_due(now_ms) {
@@ -161,40 +165,44 @@ impl<S: Coordinator> CoordinatorShard<S> {
             let waiting = self.waiting.borrow();
             self.modify(|machine| machine.retain_responses(|token| waiting.contains_key(&token)));
         }
-        if self.inspect(S::next_deadline).flatten().is_some_and(|at| at <= now_ms) {
-            self.handle(shard, Event::Tick);
+        if self.inspect(S::Machine::next_deadline).flatten().is_some_and(|at| at <= now_ms) {
+            self.handle(runtime, Event::Tick);
         }
     }
 
     /// Passes an event to the state machine, if it is loaded, and performs the effects.
-    pub(crate) fn handle(self: &Rc<Self>, shard: &Rc<CoordinatorRuntime<S>>, event: EventOf<S>) {
-        self.step(shard, |machine| machine.handle(event, clock()));
+    pub(crate) fn handle(
+        self: &Rc<Self>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
+        event: EventOf<S::Machine>,
+    ) {
+        self.step(runtime, |machine| machine.handle(event, clock()));
     }
 
     /// Publishes a metadata change to the state machine.
     pub(crate) fn on_metadata(
         self: &Rc<Self>,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         metadata: &Arc<dyn ClusterMetadata>,
         delta: &MetadataDelta,
     ) {
         if let State::Loading(deleted) = &mut *self.state.borrow_mut() {
             deleted.extend_from_slice(&delta.deleted_topics);
         }
-        self.step(shard, |machine| machine.on_metadata(metadata, delta, clock()));
+        self.step(runtime, |machine| machine.on_metadata(metadata, delta, clock()));
     }
 
     /// Installs the loaded state machine and starts serving.
-    pub(crate) fn open(self: &Rc<Self>, shard: &Rc<CoordinatorRuntime<S>>, machine: S) {
+    pub(crate) fn open(self: &Rc<Self>, runtime: &Rc<CoordinatorRuntime<S>>, machine: S::Machine) {
         let deleted_topics = match &mut *self.state.borrow_mut() {
             State::Loading(deleted) => std::mem::take(deleted),
             State::Ready(_) | State::Closed => return,
         };
         self.state.replace(State::Ready(machine));
         self.changed.notify_waiters();
-        self.step(shard, |machine| machine.finish_load(clock()));
+        self.step(runtime, |machine| machine.finish_load(clock()));
         let delta = MetadataDelta { is_initial: true, deleted_topics, ..MetadataDelta::default() };
-        self.on_metadata(shard, &image_metadata::view(shard.image()), &delta);
+        self.on_metadata(runtime, &image_metadata::view(runtime.images.current()), &delta);
     }
 
     /// Unloads the state machine and fails all pending requests with NOT_COORDINATOR.
@@ -217,11 +225,11 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let deadlines = self.deadlines.borrow().next();
-        [deadlines, self.inspect(S::next_deadline).flatten()].into_iter().flatten().min()
+        [deadlines, self.inspect(S::Machine::next_deadline).flatten()].into_iter().flatten().min()
     }
 
     /// Reads the state machine, if it is loaded.
-    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&S) -> T) -> Option<T> {
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&S::Machine) -> T) -> Option<T> {
         match &*self.state.borrow() {
             State::Ready(machine) => Some(read(machine)),
             State::Loading(_) | State::Closed => None,
@@ -229,7 +237,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     }
 
     /// Changes the state machine, if it is loaded.
-    pub(crate) fn modify<T>(&self, change: impl FnOnce(&mut S) -> T) -> Option<T> {
+    pub(crate) fn modify<T>(&self, change: impl FnOnce(&mut S::Machine) -> T) -> Option<T> {
         match &mut *self.state.borrow_mut() {
             State::Ready(machine) => Some(change(machine)),
             State::Loading(_) | State::Closed => None,
@@ -252,34 +260,33 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
     fn step(
         self: &Rc<Self>,
-        shard: &Rc<CoordinatorRuntime<S>>,
-        step: impl FnOnce(&mut S) -> EffectsOf<S>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
+        step: impl FnOnce(&mut S::Machine) -> EffectsOf<S::Machine>,
     ) {
         let stepped = self.modify(|machine| {
             let effects = step(machine);
-            machine.log_changes();
+            S::log_changes(machine);
             (effects, machine.next_deadline())
         });
         let Some((effects, deadline)) = stepped else { return };
         self.respond(effects.responses);
         for call in effects.calls {
-            shard.spawn(Class::Latency, |shard| self.clone().perform_call(shard, call));
+            runtime.spawn(Class::Latency, |runtime| self.clone().perform_call(runtime, call));
         }
         if !effects.appends.is_empty() {
-            self.enqueue(shard, effects.appends);
+            self.enqueue(runtime, effects.appends);
         }
-        shard.schedule_deadline(deadline);
+        runtime.schedule_deadline(deadline);
     }
 
-    async fn perform_call(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>, call: S::Call) {
-        let (partition, leader_epoch) = (self.partition, self.leader_epoch);
-        let context = CallContext { runtime: shard.clone(), partition, leader_epoch };
-        if let Some(result) = self.unless_closed(S::perform(context, call)).await {
-            self.handle(&shard, Event::CallCompleted(result));
+    async fn perform_call(self: Rc<Self>, runtime: Rc<CoordinatorRuntime<S>>, call: CallOf<S>) {
+        let context = CallContext { partition: self.partition, leader_epoch: self.leader_epoch };
+        if let Some(result) = self.unless_closed(runtime.coordinator.perform(context, call)).await {
+            self.handle(&runtime, Event::CallCompleted(result));
         }
     }
 
-    fn respond(&self, responses: Vec<(RequestToken, S::Response)>) {
+    fn respond(&self, responses: Vec<(RequestToken, ResponseOf<S>)>) {
         let mut waiting = self.waiting.borrow_mut();
         for (token, response) in responses {
             if let Some(tx) = waiting.remove(&token) {
@@ -291,13 +298,53 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use config::NodeConfig;
+    use context::MemoryBudget;
+    use coordinator_core::{RecordError, ReplayedRecord, RequestPolicy};
     use metadata::TopicId;
+
+    use super::*;
+    use crate::TopicSettings;
+
+    /// A coordinator that never finishes loading, so none of its methods is called.
+    enum Unloaded {}
+
+    #[rustfmt::skip]
+    impl StateMachine for Unloaded {
+        type Request = ();
+        type Response = ();
+        type Call = ();
+        type CallResult = ();
+        fn policy((): &()) -> RequestPolicy { unreachable!() }
+        fn replay(&mut self, _: ReplayedRecord<'_>) -> Result<bool, RecordError> { unreachable!() }
+        fn finish_load(&mut self, _: Clock) -> EffectsOf<Self> { unreachable!() }
+        fn on_metadata(
+            &mut self, _: &Arc<dyn ClusterMetadata>, _: &MetadataDelta, _: Clock,
+        ) -> EffectsOf<Self> { unreachable!() }
+        fn handle(&mut self, _: EventOf<Self>, _: Clock) -> EffectsOf<Self> { unreachable!() }
+        fn next_deadline(&self) -> Option<i64> { unreachable!() }
+        fn retain_responses(&mut self, _: impl Fn(RequestToken) -> bool) {}
+        fn unload(self) -> EffectsOf<Self> { unreachable!() }
+    }
+
+    #[rustfmt::skip]
+    impl Coordinator for Unloaded {
+        type Machine = Self;
+        type Error = RuntimeError;
+        const TOPIC: &'static str = "";
+        const SUBJECT: &'static str = "";
+        const REPLICATION_FACTOR_KEY: &'static str = "";
+        fn error(error: RuntimeError) -> RuntimeError { error }
+        fn topic_settings(_: &NodeConfig) -> TopicSettings { unreachable!() }
+        fn create(_: &NodeConfig, _: &MemoryBudget) -> Self { unreachable!() }
+        async fn perform(&self, _: CallContext, (): ()) {}
+        fn publish_metrics(_: &CoordinatorRuntime<Self>) {}
+    }
 
     #[test]
     fn a_batch_that_waits_for_space_is_dropped_when_the_coordinator_shard_closes() {
         runtime::block_on(async {
-            let coordinator_shard = CoordinatorShard::<group_coordinator::GroupCoordinator>::new(
+            let coordinator_shard = CoordinatorShard::<Unloaded>::new(
                 PartitionId { topic: TopicId([1; 16]), index: 0 },
                 1,
             );

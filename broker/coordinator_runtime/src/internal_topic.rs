@@ -18,7 +18,7 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 impl<S: Coordinator> CoordinatorRuntime<S> {
     /// The placement of a key's partition, or `None` while the topic does not exist.
     pub fn placement_of(&self, key: &str) -> Option<PartitionPlacement> {
-        let image = self.image();
+        let image = self.images.current();
         let topic = image.topic(S::TOPIC)?;
         image.placement(topic, partition_of(key, topic.partitions.len() as i32))
     }
@@ -37,16 +37,15 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     /// # Errors
     /// [`ChangeError`].
     pub async fn ensure_topic(self: &Rc<Self>) -> Result<(), ChangeError> {
-        if self.image().topic(S::TOPIC).is_some() {
+        if self.images.current().topic(S::TOPIC).is_some() {
             return Ok(());
         }
-        let config = &self.node.config;
+        let config = &self.shard.node.config;
         let TopicSettings { partitions, replication_factor, configs } = S::topic_settings(config);
         let topic = TopicId::random();
         let voters: Vec<NodeId> =
             config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
         let missing = self
-            .cluster
             .metadata_writer
             .change_metadata(move |image| {
                 if image.topic(S::TOPIC).is_some() {
@@ -74,8 +73,8 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
                  ({key}); start the missing nodes"
             );
         }
-        let created = self.image().topic(S::TOPIC).map(|topic| topic.id);
-        self.replicas.leaders_known(created.as_slice(), LEADER_WAIT_MAX).await;
+        let created = self.images.current().topic(S::TOPIC).map(|topic| topic.id);
+        self.images.leaders_known(created.as_slice(), LEADER_WAIT_MAX).await;
         Ok(())
     }
 }

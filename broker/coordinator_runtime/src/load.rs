@@ -66,14 +66,14 @@ enum Source {
 
 impl<S: Coordinator> CoordinatorShard<S> {
     /// Loads and opens the coordinator. Retries while the partition cannot be read.
-    pub(crate) async fn load(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
+    pub(crate) async fn load(self: Rc<Self>, runtime: Rc<CoordinatorRuntime<S>>) {
         let began = Instant::now();
-        shard.replicas.moves().wait_arrived(self.partition).await;
+        runtime.moves.wait_arrived(self.partition).await;
         for attempt in 1.. {
-            match self.read(&shard, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
+            match self.read(&runtime, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {
                     // A new topic has 50 empty partitions, which are not worth a line each.
-                    let partition = shard.replicas.partition(self.partition);
+                    let partition = runtime.partitions.get(self.partition);
                     if let Some(stored) = partition.filter(|it| !it.state.borrow().is_untouched()) {
                         let (partition, took) = (stored.name(), began.elapsed());
                         tracing::info!(
@@ -83,7 +83,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
                             S::SUBJECT
                         );
                     }
-                    return self.open(&shard, coordinator);
+                    return self.open(&runtime, coordinator);
                 }
                 // The next leader epoch gets a new coordinator shard.
                 Err(LoadError::Read(ReadError::UnknownPartition | ReadError::NotLeader)) => return,
@@ -101,18 +101,16 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Reads the local replica, then the others, and as a last resort the valid local records.
     async fn read(
         &self,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         is_last_resort: bool,
-    ) -> Result<S, LoadError> {
-        let unreadable = match self.read_from(shard, Source::Local).await {
+    ) -> Result<S::Machine, LoadError> {
+        let unreadable = match self.read_from(runtime, Source::Local).await {
             Err(error) if error.is_local_storage_error() => error,
             read => return read,
         };
-        let is_live = |replica: &PeerId| shard.image().is_live(NodeId(replica.node));
-        for replica in
-            shard.cluster.peers.other_replicas(self.partition).into_iter().filter(is_live)
-        {
-            let read = self.read_from(shard, Source::Replica(replica)).await;
+        let is_live = |replica: &PeerId| runtime.images.current().is_live(NodeId(replica.node));
+        for replica in runtime.peers.other_replicas(self.partition).into_iter().filter(is_live) {
+            let read = self.read_from(runtime, Source::Replica(replica)).await;
             let error = read.as_ref().err().map(ToString::to_string);
             tracing::warn!(
                 partition = ?self.partition, %unreadable, replica = replica.node, error,
@@ -123,39 +121,39 @@ impl<S: Coordinator> CoordinatorShard<S> {
             }
         }
         match is_last_resort && unreadable.is_corruption() {
-            true => self.read_from(shard, Source::LocalSkippingCorrupt).await,
+            true => self.read_from(runtime, Source::LocalSkippingCorrupt).await,
             false => Err(unreadable),
         }
     }
 
     async fn read_from(
         &self,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         mut source: Source,
-    ) -> Result<S, LoadError> {
+    ) -> Result<S::Machine, LoadError> {
         let partition =
-            shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
+            runtime.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
         let group = partition.state.borrow().group();
         // Entries of earlier terms must be applied first, or the end offset would be too low.
-        shard.replicas.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
+        runtime.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
         let partition =
-            shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
+            runtime.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
         let (start, end) = {
             let state = partition.state.borrow();
             (state.log_start_offset(), state.high_watermark())
         };
-        let coordinator = S::create(&shard.node.config, &shard.node.memory);
-        let mut replay = Replay { coordinator, log_start_offset: start, offset: start };
+        let coordinator = S::create(&runtime.shard.node.config, &runtime.shard.node.memory);
+        let mut replay = Replay::<S> { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;
-            match (self.replay_next(shard, source, &mut replay).await, source) {
+            match (self.replay_next(runtime, source, &mut replay).await, source) {
                 (Ok(()), _) if replay.offset > before => {}
                 // The other replica may not have the newest records yet.
                 (Ok(()), Source::Replica(_)) => source = Source::Local,
                 // Compaction has removed the rest.
                 (Ok(()), _) => break,
                 (Err(error), Source::LocalSkippingCorrupt) if error.is_corruption() => {
-                    replay.offset = self.skip_corruption(shard, replay.offset, end).await;
+                    replay.offset = self.skip_corruption(runtime, replay.offset, end).await;
                 }
                 (Err(error), _) => return Err(error),
             }
@@ -167,7 +165,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Reads and replays the next batches.
     async fn replay_next(
         &self,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         source: Source,
         replay: &mut Replay<S>,
     ) -> Result<(), LoadError> {
@@ -175,14 +173,14 @@ impl<S: Coordinator> CoordinatorShard<S> {
         let chunks = match source {
             Source::Replica(from) => {
                 let read = cluster::ReadBatches::at_once(partition, offset, 0);
-                shard.cluster.peers.call_remote(from, read, PEER_READ_TIMEOUT).await?.0
+                runtime.peers.call_remote(from, read, PEER_READ_TIMEOUT).await?.0
             }
             Source::Local | Source::LocalSkippingCorrupt => {
-                read_local(shard, partition, offset, READ_BYTES).await?
+                read_local(runtime, partition, offset, READ_BYTES).await?
             }
         };
         for chunk in &chunks {
-            replay.batches(&shard.replicas, chunk).await?;
+            replay.batches(&runtime.scratch, chunk).await?;
         }
         Ok(())
     }
@@ -193,18 +191,18 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// a binary search.
     async fn skip_corruption(
         &self,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         corrupt: i64,
         end: i64,
     ) -> i64 {
         let (mut lost, mut valid) = (corrupt, corrupt + 1);
-        while valid < end && !self.is_readable(shard, valid).await {
+        while valid < end && !self.is_readable(runtime, valid).await {
             lost = valid;
             valid = end.min(valid + (valid - corrupt));
         }
         while valid - lost > 1 {
             let middle = lost + (valid - lost) / 2;
-            match self.is_readable(shard, middle).await {
+            match self.is_readable(runtime, middle).await {
                 true => valid = middle,
                 false => lost = middle,
             }
@@ -216,20 +214,20 @@ impl<S: Coordinator> CoordinatorShard<S> {
         valid
     }
 
-    async fn is_readable(&self, shard: &Rc<CoordinatorRuntime<S>>, offset: i64) -> bool {
-        read_local(shard, self.partition, offset, 1).await.is_ok()
+    async fn is_readable(&self, runtime: &Rc<CoordinatorRuntime<S>>, offset: i64) -> bool {
+        read_local(runtime, self.partition, offset, 1).await.is_ok()
     }
 }
 
 /// Reads local batches from `offset`. Returns at least one, if any exists.
 async fn read_local<S: Coordinator>(
-    shard: &Rc<CoordinatorRuntime<S>>,
+    runtime: &Rc<CoordinatorRuntime<S>>,
     partition: PartitionId,
     offset: i64,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    if shard.replicas.partition(partition).is_some_and(|it| !it.state.borrow().leads()) {
+    if runtime.partitions.get(partition).is_some_and(|it| !it.state.borrow().leads()) {
         return Err(ReadError::NotLeader);
     }
-    shard.replicas.reader.read_committed_batches(partition, offset, bytes_max).await
+    runtime.reader.read_committed_batches(partition, offset, bytes_max).await
 }

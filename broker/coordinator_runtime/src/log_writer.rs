@@ -11,44 +11,45 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use coordinator_core::{Append, AppendFailure, AppendKind, Event};
-use replica::{AppendError, AppendPart, Appended, Origin, Rejected, SequenceError};
+use coordinator_core::{Append, AppendFailure, AppendKind, Event, Marker, StateMachine};
+use replica::{AppendError, AppendPart, Appended, Origin, Rejected, SequenceError, TxnMarker};
 use runtime::Mutant;
 use runtime::task::Class;
 
 use crate::coordinator_shard::CoordinatorShard;
 use crate::outbox::Batch;
-use crate::transactions::to_txn_marker;
 use crate::{Coordinator, CoordinatorRuntime};
 
 /// Appends never time out. A record becomes durable or the node fails; giving up earlier would let
 /// the coordinator's memory diverge from its log.
 const UNTIL_DURABLE: Duration = Duration::from_secs(u32::MAX as u64);
+/// The level of `transaction.version` at which every transaction ends with an epoch bump.
+const EPOCH_BUMP_VERSION: i8 = 2;
 
 impl<S: Coordinator> CoordinatorShard<S> {
     /// Queues appends and starts the writer if it is idle.
     pub(crate) fn enqueue(
         self: &Rc<Self>,
-        shard: &Rc<CoordinatorRuntime<S>>,
+        runtime: &Rc<CoordinatorRuntime<S>>,
         appends: Vec<Append>,
     ) {
-        let too_large = self.outbox.borrow_mut().push(appends, self.batch_bytes_max(shard));
+        let too_large = self.outbox.borrow_mut().push(appends, self.batch_bytes_max(runtime));
         if !self.outbox.borrow().is_empty() && !self.writing.replace(true) {
-            shard.spawn(Class::Latency, |shard| self.clone().write(shard));
+            runtime.spawn(Class::Latency, |runtime| self.clone().write(runtime));
         }
         if let Some(ticket) = too_large {
             // Fail immediately, so that only appends from the same event fail with it.
-            self.handle(shard, Event::AppendFailed(ticket, AppendFailure::TooLarge));
+            self.handle(runtime, Event::AppendFailed(ticket, AppendFailure::TooLarge));
         }
     }
 
     /// Writes until nothing is queued.
-    async fn write(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
-        while let Some(batch) = self.next_batch(&shard) {
-            match self.unless_closed(self.append(&shard, &batch)).await.flatten() {
+    async fn write(self: Rc<Self>, runtime: Rc<CoordinatorRuntime<S>>) {
+        while let Some(batch) = self.next_batch(&runtime) {
+            match self.unless_closed(self.append(&runtime, &batch)).await.flatten() {
                 Some(Ok(appended)) => {
                     self.modify(|machine| machine.appended_at(batch.first, appended.base_offset.0));
-                    self.handle(&shard, Event::Appended(batch.last));
+                    self.handle(&runtime, Event::Appended(batch.last));
                 }
                 Some(Err(Rejected { error, .. })) => {
                     tracing::warn!(
@@ -56,7 +57,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
                         "coordinator append failed"
                     );
                     self.outbox.borrow_mut().clear();
-                    self.handle(&shard, Event::AppendFailed(batch.first, as_failure(&error)));
+                    self.handle(&runtime, Event::AppendFailed(batch.first, as_failure(&error)));
                 }
                 None => break,
             }
@@ -67,32 +68,43 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
     async fn append(
         &self,
-        shard: &CoordinatorRuntime<S>,
+        runtime: &CoordinatorRuntime<S>,
         batch: &Batch,
     ) -> Option<Result<Appended, Rejected>> {
-        let (partition, replicas) = (self.partition, &shard.replicas);
+        let partition = self.partition;
         if let AppendKind::Marker(marker) = batch.kind {
             let markers = vec![(partition, to_txn_marker(marker))];
-            return replicas.transactions.write_markers(markers, UNTIL_DURABLE).await.pop();
+            return runtime.transactions.write_markers(markers, UNTIL_DURABLE).await.pop();
         }
         let part = AppendPart { slot: 0, partition, records: batch.bytes.clone(), missing: None };
         let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
-        let mut results = replicas.appender.append(vec![part], Origin::Coordinator, wait).await;
+        let mut results = runtime.appender.append(vec![part], Origin::Coordinator, wait).await;
         results.pop().map(|(_, result)| result)
     }
 
-    fn next_batch(&self, shard: &CoordinatorRuntime<S>) -> Option<Batch> {
-        let bytes_max = self.batch_bytes_max(shard);
+    fn next_batch(&self, runtime: &CoordinatorRuntime<S>) -> Option<Batch> {
+        let bytes_max = self.batch_bytes_max(runtime);
         self.outbox.borrow_mut().next_batch(bytes_max, runtime::time::wall_clock_ms())
     }
 
     /// The topic's current limit on the size of a batch.
-    fn batch_bytes_max(&self, shard: &CoordinatorRuntime<S>) -> usize {
-        shard.replicas.partition(self.partition).map_or(usize::MAX, |partition| {
+    fn batch_bytes_max(&self, runtime: &CoordinatorRuntime<S>) -> usize {
+        runtime.partitions.get(self.partition).map_or(usize::MAX, |partition| {
             let config = partition.state.borrow().config().clone();
             let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
             segment_bytes.min(config.max_message_bytes)
         })
+    }
+}
+
+/// The marker as the replica layer takes it.
+pub fn to_txn_marker(marker: Marker) -> TxnMarker {
+    TxnMarker {
+        producer_id: marker.producer.id,
+        producer_epoch: marker.producer.epoch,
+        commit: marker.is_commit,
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: if marker.bumps_epoch { EPOCH_BUMP_VERSION } else { 0 },
     }
 }
 

@@ -1,14 +1,15 @@
 //! Replays the records of a coordinator's partition into its state machine, batch by batch.
 
-use coordinator_core::{Producer, ReplayedRecord};
-use record::{BatchError, BatchView, Codec, EndTxnMarker, Records};
-use replica::ReplicaShard;
+use std::cell::RefCell;
+
+use coordinator_core::{Producer, ReplayedRecord, StateMachine};
+use record::{BatchError, BatchView, Codec, EndTxnMarker, Records, Scratch};
 
 use crate::Coordinator;
 
 /// A state machine that is being built.
-pub(crate) struct Replay<S> {
-    pub(crate) coordinator: S,
+pub(crate) struct Replay<S: Coordinator> {
+    pub(crate) coordinator: S::Machine,
     /// Records before this offset are deleted, even if their batch still exists.
     pub(crate) log_start_offset: i64,
     /// The offset after the last replayed batch.
@@ -22,7 +23,7 @@ impl<S: Coordinator> Replay<S> {
     /// A batch is corrupt or malformed. The batches before it have been replayed.
     pub(crate) async fn batches(
         &mut self,
-        shard: &ReplicaShard,
+        scratch: &RefCell<Scratch>,
         bytes: &[u8],
     ) -> Result<(), BatchError> {
         for batch in record::batches(bytes) {
@@ -31,7 +32,7 @@ impl<S: Coordinator> Replay<S> {
             match batch.header.attributes.codec()? {
                 Codec::None => self.records(&batch, batch.records()?)?,
                 codec => {
-                    let mut scratch = shard.scratch.borrow_mut();
+                    let mut scratch = scratch.borrow_mut();
                     let plain = scratch.decompressor().decompress(codec, batch.records_bytes())?;
                     self.records(&batch, Records::new(&batch.header, plain))?;
                 }

@@ -7,9 +7,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::Change;
-use context::LogRateLimiter;
+use cluster::{Change, MetadataWriter};
+use context::{Images, LogRateLimiter};
 use metadata::{Image, MetadataRecord, PartitionId, place_partitions, raise_replication};
+use runtime::task::{self, Class};
 use runtime::time::sleep;
 
 use crate::{Coordinator, CoordinatorRuntime};
@@ -46,27 +47,51 @@ impl Watch {
     }
 }
 
-/// Runs as long as the metadata shard.
-pub async fn run_topic_replication_loop<S: Coordinator>(shard: Rc<CoordinatorRuntime<S>>) {
-    let (name, key) = (S::TOPIC, S::REPLICATION_FACTOR_KEY);
-    let wanted = S::topic_settings(&shard.node.config).replication_factor;
+impl<S: Coordinator> CoordinatorRuntime<S> {
+    /// Starts the task that raises the topic's replication factor. It runs as long as the metadata
+    /// shard.
+    pub fn start_topic_replication(&self) {
+        let wanted = S::topic_settings(&self.shard.node.config).replication_factor;
+        start(&self.images, &self.metadata_writer, S::TOPIC, S::REPLICATION_FACTOR_KEY, wanted);
+    }
+}
+
+/// Not generic, so that the loop is compiled once.
+fn start(
+    images: &Images,
+    writer: &Rc<MetadataWriter>,
+    name: &'static str,
+    key: &'static str,
+    wanted: usize,
+) {
+    let run = run_topic_replication_loop(images.clone(), writer.clone(), name, key, wanted);
+    task::spawn(Class::Background, run).detach();
+}
+
+async fn run_topic_replication_loop(
+    images: Images,
+    writer: Rc<MetadataWriter>,
+    name: &'static str,
+    key: &'static str,
+    wanted: usize,
+) {
     let (mut watch, warned) = (Watch::default(), LogRateLimiter::default());
     loop {
         // The topic is seen as it is created, before an operator can have lowered its factor.
-        match shard.image().topic(name).is_some() {
+        match images.current().topic(name).is_some() {
             true => sleep(CHECK_INTERVAL).await,
-            false => shard.replicas.next_image().await,
+            false => images.next().await,
         }
-        let image = shard.image();
+        let image = images.current();
         if image.topic(name).is_none() {
             continue;
         }
         let is_short = !short_partitions(&image, name, wanted).is_empty();
         let remedy = match watch.observe(is_short, !is_short || can_place(&image, wanted)) {
-            _ if !shard.cluster.metadata_writer.leads_metadata() => continue,
+            _ if !writer.leads_metadata() => continue,
             Finding::Complete => continue,
             Finding::CanRaise => {
-                raise(&shard, wanted).await;
+                raise(&writer, name, wanted).await;
                 continue;
             }
             Finding::TooFewNodes => "start more nodes or lower the setting",
@@ -78,13 +103,12 @@ pub async fn run_topic_replication_loop<S: Coordinator>(shard: Rc<CoordinatorRun
     }
 }
 
-async fn raise<S: Coordinator>(shard: &Rc<CoordinatorRuntime<S>>, wanted: usize) {
-    let name = S::TOPIC;
+async fn raise(writer: &Rc<MetadataWriter>, name: &'static str, wanted: usize) {
     let change = move |image: &Image| {
         let records = reassignments(image, name, wanted).unwrap_or_default();
         Change { response: !records.is_empty(), records }
     };
-    match shard.cluster.metadata_writer.change_metadata(change).await {
+    match writer.change_metadata(change).await {
         Ok(true) => tracing::info!("raising the replication factor of {name} to {wanted}"),
         Ok(false) => {}
         Err(error) => tracing::debug!(%error, "failed to reassign {name}; will retry"),

@@ -92,14 +92,14 @@ fn log_leader(before: &Image, image: &Image, group: RaftGroupId) {
 
 /// Reports the absence of a metadata leader once it outlasts an election, and then each minute.
 pub(crate) async fn run_quorum_check_loop(shard: Rc<MonitorShard>) {
-    let replicas = &shard.replicas;
+    let images = &shard.images;
     loop {
-        while replicas.image().controller.is_some() {
-            replicas.next_image().await;
+        while images.current().controller.is_some() {
+            images.next().await;
         }
         let (since, reminder) = (Instant::now(), LogRateLimiter::default());
-        while replicas.image().controller.is_none() {
-            let is_overdue = since.elapsed() >= ELECTION_TIME_MAX && replicas.node.is_ready();
+        while images.current().controller.is_none() {
+            let is_overdue = since.elapsed() >= ELECTION_TIME_MAX && shard.context.node.is_ready();
             if is_overdue && reminder.is_due(REMINDER_INTERVAL) {
                 error!(
                     seconds = since.elapsed().as_secs(),

@@ -13,20 +13,20 @@ use runtime::time::{Instant, wall_clock_ms};
 use crate::{MonitorShard, group_positions, lag, share_positions};
 
 pub(crate) async fn run_collector_loop(shard: Rc<MonitorShard>) {
-    let exchange = &shard.replicas.node.metrics.snapshots;
+    let exchange = &shard.context.node.metrics.snapshots;
     loop {
         exchange.requested().await;
         let (began, taken_at_ms) = (Instant::now(), wall_clock_ms());
         let shards = join_all(shard.shards().map(|to| shard.on(to, sample))).await;
-        let image = shard.replicas.image();
+        let image = shard.images.current();
         exchange.publish(Collection { image, shards, taken_at_ms, took: began.elapsed() });
     }
 }
 
 async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
-    let traffic = shard.replicas.traffic.all();
+    let traffic = shard.traffic.all();
     yield_if_slice_used().await;
-    let owned = shard.replicas.owned();
+    let owned = shard.partitions.owned();
     let mut partitions = Vec::with_capacity(owned.len());
     for partition in owned {
         yield_if_slice_used().await;

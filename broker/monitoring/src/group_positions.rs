@@ -87,7 +87,7 @@ pub(crate) async fn read(shard: &MonitorShard) -> Groups {
 }
 
 async fn read_offsets(shard: &MonitorShard, coordinator: i32, groups: &mut Groups, group: usize) {
-    let (image, id) = (shard.replicas.image(), groups.stats[group].name.clone());
+    let (image, id) = (shard.images.current(), groups.stats[group].name.clone());
     let next = |after: Option<&str>| {
         shard
             .groups

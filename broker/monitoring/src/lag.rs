@@ -24,7 +24,7 @@ const READ_TIME_MAX: Duration = Duration::from_millis(300);
 
 pub(crate) async fn measure(shard: &Rc<MonitorShard>, groups: Groups) -> Vec<GroupStats> {
     let Groups { mut stats, positions, .. } = groups;
-    let image = shard.replicas.image();
+    let image = shard.images.current();
     let mut by_source = BTreeMap::<PeerId, Vec<Position>>::new();
     for position in positions {
         if let Some(source) = source_of(shard, &image, position.partition) {
@@ -50,7 +50,7 @@ fn source_of(shard: &MonitorShard, image: &Image, id: PartitionId) -> Option<Pee
     let placement = image.placement_by_id(id)?;
     match placement.in_sync.contains(&image.node) {
         true => Some(PeerId { node: image.node.0, shard: placement.shard }),
-        false => shard.cluster.peers.leader_of(&placement),
+        false => shard.peers.leader_of(&placement),
     }
 }
 

@@ -54,7 +54,7 @@ impl PartitionEnds {
         let mut lookup = Lookup::new(&shard, deadline);
         let mut ends = Vec::with_capacity(self.positions.len());
         for (id, offset) in self.positions {
-            ends.push(match shard.replicas.partition(id) {
+            ends.push(match shard.partitions.get(id) {
                 None => None,
                 Some(partition) => {
                     let high_watermark = partition.state.borrow().high_watermark();

@@ -4,11 +4,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, PeerCall};
-use context::{Router, Sharded};
-use coordinator_runtime::GroupShard;
+use cluster::{ClusterShard, PeerCall, Peers};
+use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
+use groups::GroupShard;
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, NodeId};
-use replica::{ImageSubscriber, ReplicaShard};
+use replica::{Partitions, TrafficCounters};
 use rpc::PeerId;
 use runtime::load::Load;
 use runtime::task::Class;
@@ -23,8 +23,11 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects a shard's metrics. On shard 0 it also logs the changes of the metadata.
 pub struct MonitorShard {
-    pub(crate) replicas: Rc<ReplicaShard>,
-    pub(crate) cluster: Rc<ClusterShard>,
+    pub(crate) context: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) traffic: Rc<TrafficCounters>,
+    pub(crate) peers: Rc<Peers>,
     pub(crate) groups: Rc<GroupShard>,
     pub(crate) record_times: RecordTimes,
     /// Unset during startup, when images replay old changes.
@@ -33,26 +36,30 @@ pub struct MonitorShard {
 
 impl MonitorShard {
     /// The layer above `groups`. The caller subscribes it to images.
-    pub fn new(groups: &Rc<GroupShard>) -> Rc<MonitorShard> {
-        groups.metrics.load.get_or_init(Load::current);
+    pub fn new(cluster: &ClusterShard, groups: &Rc<GroupShard>) -> Rc<MonitorShard> {
+        let replicas = &cluster.replicas;
+        replicas.shard.metrics.load.get_or_init(Load::current);
         let shard = groups.router().register(MonitorShard {
-            replicas: groups.replicas.clone(),
-            cluster: groups.cluster.clone(),
+            context: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            traffic: replicas.traffic.clone(),
+            peers: cluster.peers.clone(),
             groups: groups.clone(),
             record_times: RecordTimes::default(),
             logs_changes: Cell::new(false),
         });
-        groups.cluster.peers.register(&shard, PartitionEnds::serve);
-        groups.cluster.peers.register(&shard, SharePositions::serve);
+        cluster.peers.register(&shard, PartitionEnds::serve);
+        cluster.peers.register(&shard, SharePositions::serve);
         shard
     }
 
     /// Begins to serve snapshots and to log changes. Called on shard 0 once the node has started.
     pub fn start(self: &Rc<Self>) {
-        assert_eq!(self.replicas.id, METADATA_SHARD, "one shard monitors the node");
+        assert_eq!(self.context.id, METADATA_SHARD, "one shard monitors the node");
         self.logs_changes.set(true);
         self.spawn(Class::Latency, collector::run_collector_loop);
-        if self.replicas.node.config.quorum.is_clustered() {
+        if self.context.node.config.quorum.is_clustered() {
             self.spawn(Class::Background, cluster_log::run_quorum_check_loop);
         }
     }
@@ -60,18 +67,18 @@ impl MonitorShard {
     /// Calls a shard of this node or of another. `None` if that node is fenced, may be too old for
     /// the call, or does not respond.
     pub(crate) async fn call<C: PeerCall>(&self, to: PeerId, call: C) -> Option<C::Response> {
-        let (image, node) = (self.replicas.image(), NodeId(to.node));
+        let (image, node) = (self.images.current(), NodeId(to.node));
         let is_callable = image.format_version() >= FormatVersion::V4 && image.is_live(node);
         if node != image.node && !is_callable {
             return None;
         }
-        self.cluster.peers.call(to, call, CALL_TIMEOUT).await
+        self.peers.call(to, call, CALL_TIMEOUT).await
     }
 }
 
 impl Sharded for MonitorShard {
     fn router(&self) -> &Router {
-        self.replicas.router()
+        &self.context.router
     }
 }
 

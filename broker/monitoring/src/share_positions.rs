@@ -8,12 +8,12 @@ use std::rc::Rc;
 
 use cluster::{Method, PeerCall};
 use context::Sharded;
-use coordinator_runtime::ShareStateShard;
 use futures_util::future::join_all;
 use metadata::TopicId;
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
+use share::ShareStateShard;
 use share_coordinator::Summary;
 
 use crate::MonitorShard;
@@ -33,7 +33,7 @@ impl PeerCall for SharePositions {
 
 impl SharePositions {
     pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> Vec<Vec<Summary>> {
-        let coordinators = shard.replicas.router().service::<ShareStateShard>();
+        let coordinators = shard.router().service::<ShareStateShard>();
         let mut positions = Vec::new();
         for (index, group_id) in self.0 {
             let summaries = coordinators.inspect_partition(index, |it| it.describe(&group_id));
@@ -53,14 +53,14 @@ pub(crate) async fn read(shard: &MonitorShard, groups: &mut Groups) {
     let mut wanted = BTreeMap::<PeerId, Vec<Wanted>>::new();
     for &group in &groups.share_groups {
         if let Some(placement) = coordinators.placement_of(&groups.stats[group].name)
-            && let Some(leader) = shard.cluster.peers.leader_of(&placement)
+            && let Some(leader) = shard.peers.leader_of(&placement)
         {
             wanted.entry(leader).or_default().push((group, placement.id.index));
         }
         yield_if_slice_used().await;
     }
     let calls = wanted.into_iter().map(|(leader, wanted)| read_from(shard, leader, wanted, groups));
-    let (found, image) = (join_all(calls).await, shard.replicas.image());
+    let (found, image) = (join_all(calls).await, shard.images.current());
     for (group, summaries) in found.into_iter().flatten() {
         for Summary { partition, start_offset, delivery_complete_count, .. } in summaries {
             if let Some(topic) = image.topic_by_id(TopicId(partition.topic_id)) {

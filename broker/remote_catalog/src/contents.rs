@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{TopicConfig, TopicOverrides};
-use coordinator_runtime::GroupShard;
 use group_coordinator::GroupReader;
+use groups::GroupShard;
 use metadata::{ConfigResource, Image, RaftGroupId};
 use remote_log::{
     CatalogGroup, CatalogOffset, CatalogTopic, GroupCatalog, OffsetCatalog, PartitionOffsets,
@@ -72,7 +72,7 @@ pub(crate) async fn offsets(
 
 /// The groups of one coordinator; `None` unless it stays loaded while they are read.
 pub(crate) async fn groups(shard: &GroupShard, coordinator: i32) -> Option<GroupCatalog> {
-    let image = shard.replicas.image();
+    let image = shard.images.current();
     let (mut groups, mut last) = (Vec::new(), None::<Arc<str>>);
     while let Some(group) =
         shard.inspect_partition(coordinator, |it| GroupReader(it).next_group(last.as_deref()))?

@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::{Change, ClusterShard};
 use context::{Router, Sharded};
-use coordinator_runtime::GroupShard;
 use futures_util::future::join_all;
+use groups::GroupShard;
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
 use remote_log::{Layout, encode_object};
 use replica::{Bucket, ImageSubscriber};
@@ -63,16 +63,16 @@ struct Update {
 
 impl CatalogWriter {
     /// The writer of the shard of `groups`. The caller subscribes it to images.
-    pub fn new(groups: &Rc<GroupShard>) -> Rc<CatalogWriter> {
-        let topics = Rc::new(DeletedTopics::new(groups.cluster.clone()));
-        groups.cluster.router().register(CatalogWriter {
+    pub fn new(cluster: &Rc<ClusterShard>, groups: &Rc<GroupShard>) -> Rc<CatalogWriter> {
+        let topics = Rc::new(DeletedTopics::new(cluster.clone()));
+        cluster.router().register(CatalogWriter {
             groups: groups.clone(),
-            cluster: groups.cluster.clone(),
+            cluster: cluster.clone(),
             written: RefCell::default(),
             one_round: Semaphore::new(1),
             confirmations: Cell::new(0),
             is_reported_as_storeless: Cell::new(false),
-            custody: Custody::new(groups.cluster.clone(), topics.clone()),
+            custody: Custody::new(cluster.clone(), topics.clone()),
             topics,
         })
     }

@@ -23,7 +23,10 @@ impl<T: ?Sized> Hook<T> {
     }
 
     /// The implementation of a hook that every node wires.
-    pub(crate) fn wired(&self) -> Rc<T> {
+    ///
+    /// # Panics
+    /// If it is not wired.
+    pub fn wired(&self) -> Rc<T> {
         self.get().expect("the layer above outlives the shard's tasks")
     }
 }

@@ -40,9 +40,9 @@ fn apply(shard: &ShareShard, member: &Member, id: PartitionId, acks: &Acknowledg
     let applied =
         hosted.update(|machine, now_ms| machine.acknowledge(&member.member_id, acks, now_ms));
     applied.ok_or(ShareGroupError::NotLoaded)??;
-    shard.metrics.share_records_accepted.add(acks.count(Acknowledgement::Accept));
-    shard.metrics.share_records_released.add(acks.count(Acknowledgement::Release));
-    shard.metrics.share_records_rejected.add(acks.count(Acknowledgement::Reject));
+    shard.context.metrics.share_records_accepted.add(acks.count(Acknowledgement::Accept));
+    shard.context.metrics.share_records_released.add(acks.count(Acknowledgement::Release));
+    shard.context.metrics.share_records_rejected.add(acks.count(Acknowledgement::Reject));
     // A retry changes nothing, but must also wait: the first attempt may not be stored yet.
     let revision = hosted.unstored_revision();
     Ok((hosted, revision.filter(|_| !Mutant::ShareAcceptBeforeDurable.is_on())))

@@ -99,10 +99,10 @@ pub(crate) async fn acquire_parts(
         match attempt.await {
             Ok((Attempt::Acquired(acquired), hosted)) => {
                 let records: i64 = acquired.ranges.iter().map(AcquiredRange::records).sum();
-                shard.metrics.share_records_acquired.add(records as u64);
-                if let Some(partition) = shard.replicas.partition(id) {
+                shard.context.metrics.share_records_acquired.add(records as u64);
+                if let Some(partition) = shard.partitions.get(id) {
                     partition.load.count_out(acquired.bytes());
-                    shard.replicas.traffic.of(id.topic).count_out(records as u64, acquired.bytes());
+                    shard.traffic.of(id.topic).count_out(records as u64, acquired.bytes());
                 }
                 progress.limits.records.records_max -= records;
                 progress.limits.bytes_max =
@@ -123,7 +123,7 @@ async fn confirm(
     acquired: Acquired,
 ) -> (PartitionId, Result<Acquired, ShareGroupError>) {
     let (shard, id) = (&hosted.shard, hosted.id);
-    let leads = shard.replicas.lookups.still_leads(id).await && hosted.is_current();
+    let leads = shard.lookups.still_leads(id).await && hosted.is_current();
     // A sealed partition may already have a leader in another Raft group.
     if leads && shard.led(id).is_ok_and(|partition| !partition.state.borrow().is_sealed()) {
         return (id, Ok(acquired));
@@ -198,7 +198,7 @@ pub(crate) async fn read(
     let deadline = Instant::now();
     let limits =
         ReadLimits { bytes_max, bytes_min: 0, read_committed, from_any_replica: false, deadline };
-    hosted.shard.replicas.reader.read_parts(&[part], &limits).await.remove(0).1
+    hosted.shard.reader.read_parts(&[part], &limits).await.remove(0).1
 }
 
 fn take(

@@ -56,7 +56,7 @@ pub(crate) async fn build(
             Err(_) => return Err(Failure::Retriable),
         }
     }
-    let (image, now_ms) = (hosted.shard.replicas.image(), hosted.shard.replicas.clock_ms());
+    let (image, now_ms) = (hosted.shard.images.current(), runtime::time::wall_clock_ms());
     let topic = &image.topic_by_id(hosted.id.topic).ok_or(Failure::Retriable)?.name;
     let partition = hosted.id.index.to_string();
     let mut batch = BatchBuilder::new();
@@ -106,7 +106,7 @@ fn emptied(value: Option<&[u8]>) -> Option<Vec<u8>> {
 /// Copies about `bytes_max` of the letters' records, and truncates the letters to those examined.
 fn copy(hosted: &Hosted, read: &Read, letters: &mut Vec<Letter>, bytes_max: usize) -> Copies {
     let (mut copies, mut bytes, mut examined) = (Copies::new(), 0, letters[0].offset);
-    let mut scratch = hosted.shard.replicas.scratch.borrow_mut();
+    let mut scratch = hosted.shard.scratch.borrow_mut();
     let batches =
         read.records.iter().flat_map(|chunk| record::batches(chunk).map_while(Result::ok));
     'read: for batch in batches {

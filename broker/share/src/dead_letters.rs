@@ -44,7 +44,7 @@ pub(crate) fn start(hosted: &Rc<Hosted>) {
 }
 
 async fn run(hosted: Rc<Hosted>) {
-    let metrics = &hosted.shard.metrics;
+    let metrics = &hosted.shard.context.metrics;
     let mut letters_max = LETTERS_MAX;
     loop {
         let waiting = hosted.update(|machine, _| {
@@ -86,7 +86,7 @@ async fn run(hosted: Rc<Hosted>) {
 
 fn log_dropped(hosted: &Hosted, letters: &[Letter], reason: &str) {
     if hosted.shard.dead_letter_log.is_due(LOG_INTERVAL) {
-        let image = hosted.shard.replicas.image();
+        let image = hosted.shard.images.current();
         tracing::error!(
             group = ?hosted.group_id,
             topic = image.topic_by_id(hosted.id.topic).map(|topic| &*topic.name),
@@ -125,7 +125,7 @@ async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topi
     if let Some(problem) = config.topic_name_problem() {
         return Err(unusable(&problem));
     }
-    let Some(topic) = shard.replicas.image().topic(name).cloned() else {
+    let Some(topic) = shard.images.current().topic(name).cloned() else {
         if !config.auto_creates_topic {
             return Err(unusable("does not exist; create it"));
         }
@@ -140,7 +140,7 @@ async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topi
 
 /// Creates the topic with the broker's default layout.
 async fn create_topic(shard: &ShareShard, name: String) {
-    let settings = shard.replicas.settings();
+    let settings = shard.images.settings();
     let partitions = settings.num_partitions as usize;
     let replicas = settings.default_replication_factor as usize;
     let topic = TopicId::random();
@@ -155,7 +155,7 @@ async fn create_topic(shard: &ShareShard, name: String) {
         records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
         Change { records, response: () }
     };
-    if let Err(error) = shard.groups.cluster.metadata_writer.change_metadata(create).await {
+    if let Err(error) = shard.metadata_writer.change_metadata(create).await {
         tracing::debug!(%error, "failed to create a dead-letter topic; will retry");
     }
 }

@@ -67,7 +67,7 @@ impl ShareShard {
 
 /// Resolves when any of the partitions may have acquirable records. Safe to cancel.
 async fn wait_for_change(shard: &Rc<ShareShard>, member: &Member, seen: Vec<Seen>) {
-    let id = (shard.replicas.id, shard.replicas.watcher.next_watch());
+    let id = (shard.context.id, shard.watcher.next_watch());
     let plan = shard.by_shard(seen, |seen| seen.id);
     let _watches = Watches { shard, id, on: plan.iter().map(|(to, _)| *to).collect() };
     let changed = plan.into_iter().map(|(to, seen)| {
@@ -85,7 +85,7 @@ fn watch(
     id: WatchId,
     seen: &[Seen],
 ) -> impl Future<Output = ()> + use<> {
-    let watcher = &shard.replicas.watcher;
+    let watcher = &shard.watcher;
     let high_watermarks = seen.iter().filter_map(|it| Some((it.id, it.high_watermark?)));
     let ended = watcher.watch(id, high_watermarks.collect());
     let mut registration = Registration { id, with: Vec::new() };
@@ -129,7 +129,7 @@ impl Drop for Watches<'_> {
     fn drop(&mut self) {
         let id = self.id;
         for to in &self.on {
-            self.shard.send_to(*to, move |there| there.replicas.watcher.end_watch(id));
+            self.shard.send_to(*to, move |there| there.watcher.end_watch(id));
         }
     }
 }

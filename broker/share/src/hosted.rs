@@ -83,7 +83,7 @@ impl Hosted {
             return Ok(hosted);
         }
         let mut all = shard.hosted.borrow_mut();
-        if all.len() >= shard.replicas.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX) {
+        if all.len() >= shard.context.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX) {
             return Err(ShareGroupError::TooManyPartitions);
         }
         let hosted = Rc::new(Hosted {
@@ -102,11 +102,11 @@ impl Hosted {
             stored_revision: Cell::default(),
             validating_revision: Cell::default(),
             stored: Notify::new(),
-            last_wake: Cell::new(shard.replicas.watcher.next_watch()),
+            last_wake: Cell::new(shard.watcher.next_watch()),
             last_used: Cell::new(Instant::now()),
         });
         all.insert((id, group_id.clone()), hosted.clone());
-        shard.metrics.share_partitions.set(all.len() as u64);
+        shard.context.metrics.share_partitions.set(all.len() as u64);
         task::spawn(Class::Latency, persistence::run(hosted.clone())).detach();
         Ok(hosted)
     }
@@ -127,7 +127,7 @@ impl Hosted {
         let machine = machine.as_mut().filter(|_| self.closed.get().is_none())?;
         let (version, now_ms) = (machine.version(), self.shard.now_ms());
         machine.settings = settings(&self.config());
-        self.shard.metrics.share_locks_expired.add(machine.expire_locks(now_ms));
+        self.shard.context.metrics.share_locks_expired.add(machine.expire_locks(now_ms));
         let result = change(machine, now_ms);
         if machine.version() != version {
             self.request_write();
@@ -210,7 +210,7 @@ impl Hosted {
         let (mut all, key) = (self.shard.hosted.borrow_mut(), (self.id, self.group_id.clone()));
         if all.get(&key).is_some_and(|hosted| std::ptr::eq(&**hosted, self)) {
             all.remove(&key);
-            self.shard.metrics.share_partitions.set(all.len() as u64);
+            self.shard.context.metrics.share_partitions.set(all.len() as u64);
         }
     }
 
@@ -220,7 +220,7 @@ impl Hosted {
     }
 
     fn wake_fetches(&self) {
-        let watcher = &self.shard.replicas.watcher;
+        let watcher = &self.shard.watcher;
         self.last_wake.set(watcher.next_watch());
         self.watches.take().into_iter().for_each(|watch| watcher.end_watch(watch));
     }

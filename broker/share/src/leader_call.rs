@@ -26,7 +26,7 @@ const PRODUCE_VERSION: i16 = 13;
 
 /// Serves the calls of other nodes on this shard.
 pub(crate) fn register(shard: &Rc<ShareShard>) {
-    let peers = &shard.groups.cluster.peers;
+    let peers = &shard.peers;
     peers.register(shard, CoordinatorCall::serve);
     peers.register(shard, HasMembers::serve);
     peers.register(shard, HighWatermark::serve);
@@ -38,7 +38,7 @@ async fn call<C: PeerCall>(
     partition: Option<PartitionPlacement>,
     call: C,
 ) -> Option<C::Response> {
-    let peers = &shard.groups.cluster.peers;
+    let peers = &shard.peers;
     peers.call(peers.leader_of(&partition?)?, call, CALL_TIMEOUT).await
 }
 
@@ -120,7 +120,7 @@ impl HighWatermark {
 }
 
 pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> Option<i64> {
-    call(shard, shard.replicas.image().placement_by_id(id), HighWatermark(id)).await?
+    call(shard, shard.images.current().placement_by_id(id), HighWatermark(id)).await?
 }
 
 #[derive(Serialize, Deserialize)]
@@ -134,12 +134,11 @@ impl PeerCall for Append {
 impl Append {
     pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Result<(), Failure> {
         // Validation rejects an invalid batch with the reason.
-        let records = with_timestamp(&self.1, shard.replicas.clock_ms());
+        let records = with_timestamp(&self.1, runtime::time::wall_clock_ms());
         let records = records.unwrap_or_else(|| self.1.into());
         let part = AppendPart { slot: 0, partition: self.0, records, missing: None };
         let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
-        let mut appended =
-            shard.replicas.appender.append(vec![part], origin, Some(CALL_TIMEOUT)).await;
+        let mut appended = shard.appender.append(vec![part], origin, Some(CALL_TIMEOUT)).await;
         appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
             error @ (AppendError::Batch(_)
             | AppendError::InvalidRecord { .. }
@@ -157,6 +156,6 @@ pub(crate) async fn append(
     id: PartitionId,
     batch: Bytes,
 ) -> Result<(), Failure> {
-    let partition = shard.replicas.image().placement_by_id(id);
+    let partition = shard.images.current().placement_by_id(id);
     call(shard, partition, Append(id, batch.into())).await.unwrap_or(Err(Failure::Retriable))
 }

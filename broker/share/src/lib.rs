@@ -21,8 +21,10 @@ mod offsets;
 mod persistence;
 mod sessions;
 mod shard;
+mod share_state;
 
 pub use acquire::{Acquired, FetchLimits, FetchPart};
 pub use error::ShareGroupError;
 pub use offsets::Position;
 pub use shard::{Member, ShareShard, partition_id, partition_key};
+pub use share_state::{SHARE_STATE_TOPIC, ShareStateService, ShareStateShard};

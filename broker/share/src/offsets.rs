@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coordinator_runtime::SHARE_STATE_TOPIC;
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
 use runtime::time::{Instant, sleep};
@@ -11,7 +10,7 @@ use share_coordinator::{Request, Response, ShareError, Summary};
 
 use crate::leader_call::{call_share_coordinator, high_watermark};
 use crate::persistence::RETRY_PAUSE;
-use crate::{ShareGroupError, ShareShard, partition_id, partition_key};
+use crate::{SHARE_STATE_TOPIC, ShareGroupError, ShareShard, partition_id, partition_key};
 
 /// Maximum concurrent lookups of high watermarks for one request.
 const LOOKUPS_MAX: usize = 100;
@@ -29,7 +28,7 @@ pub struct Position {
 impl ShareShard {
     /// Whether any share group has stored state.
     pub fn has_state(&self) -> bool {
-        self.replicas.image().topic(SHARE_STATE_TOPIC).is_some()
+        self.images.current().topic(SHARE_STATE_TOPIC).is_some()
     }
 
     /// The group's positions in the `wanted` partitions that it has fetched, ordered by id.

@@ -11,7 +11,7 @@ use config::ShareOffsetReset;
 use metadata::LeaderEpoch;
 use replica::{ReadError, timestamp};
 use runtime::Mutant;
-use runtime::time::{sleep, timeout};
+use runtime::time::{sleep, timeout, wall_clock_ms};
 use share_coordinator::{Epochs, Request, Response, ShareError, ShareState};
 
 use crate::hosted::Hosted;
@@ -79,14 +79,13 @@ fn mutated(mut state: ShareState) -> ShareState {
 
 /// Applies `share.auto.offset.reset`.
 async fn start_offset(hosted: &Hosted, latest: i64) -> Result<i64, ReadError> {
-    let replicas = &hosted.shard.replicas;
     let timestamp = match hosted.config().offset_reset {
         ShareOffsetReset::Latest => return Ok(latest),
         ShareOffsetReset::Earliest => timestamp::EARLIEST,
-        ShareOffsetReset::ByDuration(ms) => replicas.clock_ms().saturating_sub(ms).max(0),
+        ShareOffsetReset::ByDuration(ms) => wall_clock_ms().saturating_sub(ms).max(0),
     };
     let epoch = LeaderEpoch(hosted.leader_epoch);
-    let found = replicas.lookups.list_offset(hosted.id, timestamp, epoch, false).await;
+    let found = hosted.shard.lookups.list_offset(hosted.id, timestamp, epoch, false).await;
     let offset = found.map_err(|_| ReadError::Storage)?.offset.0;
     Ok(if offset < 0 { latest } else { offset })
 }

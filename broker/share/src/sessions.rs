@@ -32,11 +32,11 @@ impl ShareShard {
             if epoch != INITIAL_EPOCH {
                 return std::future::ready(sessions.fetch(&key, epoch, requested, &forgotten));
             }
-            let shards = there.replicas.node.metrics.shards.iter();
+            let shards = there.context.node.metrics.shards.iter();
             let on_node: usize = shards.map(|it| it.share_sessions.get() as usize).sum();
             let sessions_max = there.config.sessions_max.saturating_sub(on_node - sessions.count());
             let opened = sessions.open(key, connection_id, requested, sessions_max);
-            there.metrics.share_sessions.set(sessions.count() as u64);
+            there.context.metrics.share_sessions.set(sessions.count() as u64);
             std::future::ready(opened)
         };
         self.on(self.session_shard(member), update).await
@@ -90,13 +90,13 @@ impl ShareShard {
     }
 
     fn session_shard(&self, member: &Member) -> ShardId {
-        let by_id = || ShardId(partition_of(&member.member_id, self.replicas.count as i32) as u16);
+        let by_id = || ShardId(partition_of(&member.member_id, self.context.count as i32) as u16);
         member.direct_shard.unwrap_or_else(by_id)
     }
 }
 
 fn release(shard: &Rc<ShareShard>, member: &Member, partitions: BTreeSet<PartitionKey>) {
-    shard.metrics.share_sessions.set(shard.sessions.borrow().count() as u64);
+    shard.context.metrics.share_sessions.set(shard.sessions.borrow().count() as u64);
     for (to, ids) in shard.by_shard(partitions.into_iter().map(partition_id), |id| *id) {
         let member = member.clone();
         shard.send_to(to, move |there| {

@@ -5,16 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::{ClusterShard, MetadataWriter, Peers};
 use config::{GroupOverrides, ShareGroupConfig, ShareNodeConfig};
-use context::{LogRateLimiter, Router, ShardMetrics, Sharded};
-use coordinator_runtime::{GroupShard, ShareStateShard};
+use context::{Images, LogRateLimiter, Router, ShardContext, Sharded};
+use groups::GroupShard;
 use metadata::{ConfigResource, PartitionId, TopicId};
-use replica::{Partition, ReadError, ReplicaShard};
+use record::Scratch;
+use replica::{
+    Appender, OffsetLookup, Partition, PartitionReader, Partitions, ReadError, TrafficCounters,
+    Watcher,
+};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 use share_coordinator::{PartitionKey, ShareSessions};
 
 use crate::hosted::Hosted;
+use crate::share_state::{ShareStateService, ShareStateShard};
 
 /// A partition and a group id.
 type HostedKey = (PartitionId, Arc<str>);
@@ -34,8 +40,17 @@ pub struct ShareShard {
     /// The share coordinators of this shard.
     pub coordinators: Rc<ShareStateShard>,
     pub(crate) groups: Rc<GroupShard>,
-    pub(crate) replicas: Rc<ReplicaShard>,
-    pub(crate) metrics: Arc<ShardMetrics>,
+    pub(crate) context: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) traffic: Rc<TrafficCounters>,
+    pub(crate) watcher: Rc<Watcher>,
+    pub(crate) reader: Rc<PartitionReader>,
+    pub(crate) lookups: Rc<OffsetLookup>,
+    pub(crate) scratch: Rc<RefCell<Scratch>>,
+    pub(crate) appender: Rc<Appender>,
+    pub(crate) peers: Rc<Peers>,
+    pub(crate) metadata_writer: Rc<MetadataWriter>,
     pub(crate) config: ShareNodeConfig,
     pub(crate) hosted: RefCell<BTreeMap<HostedKey, Rc<Hosted>>>,
     /// Each session has the id of the connection that opened it.
@@ -52,15 +67,25 @@ pub struct ShareShard {
 
 impl ShareShard {
     /// The layer above `groups`. The caller subscribes [`Self::coordinators`] to images.
-    pub fn new(groups: &Rc<GroupShard>) -> Rc<ShareShard> {
-        let replicas = groups.replicas.clone();
+    pub fn new(cluster: &ClusterShard, groups: &Rc<GroupShard>) -> Rc<ShareShard> {
+        let replicas = &cluster.replicas;
         let session_partitions =
-            replicas.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
+            replicas.shard.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
         let shard = groups.router().register(ShareShard {
-            coordinators: ShareStateShard::new(&groups.cluster),
+            coordinators: ShareStateShard::new(cluster, ShareStateService),
             groups: groups.clone(),
-            metrics: replicas.metrics.clone(),
-            config: ShareNodeConfig::of(&replicas.node.config.values),
+            context: replicas.shard.clone(),
+            images: replicas.images.clone(),
+            partitions: replicas.partitions.clone(),
+            traffic: replicas.traffic.clone(),
+            watcher: replicas.watcher.clone(),
+            reader: replicas.reader.clone(),
+            lookups: replicas.lookups.clone(),
+            scratch: replicas.scratch.clone(),
+            appender: replicas.appender.clone(),
+            peers: cluster.peers.clone(),
+            metadata_writer: cluster.metadata_writer.clone(),
+            config: ShareNodeConfig::of(&replicas.shard.node.config.values),
             hosted: RefCell::default(),
             sessions: RefCell::new(ShareSessions::within(session_partitions)),
             session_connections: RefCell::default(),
@@ -68,7 +93,6 @@ impl ShareShard {
             configs: RefCell::default(),
             configs_version: Cell::default(),
             created: Instant::now(),
-            replicas,
         });
         crate::leader_call::register(&shard);
         shard
@@ -76,7 +100,7 @@ impl ShareShard {
 
     /// The effective configs of a group.
     pub fn group_config(&self, group_id: &str) -> Rc<ShareGroupConfig> {
-        let (image, mut configs) = (self.replicas.image(), self.configs.borrow_mut());
+        let (image, mut configs) = (self.images.current(), self.configs.borrow_mut());
         if self.configs_version.replace(image.version) != image.version {
             configs.clear();
         }
@@ -98,9 +122,9 @@ impl ShareShard {
 
     /// The partition, if this shard leads it.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
-        match self.replicas.partition(id) {
+        match self.partitions.get(id) {
             Some(partition) if partition.state.borrow().leads() => Ok(partition),
-            None if !self.replicas.is_elsewhere(id) => Err(ReadError::UnknownPartition),
+            None if !self.partitions.is_elsewhere(id) => Err(ReadError::UnknownPartition),
             _ => Err(ReadError::NotLeader),
         }
     }
@@ -112,9 +136,9 @@ impl ShareShard {
         parts: impl IntoIterator<Item = T>,
         id: impl Fn(&T) -> PartitionId,
     ) -> Vec<(ShardId, Vec<T>)> {
-        let (image, mut shards) = (self.replicas.image(), Vec::<(ShardId, Vec<T>)>::new());
+        let (image, mut shards) = (self.images.current(), Vec::<(ShardId, Vec<T>)>::new());
         for part in parts {
-            let owner = image.shard_of(id(&part)).unwrap_or(self.replicas.id);
+            let owner = image.shard_of(id(&part)).unwrap_or(self.context.id);
             match shards.iter_mut().find(|(shard, _)| *shard == owner) {
                 Some((_, parts)) => parts.push(part),
                 None => shards.push((owner, vec![part])),
@@ -126,7 +150,7 @@ impl ShareShard {
 
 impl Sharded for ShareShard {
     fn router(&self) -> &Router {
-        self.replicas.router()
+        &self.context.router
     }
 }
 

@@ -183,9 +183,10 @@ mod tests {
     use std::future::{pending, ready};
 
     use cluster::ClusterShard;
-    use coordinator_runtime::GroupShard;
+    use groups::GroupService;
     use metadata::LeaderEpoch;
     use replica::fixture::{TOPIC, on_a_shard, on_two_shards};
+    use transactions::Transactions;
 
     use super::*;
 
@@ -209,7 +210,9 @@ mod tests {
 
     fn api(replicas: &Rc<ReplicaShard>) -> Rc<ApiShard> {
         let cluster = ClusterShard::new(replicas);
-        ApiShard::new(&GroupShard::new(&cluster), &recovery::Recovery::new(&cluster))
+        let groups = GroupService::runtime(&cluster);
+        let transactions = Transactions::new(&cluster, &groups);
+        ApiShard::new(&cluster, &groups, &transactions, &recovery::Recovery::new(&cluster))
     }
 
     fn limits(wait: Duration) -> ReadLimits {

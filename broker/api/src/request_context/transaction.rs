@@ -6,11 +6,11 @@ use std::sync::Arc;
 use cluster::ChangeError;
 use context::Sharded;
 use coordinator_core::Marker;
-use coordinator_runtime::{MarkerError, TransactionShard, write_local_markers};
 use futures_util::future::join_all;
 use metadata::{FormatVersion, PartitionPlacement};
 use security::{Operation, Resource};
 use transaction_coordinator::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
+use transactions::{MarkerError, MarkerWriter, TransactionShard};
 
 use super::{Authorized, Cluster, Denied, Partition, RequestContext, Routing};
 use crate::shard::ApiShard;
@@ -22,7 +22,7 @@ pub struct Transaction<'a> {
 }
 
 fn coordinators(shard: &ApiShard) -> Rc<TransactionShard> {
-    shard.router().service()
+    shard.transactions.coordinators.clone()
 }
 
 impl RequestContext {
@@ -80,7 +80,10 @@ impl RequestContext {
         &self,
         markers: Vec<(Authorized<Partition>, Marker)>,
     ) -> Vec<Result<(), MarkerError>> {
-        self.scatter(markers, write_local_markers).await
+        self.scatter(markers, |there, markers| {
+            there.shard.router.service::<MarkerWriter>().write(markers)
+        })
+        .await
     }
 }
 
@@ -112,7 +115,7 @@ impl<'a> Transaction<'a> {
         if self.id.is_empty() {
             return Err(TransactionError::InvalidTransactionalId);
         }
-        if self.coordinators.image().format_version() < FormatVersion::V3 {
+        if self.coordinators.images.current().format_version() < FormatVersion::V3 {
             return Err(TransactionError::CoordinatorNotAvailable);
         }
         self.coordinators.call_coordinator(self.id, request).await.flatten()

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::Sharded;
-use coordinator_runtime::verify_partitions;
 use futures_util::future::join_all;
+use groups::TransactionVerifier;
 use metadata::{FormatVersion, PartitionId};
 use replica::{AppendPart, AppendResponse, Origin, TxnProducer, VerifyError};
 
@@ -87,7 +87,8 @@ impl Transaction {
         let Some(names) = partitions.iter().map(name).collect::<Option<Vec<_>>>() else {
             return vec![Err(VerifyError::Unavailable); partitions.len()];
         };
-        let results = verify_partitions(&shard.cluster, &self.id, (id, epoch), names, bumps_epoch);
+        let verifier = &shard.transactions.verifier;
+        let results = verifier.verify_partitions(&self.id, (id, epoch), names, bumps_epoch);
         let for_client = |error| match error {
             VerifyError::NotInTransaction { .. } if checks_only_epoch => Ok(()),
             VerifyError::NotInTransaction { .. } => {

@@ -10,17 +10,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::ClusterShard;
-use context::LogRateLimiter;
+use cluster::MetadataWriter;
+use context::{LogRateLimiter, ShardContext};
 use metadata::{Mirror, PartitionId};
-use replica::ReplicaShard;
+use replica::{MirroredAppender, PartitionReader, Partitions};
 use runtime::sync::Notify;
 use runtime::task::{self, Class, Task, yield_if_slice_used};
 use runtime::time::{Instant, sleep, timeout};
 
 use super::cursor::Cursor;
 use super::fetcher::run_fetcher_loop;
-use crate::shard::Buffers;
+use crate::shard::{Buffers, LinkShard};
 use crate::source::{Source, SourceTopics};
 use crate::sync::fail_mirrors;
 
@@ -34,8 +34,11 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Copier {
     name: String,
-    cluster: Rc<ClusterShard>,
-    pub(super) replicas: Rc<ReplicaShard>,
+    pub(super) context: ShardContext,
+    pub(super) partitions: Partitions,
+    pub(super) reader: Rc<PartitionReader>,
+    pub(super) mirrored: Rc<MirroredAppender>,
+    metadata_writer: Rc<MetadataWriter>,
     pub(super) source: Source,
     pub(super) buffers: Buffers,
     cursors: RefCell<BTreeMap<PartitionId, Rc<Cursor>>>,
@@ -50,15 +53,18 @@ pub(crate) struct Copier {
 
 impl Copier {
     pub(crate) fn new(
-        cluster: &Rc<ClusterShard>,
+        shard: &LinkShard,
         name: &str,
         source: Source,
         buffers: Buffers,
     ) -> Rc<Copier> {
         Rc::new(Copier {
             name: name.to_owned(),
-            cluster: cluster.clone(),
-            replicas: cluster.replicas.clone(),
+            context: shard.context.clone(),
+            partitions: shard.partitions.clone(),
+            reader: shard.reader.clone(),
+            mirrored: shard.mirrored.clone(),
+            metadata_writer: shard.metadata_writer.clone(),
             source,
             buffers,
             cursors: RefCell::default(),
@@ -207,7 +213,7 @@ impl Copier {
             let reason = format!("partition {}: {}", cursor.id.index, cursor.divergence.get()?);
             Some((cursor.id.topic, reason))
         });
-        if fail_mirrors(&self.cluster, failures.collect()).await {
+        if fail_mirrors(&self.metadata_writer, failures.collect()).await {
             // If the mirror is resumed before this shard sees it fail, it is compared again.
             cursors.iter().for_each(|cursor| cursor.divergence.set(None));
         } else {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use metadata::{LeaderEpoch, Mirror, Offset, PartitionId};
 use record::BatchHeader;
-use replica::{ReadLimits, ReadPart, ReplicaShard};
+use replica::{MirroredAppender, PartitionReader, ReadLimits, ReadPart};
 use runtime::time::Instant;
 
 use super::position::Position;
@@ -85,9 +85,10 @@ impl Cursor {
     /// while its last batch is being loaded from the object store.
     pub(super) async fn read_position(
         &self,
-        replicas: &Rc<ReplicaShard>,
+        mirrored: &MirroredAppender,
+        reader: &Rc<PartitionReader>,
     ) -> Result<Option<Position>, String> {
-        let log = replicas.mirrored.position(self.id).map_err(|e| e.to_string())?;
+        let log = mirrored.position(self.id).map_err(|e| e.to_string())?;
         if log.high_watermark < log.log_end {
             return Ok(None);
         }
@@ -109,7 +110,7 @@ impl Cursor {
                 from_any_replica: false,
                 deadline: Instant::now(),
             };
-            for (_, read) in replicas.reader.read_parts(&[part], &limits).await {
+            for (_, read) in reader.read_parts(&[part], &limits).await {
                 let read = read.map_err(|e| format!("cannot read the mirror's last batch: {e}"))?;
                 let since = self.loading_since.take().unwrap_or_else(Instant::now);
                 if read.is_loading && since.elapsed() < COLD_READ_WAIT_MAX {

@@ -104,7 +104,7 @@ impl Fetcher<'_> {
         // An idle long poll holds no memory. Until there is some, the response waits in the socket.
         let bytes = self.connection.receive_size().await?;
         let permit = self.copier.buffers.permits.acquire(bytes).await;
-        let reservation = self.copier.replicas.node.memory.reserve(MemoryShare::Links, bytes);
+        let reservation = self.copier.context.node.memory.reserve(MemoryShare::Links, bytes);
         let response: FetchResponse = self.connection.receive_body(bytes, version).await?;
         self.session.responded(&response);
         let session_errors =
@@ -149,7 +149,7 @@ impl Fetcher<'_> {
     ) -> Result<Option<Bytes>, SourceError> {
         let (member, records) =
             (&self.session.members[at], data.records.clone().unwrap_or_default());
-        let Some(mut gap) = Gap::in_response(&self.copier.replicas, member, &records) else {
+        let Some(mut gap) = Gap::in_response(&self.copier.partitions, member, &records) else {
             return Ok(Some(records));
         };
         let searched =
@@ -249,7 +249,7 @@ impl Fetcher<'_> {
             }
             let (partition, bytes) = (member.cursor.id, batches.len());
             let append = MirroredAppend { partition, expected_end, batches, log_start, end: 0 };
-            match self.copier.replicas.mirrored.place(append).await {
+            match self.copier.mirrored.place(append).await {
                 Ok(_) => self.copier.copied(&member.cursor, bytes),
                 Err(error) if member.is_current() => {
                     let error = format!("cannot append to the mirror: {error}");
@@ -274,7 +274,7 @@ impl Fetcher<'_> {
             if !member.is_current() {
                 continue;
             }
-            match self.copier.replicas.mirrored.position(cursor.id) {
+            match self.copier.mirrored.position(cursor.id) {
                 Ok(log) if log.log_end == position.end => {
                     if let Some(source_end) =
                         cursor.source_end.get().filter(|_| cursor.is_verified.get())
@@ -307,7 +307,7 @@ impl Fetcher<'_> {
             let Some(assignment) = assignment.filter(|it| it.0.broker == self.broker) else {
                 continue;
             };
-            match cursor.read_position(&self.copier.replicas).await {
+            match cursor.read_position(&self.copier.mirrored, &self.copier.reader).await {
                 Ok(Some(position)) => {
                     cursor.is_verified.set(false);
                     members.push(Member { cursor, assignment, position });

@@ -15,7 +15,7 @@ use protocol::ErrorCode;
 use protocol::messages::FetchResponse;
 use record::copied::{PRODUCER_ID_MIN, is_gap, stored_producer_id};
 use record::{BatchView, EndTxnMarker};
-use replica::{ActiveProducer, ReplicaShard};
+use replica::{ActiveProducer, Partitions};
 
 use super::position::valid_batches;
 use super::session::{Member, single_request};
@@ -34,11 +34,11 @@ pub(super) struct Gap {
 impl Gap {
     /// `None` unless a transaction is open in the mirror and the response leaves its fate unknown.
     pub(super) fn in_response(
-        replicas: &ReplicaShard,
+        partitions: &Partitions,
         member: &Member,
         records: &[u8],
     ) -> Option<Gap> {
-        let partition = replicas.partition(member.cursor.id)?;
+        let partition = partitions.get(member.cursor.id)?;
         let state = partition.state.borrow();
         if state.producers().is_empty() {
             return None;

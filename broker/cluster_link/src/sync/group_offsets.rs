@@ -42,7 +42,7 @@ pub(super) async fn apply(shard: &LinkShard, link: &str, reading: &Reading) -> V
         topics.extend(group.offsets.iter().map(|it| it.partition.topic));
         yield_if_slice_used().await;
     }
-    let ends = progress::collect(&shard.cluster, link, topics.into_iter()).await;
+    let ends = progress::collect(shard, link, topics.into_iter()).await;
     let mut by_node = BTreeMap::<NodeId, Vec<(String, Vec<GroupOffset>)>>::new();
     let mut problems = Vec::new();
     for (id, group) in &reading.groups {
@@ -84,7 +84,7 @@ async fn send(
             groups.push(group);
         }
         let call = CommitCall { link: link.to_owned(), stamp, groups };
-        let Some(failed) = shard.cluster.peers.call(to, call, CALL_TIMEOUT).await else {
+        let Some(failed) = shard.peers.call(to, call, CALL_TIMEOUT).await else {
             problems.push(format!("node {} did not confirm the offsets of its groups", node.0));
             break;
         };

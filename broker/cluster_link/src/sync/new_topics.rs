@@ -76,8 +76,8 @@ pub(crate) async fn discover(
     link: &Link,
     source: &SourceTopics,
 ) -> Result<NewTopics, SourceError> {
-    let (image, settings) = (shard.replicas.image(), &pool.source.settings);
-    let (create, node) = (shard.create_topics, shard.replicas.node.clone());
+    let (image, settings) = (shard.images.current(), &pool.source.settings);
+    let (create, node) = (shard.create_topics, shard.context.node.clone());
     let mut new =
         NewTopics { create, node, topics: BTreeMap::new(), skipped: Vec::new(), has_more: false };
     let (mut found, mut partitions) = (Vec::new(), 0);

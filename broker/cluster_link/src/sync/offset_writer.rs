@@ -67,7 +67,7 @@ impl CommitCall {
         let _lock = shard.offset_writer.lock.acquire(1).await;
         {
             let (image, mut stamps) =
-                (shard.replicas.image(), shard.offset_writer.stamps.borrow_mut());
+                (shard.images.current(), shard.offset_writer.stamps.borrow_mut());
             stamps.retain(|link, _| image.links.get(link).is_some());
             let latest = stamps.entry(self.link).or_default();
             if self.stamp < *latest {
@@ -122,7 +122,7 @@ async fn write(shard: &LinkShard, group: &str, offsets: &[GroupOffset]) -> Resul
             if groups.iter().all(|it| it.protocol_type.is_empty()));
         changed.retain(|it| replaces(it, current(it), had_members));
     }
-    let image = shard.replicas.image();
+    let image = shard.images.current();
     let topics =
         changed.chunk_by(|a, b| a.partition.topic == b.partition.topic).filter_map(|of_topic| {
             let (topic, _) = mirroring(&image, of_topic[0].partition.topic)?;

@@ -40,8 +40,8 @@ pub(crate) async fn call_syncer<C: PeerCall>(
     call: C,
     limit: Duration,
 ) -> Option<C::Response> {
-    let to = PeerId { node: syncing_node(&shard.replicas.image())?.0, shard: METADATA_SHARD };
-    shard.cluster.peers.call(to, call, limit).await
+    let to = PeerId { node: syncing_node(&shard.images.current())?.0, shard: METADATA_SHARD };
+    shard.peers.call(to, call, limit).await
 }
 
 pub(crate) struct Syncer {
@@ -149,7 +149,7 @@ impl Syncer {
         shard: &LinkShard,
         is_final: bool,
     ) -> Result<SyncedTopics, SourceError> {
-        let (image, mut synced) = (shard.replicas.image(), SyncedTopics::default());
+        let (image, mut synced) = (shard.images.current(), SyncedTopics::default());
         let Some(link) = image.links.get(&self.name) else { return Ok(synced) };
         let names = wanted_names(&image, link, &self.pool.source.settings);
         if names.as_ref().is_some_and(Vec::is_empty) {
@@ -162,7 +162,7 @@ impl Syncer {
             Err(error) => {
                 if let SourceError::OtherCluster { .. } = error {
                     fail_mirrors(
-                        &shard.cluster,
+                        &shard.metadata_writer,
                         mirrors.map(|(id, _)| (id, error.to_string())).collect(),
                     )
                     .await;
@@ -188,7 +188,7 @@ impl Syncer {
             }
             yield_if_slice_used().await;
         }
-        fail_mirrors(&shard.cluster, failed).await;
+        fail_mirrors(&shard.metadata_writer, failed).await;
         self.create_topics(shard, link, &source, &mut synced).await?;
         self.update_topics(shard, is_final, &mut synced).await?;
         Ok(synced)
@@ -211,7 +211,7 @@ impl Syncer {
                 Some(link) if link.settings == settings => new.decide(image, link),
                 _ => cluster::Change { records: Vec::new(), response: Vec::new() },
             };
-            let committed = commit(&shard.cluster, decide).await;
+            let committed = commit(&shard.metadata_writer, decide).await;
             synced.has_more |= committed.is_err();
             committed.unwrap_or_default()
         };
@@ -233,7 +233,7 @@ impl Syncer {
         let names: Vec<&str> = names.skip(round % parts).step_by(parts).collect();
         let configs = self.pool.with_any(async |it| describe_configs(it, &names).await).await?;
         let mut configs: BTreeMap<&str, _> = names.iter().copied().zip(configs).collect();
-        let (image, mut changed) = (shard.replicas.image(), Vec::new());
+        let (image, mut changed) = (shard.images.current(), Vec::new());
         let rules = ConfigRules::new(image.defaults());
         for (id, (name, source)) in &synced.present {
             let configs = configs.remove(name.as_str()).transpose().unwrap_or_else(|error| {
@@ -249,7 +249,7 @@ impl Syncer {
         }
         if !changed.is_empty() {
             let updated =
-                commit(&shard.cluster, |image| topic_changes::update(image, changed)).await;
+                commit(&shard.metadata_writer, |image| topic_changes::update(image, changed)).await;
             synced.has_more |= updated.is_err();
             synced.notices.extend(updated.unwrap_or_else(|error| vec![error.to_string()]));
         }
@@ -268,7 +268,7 @@ impl Syncer {
         if mirrors.is_empty() || settings.groups.is_empty() {
             return SyncedGroups { is_read: true, ..SyncedGroups::default() };
         }
-        let stamp = (shard.replicas.image().index, shard.offset_writer.next_reading());
+        let stamp = (shard.images.current().index, shard.offset_writer.next_reading());
         let mut known: BTreeSet<String> = settings.groups.names().map(str::to_owned).collect();
         known.extend(self.last_reading.borrow().groups.keys().filter(|_| is_final).cloned());
         let read = read_groups(&self.pool, mirrors, known, is_final).await;

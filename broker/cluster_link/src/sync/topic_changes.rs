@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::{Change, ChangeError, ClusterShard};
+use cluster::{Change, ChangeError, MetadataWriter};
 use config::TopicOverrides;
 use context::run_to_completion;
 use metadata::{
@@ -33,11 +33,11 @@ impl Wanted {
 
 /// Commits a change even if the calling task is dropped, as the tasks of a link are.
 pub(super) async fn commit<T: Send + 'static>(
-    cluster: &Rc<ClusterShard>,
+    writer: &Rc<MetadataWriter>,
     decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
 ) -> Result<T, ChangeError> {
-    let cluster = cluster.clone();
-    run_to_completion(async move { cluster.metadata_writer.change_metadata(decide).await }).await
+    let writer = writer.clone();
+    run_to_completion(async move { writer.change_metadata(decide).await }).await
 }
 
 /// The topic and its mirror, if it is being mirrored.
@@ -100,7 +100,7 @@ fn place(
 
 /// Stops mirrors for the given reasons. Returns false if that could not be committed.
 pub(crate) async fn fail_mirrors(
-    cluster: &Rc<ClusterShard>,
+    writer: &Rc<MetadataWriter>,
     reasons: BTreeMap<TopicId, String>,
 ) -> bool {
     if reasons.is_empty() {
@@ -116,7 +116,7 @@ pub(crate) async fn fail_mirrors(
         }
         Change { records, response: failed }
     };
-    let Ok(failed) = commit(cluster, decide).await else { return false };
+    let Ok(failed) = commit(writer, decide).await else { return false };
     for (link, topic, reason) in failed {
         tracing::error!(
             link,

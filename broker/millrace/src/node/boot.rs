@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use cluster::{StartError, configured_voters, predecessor};
 use context::{DataDirError, Message, NodeContext, Router, Sharded};
-use coordinator_runtime::run_topic_replication_loop;
 use futures_util::future::{Either, join_all, select};
 use local_store::checkpoint::LogCheckpoint;
 use local_store::wal::{Wal, WalError, WalReader};
@@ -329,11 +328,9 @@ async fn coordinate_boot(
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
-        task::spawn(Class::Background, run_topic_replication_loop(shard.groups.clone())).detach();
-        task::spawn(Class::Background, run_topic_replication_loop(shard.transactions.clone()))
-            .detach();
-        let share_state = shard.api.share.coordinators.clone();
-        task::spawn(Class::Background, run_topic_replication_loop(share_state)).detach();
+        shard.groups.start_topic_replication();
+        shard.transactions.coordinators.start_topic_replication();
+        shard.api.share.coordinators.start_topic_replication();
     }
     let is_new = shard.cluster.formation.bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;

@@ -124,7 +124,7 @@ impl Shard {
             // The coordinators' pending appends may be blocked by a full disk.
             let close = futures_util::future::join(
                 self.groups.clone().close(),
-                self.transactions.clone().close(),
+                self.transactions.coordinators.clone().close(),
             );
             let coordinators = runtime::time::timeout(timeout, close);
             let _ = futures_util::future::join(running.stop(timeout), coordinators).await;

@@ -8,7 +8,7 @@ use api::ApiShard;
 use cluster::ClusterShard;
 use cluster::PeerTransport;
 use context::{NodeContext, Router, ShardMetrics, Sharded};
-use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
+use groups::{GroupService, GroupShard};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
@@ -19,6 +19,7 @@ use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
+use transactions::Transactions;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
@@ -34,7 +35,7 @@ pub struct Shard {
     pub cluster: Rc<ClusterShard>,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
-    pub transactions: Rc<TransactionShard>,
+    pub transactions: Transactions,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
     pub catalog: Rc<CatalogWriter>,
@@ -49,9 +50,9 @@ impl Shard {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
         let recovery = Recovery::new(&cluster);
-        let groups = GroupShard::new(&cluster);
-        let transactions = start_transactions(&cluster);
-        let api = ApiShard::new(&groups, &recovery);
+        let groups = GroupService::runtime(&cluster);
+        let transactions = Transactions::new(&cluster, &groups);
+        let api = ApiShard::new(&cluster, &groups, &transactions, &recovery);
         let shard = router.register(Shard {
             id: replicas.id,
             count: replicas.count,
@@ -59,11 +60,11 @@ impl Shard {
             metrics: replicas.metrics.clone(),
             router: router.clone(),
             schemas: SchemaValidator::new(&cluster),
+            monitor: MonitorShard::new(&cluster, &groups),
+            catalog: CatalogWriter::new(&cluster, &groups),
             replicas,
             cluster,
             recovery,
-            monitor: MonitorShard::new(&groups),
-            catalog: CatalogWriter::new(&groups),
             groups,
             transactions,
             api,
@@ -79,7 +80,7 @@ impl Shard {
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
         shard.replicas.subscribe(&shard.cluster.peers);
         shard.replicas.subscribe(&shard.groups);
-        shard.replicas.subscribe(&shard.transactions);
+        shard.replicas.subscribe(&shard.transactions.coordinators);
         shard.replicas.subscribe(&shard.api.share.coordinators);
         shard.replicas.subscribe(&shard.api.links);
         shard.replicas.subscribe(&shard.api);

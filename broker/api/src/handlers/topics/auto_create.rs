@@ -3,12 +3,14 @@
 //! Topics get the broker's defaults. Internal topics get the settings that their coordinators need,
 //! as in Kafka's `AutoTopicCreationManager`.
 
-use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use groups::OFFSETS_TOPIC;
 use metadata::{Image, SCHEMAS_TOPIC};
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use runtime::task::{self, Class};
+use share::SHARE_STATE_TOPIC;
+use transactions::TRANSACTIONS_TOPIC;
 
 use super::create_topics::decide;
 use crate::request_context::{Authorized, RequestContext};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::Change;
-use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use groups::OFFSETS_TOPIC;
 use metadata::{
     Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, SCHEMAS_TOPIC, Topic,
 };
@@ -12,6 +12,8 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use runtime::task::yield_if_slice_used;
+use share::SHARE_STATE_TOPIC;
+use transactions::TRANSACTIONS_TOPIC;
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::partitions_max;

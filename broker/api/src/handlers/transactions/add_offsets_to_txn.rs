@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn (key 25): adds a group's `__consumer_offsets` partition to a transaction.
 
 use coordinator_core::Producer;
-use coordinator_runtime::OFFSETS_TOPIC;
+use groups::OFFSETS_TOPIC;
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use transaction_coordinator::{self as txn, Protocol};

@@ -5,21 +5,46 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, Method, PeerCall};
-use context::Sharded;
+use cluster::{Method, PeerCall, Peers};
+use context::Images;
 use coordinator_core::Producer;
+use futures_util::future::LocalBoxFuture;
+use groups::TransactionVerifier;
 use metadata::FormatVersion;
 use replica::VerifyError;
 use serde::{Deserialize, Serialize};
 use transaction_coordinator::{Operation, Protocol, Reply, Request, TransactionError};
 
-use super::TransactionShard;
+use crate::TransactionShard;
 
 /// Longer than the coordinator's default wait for the previous transaction's markers.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// Sends and serves the requests to verify partitions.
+pub struct PartitionVerifier {
+    images: Images,
+    peers: Rc<Peers>,
+    coordinators: Rc<TransactionShard>,
+}
+
+impl PartitionVerifier {
+    pub(crate) fn new(
+        images: &Images,
+        peers: &Rc<Peers>,
+        coordinators: &Rc<TransactionShard>,
+    ) -> Rc<Self> {
+        let verifier = Rc::new(PartitionVerifier {
+            images: images.clone(),
+            peers: peers.clone(),
+            coordinators: coordinators.clone(),
+        });
+        peers.register(&verifier, VerifyPartitions::serve);
+        verifier
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VerifyPartitions {
+struct VerifyPartitions {
     transactional_id: String,
     producer_id: i64,
     producer_epoch: i16,
@@ -28,7 +53,7 @@ pub(super) struct VerifyPartitions {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Verdict {
+enum Verdict {
     /// Whether each partition belongs to the open transaction.
     Checked(Vec<bool>),
     Fenced,
@@ -42,7 +67,7 @@ impl PeerCall for VerifyPartitions {
 }
 
 impl VerifyPartitions {
-    pub(crate) async fn serve(self, shard: Rc<ClusterShard>) -> Verdict {
+    async fn serve(self, verifier: Rc<PartitionVerifier>) -> Verdict {
         let producer = Producer { id: self.producer_id, epoch: self.producer_epoch };
         let count = self.partitions.len();
         let partitions =
@@ -53,8 +78,7 @@ impl VerifyPartitions {
             }
             false => Operation::VerifyPartitions { producer, partitions },
         };
-        let (id, transactions) =
-            (&*self.transactional_id, shard.router().service::<TransactionShard>());
+        let (id, transactions) = (&*self.transactional_id, &verifier.coordinators);
         match transactions
             .call_coordinator(id, Request::Operate(id.into(), operation))
             .await
@@ -73,33 +97,44 @@ impl VerifyPartitions {
     }
 }
 
-/// Checks that partitions belong to the producer's open transaction; with `adds`, adds them first.
-/// Waits, for a bounded time, until the previous transaction is complete. The results are in the
-/// order of the partitions.
-pub async fn verify_partitions(
-    shard: &Rc<ClusterShard>,
-    transactional_id: &str,
-    (producer_id, producer_epoch): (i64, i16),
-    partitions: Vec<(String, i32)>,
-    adds: bool,
-) -> Vec<Result<(), VerifyError>> {
-    let (count, absent) = (partitions.len(), VerifyError::NotInTransaction { is_abortable: true });
-    let placement = shard.router().service::<TransactionShard>().placement_of(transactional_id);
-    let coordinator = placement
-        .filter(|_| shard.image().format_version() >= FormatVersion::V3)
-        .and_then(|placement| shard.peers.leader_of(&placement));
-    let Some(to) = coordinator else { return vec![Err(VerifyError::Unavailable); count] };
-    let transactional_id = transactional_id.to_owned();
-    let call = VerifyPartitions { transactional_id, producer_id, producer_epoch, adds, partitions };
-    let error = match shard.peers.call(to, call, CALL_TIMEOUT).await {
-        Some(Verdict::Checked(checked)) if checked.len() == count => {
-            return checked.into_iter().map(|is_in| is_in.then_some(()).ok_or(absent)).collect();
-        }
-        Some(Verdict::Fenced) => VerifyError::Fenced,
-        Some(Verdict::ForeignProducer) => VerifyError::ForeignProducer,
-        _ => VerifyError::Unavailable,
-    };
-    vec![Err(error); count]
+impl TransactionVerifier for PartitionVerifier {
+    fn verify_partitions<'a>(
+        &'a self,
+        transactional_id: &'a str,
+        (producer_id, producer_epoch): (i64, i16),
+        partitions: Vec<(String, i32)>,
+        adds: bool,
+    ) -> LocalBoxFuture<'a, Vec<Result<(), VerifyError>>> {
+        Box::pin(async move {
+            let (count, absent) =
+                (partitions.len(), VerifyError::NotInTransaction { is_abortable: true });
+            let placement = self.coordinators.placement_of(transactional_id);
+            let coordinator = placement
+                .filter(|_| self.images.current().format_version() >= FormatVersion::V3)
+                .and_then(|placement| self.peers.leader_of(&placement));
+            let Some(to) = coordinator else { return vec![Err(VerifyError::Unavailable); count] };
+            let transactional_id = transactional_id.to_owned();
+            let call = VerifyPartitions {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                adds,
+                partitions,
+            };
+            let error = match self.peers.call(to, call, CALL_TIMEOUT).await {
+                Some(Verdict::Checked(checked)) if checked.len() == count => {
+                    return checked
+                        .into_iter()
+                        .map(|is_in| is_in.then_some(()).ok_or(absent))
+                        .collect();
+                }
+                Some(Verdict::Fenced) => VerifyError::Fenced,
+                Some(Verdict::ForeignProducer) => VerifyError::ForeignProducer,
+                _ => VerifyError::Unavailable,
+            };
+            vec![Err(error); count]
+        })
+    }
 }
 
 #[cfg(test)]

@@ -1,29 +1,76 @@
 //! Connects the group coordinator to `__consumer_offsets` and the node's configuration.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::ClusterShard;
 use config::NodeConfig;
 use context::{MemoryBudget, MemoryShare};
-use group_coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings, TransactionRef};
-use replica::VerifyError;
-
-use crate::{
-    CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings, verify_partitions,
+use coordinator_runtime::{
+    CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
 };
+use group_coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings, TransactionRef};
+use replica::{Hook, VerifyError};
+
+use crate::TransactionVerifier;
 
 /// The topic that stores groups and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The group coordinators of a shard.
-pub type GroupShard = CoordinatorRuntime<GroupCoordinator>;
+pub type GroupShard = CoordinatorRuntime<GroupService>;
 
-impl Coordinator for GroupCoordinator {
+/// Runs [`GroupCoordinator`]s.
+pub struct GroupService {
+    /// Asked before the offsets of a transaction are stored.
+    pub verifier: Hook<dyn TransactionVerifier>,
+}
+
+impl GroupService {
+    /// Creates a shard's group runtime. The caller wires [`Self::verifier`], and subscribes the
+    /// runtime to images.
+    pub fn runtime(cluster: &ClusterShard) -> Rc<GroupShard> {
+        GroupShard::new(cluster, GroupService { verifier: Hook::default() })
+    }
+
+    /// Verifies that the coordinator's partition belongs to a transaction, or adds it.
+    async fn verify(
+        &self,
+        context: CallContext,
+        transaction: &TransactionRef,
+    ) -> Result<(), GroupError> {
+        let TransactionRef { transactional_id, producer, adds_partition } = transaction;
+        let (verifier, producer) = (self.verifier.wired(), (producer.id, producer.epoch));
+        let partitions = vec![(OFFSETS_TOPIC.to_owned(), context.partition.index)];
+        let results = verifier
+            .verify_partitions(transactional_id, producer, partitions, *adds_partition)
+            .await;
+        results.into_iter().collect::<Result<(), _>>().map_err(|error| match error {
+            VerifyError::Fenced => GroupError::InvalidProducerEpoch,
+            VerifyError::ForeignProducer => GroupError::InvalidProducerIdMapping,
+            VerifyError::NotInTransaction { .. } => GroupError::TransactionAbortable,
+            // Clients retry this one without looking up the group's coordinator again.
+            VerifyError::Unavailable => GroupError::CoordinatorLoadInProgress,
+        })
+    }
+}
+
+impl Coordinator for GroupService {
+    type Machine = GroupCoordinator;
     type Error = GroupError;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const SUBJECT: &'static str = "consumer groups";
     const REPLICATION_FACTOR_KEY: &'static str = "offsets.topic.replication.factor";
+
+    fn error(error: RuntimeError) -> GroupError {
+        match error {
+            RuntimeError::NotCoordinator => GroupError::NotCoordinator,
+            RuntimeError::LoadInProgress => GroupError::CoordinatorLoadInProgress,
+            RuntimeError::NotAvailable => GroupError::CoordinatorNotAvailable,
+        }
+    }
 
     fn topic_settings(config: &NodeConfig) -> TopicSettings {
         TopicSettings {
@@ -38,7 +85,7 @@ impl Coordinator for GroupCoordinator {
         }
     }
 
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self {
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> GroupCoordinator {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let text = |key| config.values.get(key).unwrap_or_default().trim().to_lowercase();
         let policy = text("group.consumer.migration.policy");
@@ -63,19 +110,20 @@ impl Coordinator for GroupCoordinator {
         }))
     }
 
-    fn stored_bytes(&self) -> usize {
-        GroupCoordinator::stored_bytes(self)
+    fn stored_bytes(machine: &GroupCoordinator) -> usize {
+        machine.stored_bytes()
     }
 
-    fn set_stored_bytes_elsewhere(&mut self, bytes: usize) {
-        GroupCoordinator::set_stored_bytes_elsewhere(self, bytes);
+    fn set_stored_bytes_elsewhere(machine: &mut GroupCoordinator, bytes: usize) {
+        machine.set_stored_bytes_elsewhere(bytes);
     }
 
-    async fn perform(context: CallContext<Self>, call: Call) -> CallResult {
+    async fn perform(&self, context: CallContext, call: Call) -> CallResult {
         match call {
-            Call::VerifyTransaction(token, transaction) => {
-                CallResult::TransactionVerified(token, verify(&context, &transaction).await.err())
-            }
+            Call::VerifyTransaction(token, transaction) => CallResult::TransactionVerified(
+                token,
+                self.verify(context, &transaction).await.err(),
+            ),
             Call::Assign(input) => {
                 let shared = input.clone();
                 CallResult::Assigned(input, runtime::task::compute(move || shared.assign()).await)
@@ -83,41 +131,12 @@ impl Coordinator for GroupCoordinator {
         }
     }
 
-    fn log_changes(&mut self) {
-        self.take_notices().into_iter().for_each(crate::group_log::log);
+    fn log_changes(machine: &mut GroupCoordinator) {
+        machine.take_notices().into_iter().for_each(crate::group_log::log);
     }
 
     fn publish_metrics(runtime: &GroupShard) {
         let groups: usize = runtime.inspect(GroupCoordinator::groups).into_iter().sum();
-        runtime.metrics.consumer_groups.set(groups as u64);
-    }
-}
-
-/// Verifies that the coordinator's partition belongs to a transaction, or adds it.
-async fn verify(
-    context: &CallContext<GroupCoordinator>,
-    transaction: &TransactionRef,
-) -> Result<(), GroupError> {
-    let TransactionRef { transactional_id, producer, adds_partition } = transaction;
-    let (cluster, producer) = (&context.runtime.cluster, (producer.id, producer.epoch));
-    let partitions = vec![(OFFSETS_TOPIC.to_owned(), context.partition.index)];
-    let results =
-        verify_partitions(cluster, transactional_id, producer, partitions, *adds_partition).await;
-    results.into_iter().collect::<Result<(), _>>().map_err(|error| match error {
-        VerifyError::Fenced => GroupError::InvalidProducerEpoch,
-        VerifyError::ForeignProducer => GroupError::InvalidProducerIdMapping,
-        VerifyError::NotInTransaction { .. } => GroupError::TransactionAbortable,
-        // Clients retry this one without looking up the group's coordinator again.
-        VerifyError::Unavailable => GroupError::CoordinatorLoadInProgress,
-    })
-}
-
-impl From<RuntimeError> for GroupError {
-    fn from(error: RuntimeError) -> Self {
-        match error {
-            RuntimeError::NotCoordinator => GroupError::NotCoordinator,
-            RuntimeError::LoadInProgress => GroupError::CoordinatorLoadInProgress,
-            RuntimeError::NotAvailable => GroupError::CoordinatorNotAvailable,
-        }
+        runtime.shard.metrics.consumer_groups.set(groups as u64);
     }
 }

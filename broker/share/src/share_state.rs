@@ -4,22 +4,31 @@ use std::convert::Infallible;
 
 use config::{NodeConfig, ShareNodeConfig};
 use context::MemoryBudget;
+use coordinator_runtime::{
+    CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
+};
 use share_coordinator::{ShareCoordinator, ShareError};
-
-use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
 
 /// The topic that stores the progress of share groups.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The share coordinators of a shard.
-pub type ShareStateShard = CoordinatorRuntime<ShareCoordinator>;
+pub type ShareStateShard = CoordinatorRuntime<ShareStateService>;
 
-impl Coordinator for ShareCoordinator {
+/// Runs [`ShareCoordinator`]s, which make no outbound calls.
+pub struct ShareStateService;
+
+impl Coordinator for ShareStateService {
+    type Machine = ShareCoordinator;
     type Error = ShareError;
 
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
     const SUBJECT: &'static str = "share groups";
     const REPLICATION_FACTOR_KEY: &'static str = "share.coordinator.state.topic.replication.factor";
+
+    fn error(_: RuntimeError) -> ShareError {
+        ShareError::CoordinatorNotAvailable
+    }
 
     fn topic_settings(config: &NodeConfig) -> TopicSettings {
         let config = ShareNodeConfig::of(&config.values);
@@ -34,19 +43,13 @@ impl Coordinator for ShareCoordinator {
         }
     }
 
-    fn create(_: &NodeConfig, _: &MemoryBudget) -> Self {
+    fn create(_: &NodeConfig, _: &MemoryBudget) -> ShareCoordinator {
         ShareCoordinator::default()
     }
 
-    async fn perform(_: CallContext<Self>, call: Infallible) -> Infallible {
+    async fn perform(&self, _: CallContext, call: Infallible) -> Infallible {
         call
     }
 
     fn publish_metrics(_: &ShareStateShard) {}
-}
-
-impl From<RuntimeError> for ShareError {
-    fn from(_: RuntimeError) -> Self {
-        ShareError::CoordinatorNotAvailable
-    }
 }

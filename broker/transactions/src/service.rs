@@ -1,11 +1,16 @@
 //! The transaction coordinator's topic, configuration, outbound calls and metrics.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
-use cluster::ClusterShard;
+use cluster::ProducerIds;
 use config::NodeConfig;
-use context::MemoryBudget;
+use context::{MemoryBudget, ShardMetrics};
 use coordinator_core::Marker;
+use coordinator_runtime::{
+    CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
+};
+use replica::OffsetLookup;
 use runtime::Mutant;
 use runtime::task::{self, Class};
 use transaction_coordinator::{
@@ -13,30 +18,37 @@ use transaction_coordinator::{
     TransactionError,
 };
 
-use super::markers::{WriteMarkers, WriteMarkersFrom, deliver_markers};
-use super::verification::VerifyPartitions;
-use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
+use crate::marker_sender::MarkerSender;
 
 /// The topic that stores transactional ids and their transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The transaction coordinators of a shard.
-pub type TransactionShard = CoordinatorRuntime<TransactionCoordinator>;
+pub type TransactionShard = CoordinatorRuntime<TransactionService>;
 
-/// Creates a shard's transaction runtime and serves the related calls of other nodes.
-pub fn start_transactions(cluster: &Rc<ClusterShard>) -> Rc<TransactionShard> {
-    cluster.peers.register(cluster, VerifyPartitions::serve);
-    cluster.peers.register(cluster, WriteMarkers::serve);
-    cluster.peers.register(cluster, WriteMarkersFrom::serve);
-    TransactionShard::new(cluster)
+/// Runs [`TransactionCoordinator`]s.
+pub struct TransactionService {
+    pub(crate) metrics: Arc<ShardMetrics>,
+    pub(crate) lookups: Rc<OffsetLookup>,
+    pub(crate) producer_ids: Rc<ProducerIds>,
+    pub(crate) sender: Rc<MarkerSender>,
 }
 
-impl Coordinator for TransactionCoordinator {
+impl Coordinator for TransactionService {
+    type Machine = TransactionCoordinator;
     type Error = TransactionError;
 
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const SUBJECT: &'static str = "transactions";
     const REPLICATION_FACTOR_KEY: &'static str = "transaction.state.log.replication.factor";
+
+    fn error(error: RuntimeError) -> TransactionError {
+        match error {
+            RuntimeError::NotCoordinator => TransactionError::NotCoordinator,
+            RuntimeError::LoadInProgress => TransactionError::CoordinatorLoadInProgress,
+            RuntimeError::NotAvailable => TransactionError::CoordinatorNotAvailable,
+        }
+    }
 
     fn topic_settings(config: &NodeConfig) -> TopicSettings {
         let config = &config.transactions;
@@ -54,7 +66,7 @@ impl Coordinator for TransactionCoordinator {
         }
     }
 
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self {
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> TransactionCoordinator {
         let config = &config.transactions;
         let defaults = Settings::default();
         let shard_bytes_max = memory.client_items_max(1, defaults.shard_bytes_max);
@@ -69,25 +81,22 @@ impl Coordinator for TransactionCoordinator {
         })
     }
 
-    async fn perform(context: CallContext<Self>, call: Call) -> CallResult {
-        let runtime = &context.runtime;
+    async fn perform(&self, context: CallContext, call: Call) -> CallResult {
         match call {
-            Call::AllocateProducerId(id) => CallResult::ProducerIdAllocated(
-                id,
-                runtime.cluster.producer_ids.next_producer_id().await.ok(),
-            ),
+            Call::AllocateProducerId(id) => {
+                CallResult::ProducerIdAllocated(id, self.producer_ids.next_producer_id().await.ok())
+            }
             Call::WriteMarkers(markers) => {
-                record_outcome(runtime, &markers);
+                record_outcome(&self.metrics, &markers);
                 let marker = Marker {
                     producer: markers.producer,
                     is_commit: markers.is_commit,
                     coordinator_epoch: context.leader_epoch,
                     bumps_epoch: markers.protocol == Protocol::EpochBump,
                 };
-                let (cluster, partitions) = (runtime.cluster.clone(), markers.partitions);
+                let (sender, partitions) = (self.sender.clone(), markers.partitions);
                 let from = context.partition;
-                let delivery =
-                    async move { deliver_markers(&cluster, from, marker, &partitions).await };
+                let delivery = async move { sender.deliver(from, marker, &partitions).await };
                 if Mutant::CompleteBeforeMarkers.is_on() {
                     task::spawn(Class::Background, delivery).detach();
                 } else if !(Mutant::MarkersNotResumed.is_on() && markers.cause.is_none()) {
@@ -96,7 +105,7 @@ impl Coordinator for TransactionCoordinator {
                 CallResult::MarkersWritten(markers.transactional_id)
             }
             Call::ConfirmLeadership(token, response) => {
-                let leads = runtime.replicas.lookups.still_leads(context.partition).await;
+                let leads = self.lookups.still_leads(context.partition).await;
                 let response = if leads { response } else { Err(TransactionError::NotCoordinator) };
                 CallResult::LeadershipChecked(token, response)
             }
@@ -106,12 +115,12 @@ impl Coordinator for TransactionCoordinator {
     fn publish_metrics(runtime: &TransactionShard) {
         let ids = runtime.inspect(TransactionCoordinator::stats);
         let ids: usize = ids.iter().map(|stats| stats.transactional_ids).sum();
-        runtime.metrics.transactional_ids.set(ids as u64);
+        runtime.shard.metrics.transactional_ids.set(ids as u64);
     }
 }
 
-fn record_outcome(runtime: &TransactionShard, markers: &Markers) {
-    let (metrics, Some(cause)) = (&runtime.metrics, markers.cause) else { return };
+fn record_outcome(metrics: &ShardMetrics, markers: &Markers) {
+    let Some(cause) = markers.cause else { return };
     match markers.is_commit {
         true => metrics.transactions_committed.add(1),
         false => metrics.transactions_aborted.add(1),
@@ -122,15 +131,5 @@ fn record_outcome(runtime: &TransactionShard, markers: &Markers) {
         let transactional_id: String = markers.transactional_id.chars().take(256).collect();
         let (transactional_id, producer_id) = (transactional_id.as_str(), markers.producer.id);
         tracing::info!(transactional_id, producer_id, "aborting a transaction that timed out");
-    }
-}
-
-impl From<RuntimeError> for TransactionError {
-    fn from(error: RuntimeError) -> Self {
-        match error {
-            RuntimeError::NotCoordinator => TransactionError::NotCoordinator,
-            RuntimeError::LoadInProgress => TransactionError::CoordinatorLoadInProgress,
-            RuntimeError::NotAvailable => TransactionError::CoordinatorNotAvailable,
-        }
     }
 }
