@@ -3,9 +3,8 @@
 use std::rc::Rc;
 
 use crate::{
-    AbortLookup, Appender, Checkpointer, Compactor, Flusher, GroupHost, ImageInstaller,
-    LeaderTracker, LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
-    Retention, StrayDirs,
+    AbortLookup, Appender, Checkpointer, Flusher, GroupHost, ImageInstaller, LeaderTracker,
+    LogOpener, LogStartProposer, PartitionReader, ReassignedReplicas, ReplicaShard,
 };
 
 impl ReplicaShard {
@@ -22,11 +21,6 @@ impl ReplicaShard {
     /// Writes checkpoints.
     pub fn checkpointer(&self) -> &Rc<Checkpointer> {
         &self.checkpointer
-    }
-
-    /// Compacts logs.
-    pub fn compactor(self: &Rc<Self>) -> Compactor<'_> {
-        Compactor { shard: self }
     }
 
     /// Recovers the batches that the WAL refers to.
@@ -77,16 +71,6 @@ impl ReplicaShard {
     /// Opens and removes the replicas that reassignments move.
     pub fn reassigned(&self) -> &Rc<ReassignedReplicas> {
         &self.reassigned
-    }
-
-    /// Deletes expired segments.
-    pub fn retention(self: &Rc<Self>) -> Retention<'_> {
-        Retention { shard: self }
-    }
-
-    /// Removes directories that belong to no partition.
-    pub fn strays(self: &Rc<Self>) -> StrayDirs<'_> {
-        StrayDirs { shard: self }
     }
 
     /// Uploads, reads and deletes remote segments.

@@ -20,6 +20,7 @@ use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
 use transactions::Transactions;
+use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
@@ -33,6 +34,7 @@ pub struct Shard {
     pub router: Rc<Router>,
     pub replicas: Rc<ReplicaShard>,
     pub cluster: Rc<ClusterShard>,
+    pub upkeep: Upkeep,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
     pub transactions: Transactions,
@@ -49,6 +51,7 @@ impl Shard {
     pub fn new(router: Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<Shard> {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
+        let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
         let groups = GroupService::runtime(&cluster);
         let transactions = Transactions::new(&cluster, &groups);
@@ -64,6 +67,7 @@ impl Shard {
             catalog: CatalogWriter::new(&cluster, &groups),
             replicas,
             cluster,
+            upkeep,
             recovery,
             groups,
             transactions,
@@ -94,6 +98,7 @@ impl Shard {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
+        self.upkeep.start();
         self.replicas.start_pending_features();
         self.catalog.start();
         resolve_connection_overrides(self);
