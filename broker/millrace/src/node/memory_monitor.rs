@@ -158,7 +158,7 @@ async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
         metrics.partitions.get() as usize * PARTITION_BYTES,
         metrics.producer_states.get() as usize * PRODUCER_STATE_BYTES
             + shard.groups.memory_bytes()
-            + shard.transactions.memory_bytes()
+            + shard.transactions.coordinators.memory_bytes()
             + shard.api.session_bytes(),
         connections as usize * CONNECTION_BYTES,
     ]
