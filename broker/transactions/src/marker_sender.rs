@@ -52,7 +52,8 @@ impl MarkerSender {
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(
                     producer_id = marker.producer.id, %topic, partition, partitions = pending.len(),
-                    "failed to write transaction markers; will retry until the partitions are available"
+                    "failed to write transaction markers; will retry until the partitions are \
+                     available"
                 );
             }
             sleep(backoff).await;

@@ -21,8 +21,8 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Creates the parts, and lets `groups` verify its transactions with them. The caller subscribes
-    /// [`Self::coordinators`] to images.
+    /// Creates the parts, and lets `groups` verify its transactions with them. The caller
+    /// subscribes [`Self::coordinators`] to images.
     pub fn new(cluster: &ClusterShard, groups: &Rc<GroupShard>) -> Transactions {
         let ClusterShard { peers, metadata_writer, producer_ids, .. } = cluster;
         let ReplicaShard { shard, images, lookups, transactions, .. } = &*cluster.replicas;

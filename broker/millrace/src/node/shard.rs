@@ -12,18 +12,22 @@ use groups::{GroupService, GroupShard};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
+use partition::DecodeColdLog;
 use recovery::Recovery;
-use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
+use tiering::TieringShard;
 use transactions::Transactions;
 use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
+
+/// Reads the features' fields of a checkpoint, before a shard exists.
+pub const DECODE_COLD_LOG: DecodeColdLog = tiering::decode_remote_log;
 
 /// The services of one core. It owns them; they reach the layers above through weak references.
 pub struct Shard {
@@ -40,7 +44,7 @@ pub struct Shard {
     pub transactions: Transactions,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
-    pub catalog: Rc<CatalogWriter>,
+    pub tiering: TieringShard,
     pub schemas: Rc<SchemaValidator>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
@@ -55,6 +59,7 @@ impl Shard {
         let recovery = Recovery::new(&cluster);
         let groups = GroupService::runtime(&cluster);
         let transactions = Transactions::new(&cluster, &groups);
+        let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
         let api = ApiShard::new(&cluster, &groups, &transactions, &recovery);
         let shard = router.register(Shard {
             id: replicas.id,
@@ -64,11 +69,11 @@ impl Shard {
             router: router.clone(),
             schemas: SchemaValidator::new(&cluster),
             monitor: MonitorShard::new(&cluster, &groups),
-            catalog: CatalogWriter::new(&cluster, &groups),
             replicas,
             cluster,
             upkeep,
             recovery,
+            tiering,
             groups,
             transactions,
             api,
@@ -88,7 +93,7 @@ impl Shard {
         shard.replicas.subscribe(&shard.api.share.coordinators);
         shard.replicas.subscribe(&shard.api.links);
         shard.replicas.subscribe(&shard.api);
-        shard.replicas.subscribe(&shard.catalog);
+        shard.replicas.subscribe(&shard.tiering.catalog);
         shard.replicas.subscribe(&shard);
         shard
     }
@@ -99,8 +104,8 @@ impl Shard {
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
         self.upkeep.start();
-        self.replicas.start_pending_features();
-        self.catalog.start();
+        self.replicas.transactions.run_gauges();
+        self.tiering.catalog.start();
         resolve_connection_overrides(self);
     }
 

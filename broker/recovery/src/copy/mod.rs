@@ -14,7 +14,6 @@
 //! | `writer.rs` | writes copied batches past the Raft log and the tail cache |
 //! | `skip_delays.rs` | when a copy may continue past records that no replica can supply |
 //! | `state.rs` | the state of a partition, as its source describes it |
-//! | `remote_log.rs` | copies the list of remote segments |
 //! | `throttle.rs` | the replication throttle |
 //! | `error.rs` | why a copy stopped |
 
@@ -23,7 +22,6 @@ mod copier;
 mod destination;
 mod error;
 mod partition;
-mod remote_log;
 mod skip_delays;
 mod source;
 mod state;
@@ -36,7 +34,6 @@ pub(crate) use destination::Destination;
 pub use error::CopyError;
 pub(crate) use partition::PartitionCopier;
 pub use partition::RemoteLogSource;
-pub(crate) use remote_log::RemoteLogCopier;
 pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
 pub(crate) use state::PartitionCopy;
 pub use state::RemoteMark;
