@@ -12,7 +12,6 @@ use security::ResourceType;
 use share::ShareGroupError;
 use share_coordinator::AcknowledgeError;
 use telemetry::TelemetryError;
-use tiering::CustodyError;
 use transaction_coordinator::TransactionError;
 
 use crate::fetch::SessionError;
@@ -22,20 +21,6 @@ use crate::request_context::{CommitError, Denied, TopicError};
 pub trait KafkaCode {
     /// The error code to send on the wire.
     fn code(&self) -> ErrorCode;
-}
-
-impl KafkaCode for CustodyError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
-            CustodyError::Metadata => ErrorCode::NotController,
-            CustodyError::Superseded(_)
-            | CustodyError::StoreIsOlder(_)
-            | CustodyError::NotAdmitted
-            | CustodyError::Format
-            | CustodyError::Unused => ErrorCode::PolicyViolation,
-        }
-    }
 }
 
 impl KafkaCode for Denied {

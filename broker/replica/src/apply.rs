@@ -162,10 +162,9 @@ impl Applier {
             }
             ItemKind::ColdLog => {
                 drop(state);
-                let owner = self
-                    .cold_logs
-                    .get()
-                    .expect("a node that lacks the feature cannot host its partitions");
+                let owner = self.cold_logs.get().expect(
+                    "the partition has a cold log, and this build has no feature that keeps one",
+                );
                 owner.apply(partition, &item.body);
                 false
             }

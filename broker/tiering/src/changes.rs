@@ -15,7 +15,7 @@ use crate::state::RemoteState;
 /// How often a leader checks whether its proposal is decided.
 const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 } else { 2 });
 
-/// The way of changes through the Raft log.
+/// Proposes and applies the changes of remote logs.
 pub(crate) struct Changes {
     pub images: Images,
     pub partitions: Partitions,

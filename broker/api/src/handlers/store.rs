@@ -3,6 +3,7 @@
 //! They can delete records of any topic, so every change needs ALTER on the cluster.
 
 use context::Sharded;
+use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
@@ -16,6 +17,20 @@ use tiering::{CustodyError, confirm_store, remove_unknown_objects, unknown_objec
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
 use crate::error_codes::KafkaCode;
 use crate::request_context::RequestContext;
+
+impl KafkaCode for CustodyError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
+            CustodyError::Metadata => ErrorCode::NotController,
+            CustodyError::Superseded(_)
+            | CustodyError::StoreIsOlder(_)
+            | CustodyError::NotAdmitted
+            | CustodyError::Format
+            | CustodyError::Unused => ErrorCode::PolicyViolation,
+        }
+    }
+}
 
 impl From<CustodyError> for ApiError {
     fn from(error: CustodyError) -> ApiError {

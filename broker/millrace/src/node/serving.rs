@@ -171,7 +171,7 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
     let stop = async move {
         requested.await;
         shard.node.set_ready(false);
-        shard.tiering.catalog.flush_all_shards().await;
+        shard.flush_features().await;
         join_all(shard.shards().map(|to| {
             shard.on(
                 to,

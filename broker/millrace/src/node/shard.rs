@@ -97,6 +97,11 @@ impl Shard {
         shard
     }
 
+    /// Lets the features of all shards save their state; the first step of a graceful shutdown.
+    pub async fn flush_features(&self) {
+        self.tiering.catalog.flush_all_shards().await;
+    }
+
     /// Starts the tasks that live as long as the shard. The first keeps every service alive.
     pub fn start_tasks(self: &Rc<Self>) {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);

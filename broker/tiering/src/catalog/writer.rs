@@ -151,7 +151,6 @@ impl CatalogWriter {
 
     async fn run_write_loop(self: Rc<Self>) {
         let bucket = self.wait_for_directory().await;
-
         if self.shard.id == METADATA_SHARD {
             let (one, other) = (bucket.clone(), bucket.clone());
             self.spawn(
