@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use cluster::ClusterShard;
 use context::LogRateLimiter;
-use coordinator_runtime::GroupShard;
+use groups::GroupShard;
 use recovery::RemoteLogSource;
 use replica::{Hook, ReplicaShard};
 use runtime::sync::Semaphore;

@@ -8,7 +8,7 @@ use api::ApiShard;
 use cluster::ClusterShard;
 use cluster::PeerTransport;
 use context::{NodeContext, Router, ShardMetrics, Sharded};
-use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
+use groups::{GroupService, GroupShard};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
@@ -20,6 +20,7 @@ use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
 use tiering::TieringShard;
+use transactions::Transactions;
 use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
@@ -40,7 +41,7 @@ pub struct Shard {
     pub upkeep: Upkeep,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
-    pub transactions: Rc<TransactionShard>,
+    pub transactions: Transactions,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
     pub tiering: TieringShard,
@@ -56,10 +57,10 @@ impl Shard {
         let cluster = ClusterShard::new(&replicas);
         let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
-        let groups = GroupShard::new(&cluster);
-        let transactions = start_transactions(&cluster);
+        let groups = GroupService::runtime(&cluster);
+        let transactions = Transactions::new(&cluster, &groups);
         let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
-        let api = ApiShard::new(&groups, &recovery);
+        let api = ApiShard::new(&cluster, &groups, &transactions, &recovery);
         let shard = router.register(Shard {
             id: replicas.shard.id,
             count: replicas.shard.count,
@@ -67,11 +68,11 @@ impl Shard {
             metrics: replicas.shard.metrics.clone(),
             router: router.clone(),
             schemas: SchemaValidator::new(&cluster),
+            monitor: MonitorShard::new(&cluster, &groups),
             replicas,
             cluster,
             upkeep,
             recovery,
-            monitor: MonitorShard::new(&groups),
             tiering,
             groups,
             transactions,
@@ -88,13 +89,18 @@ impl Shard {
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
         shard.replicas.images.subscribe(&shard.cluster.peers);
         shard.replicas.images.subscribe(&shard.groups);
-        shard.replicas.images.subscribe(&shard.transactions);
+        shard.replicas.images.subscribe(&shard.transactions.coordinators);
         shard.replicas.images.subscribe(&shard.api.share.coordinators);
         shard.replicas.images.subscribe(&shard.api.links);
         shard.replicas.images.subscribe(&shard.api);
         shard.replicas.images.subscribe(&shard.tiering.catalog);
         shard.replicas.images.subscribe(&shard);
         shard
+    }
+
+    /// Lets the features of all shards save their state; the first step of a graceful shutdown.
+    pub async fn flush_features(&self) {
+        self.tiering.catalog.flush_all_shards().await;
     }
 
     /// Starts the tasks that live as long as the shard. The first keeps every service alive.

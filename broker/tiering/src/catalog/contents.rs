@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{TopicConfig, TopicOverrides};
-use coordinator_runtime::GroupShard;
 use group_coordinator::GroupReader;
+use groups::GroupShard;
 use metadata::{ConfigResource, Image, RaftGroupId};
 use remote_log::{
     CatalogGroup, CatalogOffset, CatalogTopic, GroupCatalog, OffsetCatalog, PartitionOffsets,

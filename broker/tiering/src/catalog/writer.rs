@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::{Change, MetadataWriter};
 use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
-use coordinator_runtime::GroupShard;
 use futures_util::future::{LocalBoxFuture, join_all};
+use groups::GroupShard;
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
 use remote_log::{Layout, encode_object};
 use replica::{Checkpointer, Partitions};
@@ -151,7 +151,6 @@ impl CatalogWriter {
 
     async fn run_write_loop(self: Rc<Self>) {
         let bucket = self.wait_for_directory().await;
-
         if self.shard.id == METADATA_SHARD {
             let (one, other) = (bucket.clone(), bucket.clone());
             self.spawn(
