@@ -80,7 +80,8 @@ impl ApiShard {
         recovery: &Recovery,
     ) -> Rc<ApiShard> {
         let replicas = &cluster.replicas;
-        let sessions_max = (replicas.shard.node.config.limits.fetch_sessions_max / replicas.shard.count).max(1);
+        let sessions_max =
+            (replicas.shard.node.config.limits.fetch_sessions_max / replicas.shard.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
         let shard = replicas.router().register(ApiShard {
             id: replicas.shard.id,
@@ -97,7 +98,9 @@ impl ApiShard {
             drive_contents: recovery.drive_contents.clone(),
             telemetry: ClientTelemetry::new(&replicas.shard.node),
             server: RefCell::new(None),
-            sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.shard.node.memory)),
+            sessions: RefCell::new(
+                FetchSessions::new(sessions_max).within(&replicas.shard.node.memory),
+            ),
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             metadata_cache: MetadataCache::default(),

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use metadata::{Image, ImageDelta};
 use record::Scratch;
 use replica::{
-    Appender, LeaderTracker, OffsetLookup, PartitionReader, Partitions, Raft, HandoverStages,
+    Appender, HandoverStages, LeaderTracker, OffsetLookup, PartitionReader, Partitions, Raft,
     TransactionWriter,
 };
 use runtime::shards::ShardId;

@@ -168,36 +168,36 @@ pub fn stop_requested() -> impl Future<Output = ()> {
 /// requests, responds to the accepted ones, flushes everything to segments and ends the shards.
 pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
-    let stop = async move {
-        requested.await;
-        shard.node.set_ready(false);
-        shard.flush_features().await;
-        join_all(shard.shards().map(|to| {
-            shard.on(
-                to,
-                |there| async move { there.cluster.transfers.transfer_all_leadership().await },
+    let stop =
+        async move {
+            requested.await;
+            shard.node.set_ready(false);
+            shard.flush_features().await;
+            join_all(shard.shards().map(|to| {
+                shard.on(to, |there| async move {
+                    there.cluster.transfers.transfer_all_leadership().await
+                })
+            }))
+            .await;
+            join_all(
+                shard
+                    .shards()
+                    .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
             )
-        }))
-        .await;
-        join_all(
-            shard
-                .shards()
-                .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
-        )
-        .await;
-        let flushed = join_all(shard.shards().map(|to| {
-            shard.on(to, |there| async move { there.replicas.group_host.stop().await })
-        }))
-        .await;
-        let is_clean = flushed.iter().all(|durable| *durable);
-        if is_clean {
-            write_shutdown_files(&shard).await;
-        }
-        tracing::info!(is_clean, "node stopped");
-        for to in shard.shards().filter(|to| *to != shard.id) {
-            shard.send_to(to, |there| there.router.finish());
-        }
-        shard.router.finish();
-    };
+            .await;
+            let flushed = join_all(shard.shards().map(|to| {
+                shard.on(to, |there| async move { there.replicas.group_host.stop().await })
+            }))
+            .await;
+            let is_clean = flushed.iter().all(|durable| *durable);
+            if is_clean {
+                write_shutdown_files(&shard).await;
+            }
+            tracing::info!(is_clean, "node stopped");
+            for to in shard.shards().filter(|to| *to != shard.id) {
+                shard.send_to(to, |there| there.router.finish());
+            }
+            shard.router.finish();
+        };
     task::spawn(Class::Latency, stop).detach();
 }
