@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use cluster::ClusterShard;
 use cluster_link::LinkShard;
-use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
+use context::{ApiMetrics, ImageSubscriber, NodeContext, Router, ShardMetrics, Sharded};
 use groups::GroupShard;
 use metadata::{Image, ImageDelta};
 use recovery::{DriveContents, Recovery};
-use replica::{ImageSubscriber, ReplicaShard};
+use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use server::RunningServer;
 use share::ShareShard;

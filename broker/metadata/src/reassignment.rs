@@ -19,7 +19,7 @@
 //! under one is never used for another.
 //!
 //! On a node that is in both groups the partition's files stay in place. If different shards host
-//! the two groups, one hands the partition to the other (`broker/replica/src/shard_moves.rs`).
+//! the two groups, one hands the partition to the other (`broker/replica/src/apply/handover_stages.rs`).
 //! Nodes before format version 5 cannot, so until then one shard must host both (`Slots::fits`).
 
 use std::ops::Deref;

@@ -26,8 +26,10 @@ use runtime::shards::Context;
 use runtime::task::Class;
 
 use self::lone_node::LoneNode;
-use crate::recovery::{read_stream, wal_options};
-use crate::{AppendError, AppendPart, Origin, ReplicaShard};
+use crate::acks::append_error::AppendError;
+use crate::acks::append_part::{AppendPart, Origin};
+use crate::shard::ReplicaShard;
+use crate::startup::stream::{read_stream, wal_options};
 
 pub const TOPIC: TopicId = TopicId([7; 16]);
 pub const MIB: usize = 1 << 20;

@@ -1,131 +1,71 @@
-//! The partitions and Raft groups of one shard.
+//! Builds the parts of one shard, each from earlier ones, and lists them for the layers above.
 //!
 //! Everything here lives on one thread. State is changed in synchronous code; async code performs
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use context::drives::DriveLease;
 use context::{Images, NodeContext, Router, ShardContext, Sharded};
-use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
-use local_store::log::{Log, LogStore};
+use local_store::checkpoint::ChangeList;
+use local_store::log::LogStore;
 use local_store::wal::Wal;
-use metadata::{PartitionId, replica_of};
-use partition::PartitionState;
+use metadata::replica_of;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::sync::Semaphore;
 
-use crate::aborted::AbortLookup;
-use crate::acknowledgement::Acknowledger;
-use crate::adopter::Adopter;
-use crate::append::Appender;
-use crate::append_check::AppendCheck;
-use crate::apply::Applier;
-use crate::backlog::Backlog;
-use crate::checkpointing::Checkpointer;
-use crate::cold_logs::ColdLogs;
-use crate::cold_reader::ColdReader;
-use crate::disk_state::DiskState;
-use crate::events::ClusterEvents;
-use crate::extent_replay::ExtentReplay;
-use crate::extents::{ExtentQueues, PartitionExtents, ShardExtents};
-use crate::files::Files;
-use crate::flush_task::FlushTask;
-use crate::handover::Handover;
-use crate::hook::Hook;
-use crate::hosting::GroupHost;
-use crate::large_batch::LargeBatches;
-use crate::leadership::LeaderTracker;
-use crate::log_start::LogStartProposer;
-use crate::lookups::OffsetLookup;
-use crate::membership::Membership;
-use crate::mirrored::MirroredAppender;
-use crate::observers::Observers;
-use crate::partition_table::Partitions;
-use crate::partitions::ImageInstaller;
-use crate::producer_bound::ProducerLimiter;
-use crate::read::PartitionReader;
-use crate::read_fallback::ReadFallback;
-use crate::reassigned_replicas::ReassignedReplicas;
-use crate::recovered_logs::RecoveredLogs;
-use crate::recovery::within_wal_files;
-use crate::rejected::RetryTracker;
-use crate::segment_errors::SegmentErrors;
-use crate::segment_flush::Flusher;
-use crate::segments::{self, LogOpener};
-use crate::shard_moves::HandoverStages;
-use crate::spill::Spills;
-use crate::tail_bytes::TailBytes;
-use crate::traffic::{TopicTraffic, TrafficCounters};
-use crate::transaction_writer::TransactionWriter;
-use crate::waiters::Waiters;
-use crate::watch::Watcher;
+use crate::acks::acknowledger::Acknowledger;
+use crate::append::appender::Appender;
+use crate::append::check::AppendCheck;
+use crate::append::large_batch::LargeBatches;
+use crate::apply::applier::Applier;
+use crate::apply::extent_replay::ExtentReplay;
+use crate::apply::handover_stages::HandoverStages;
+use crate::checkpoint::checkpointer::Checkpointer;
+use crate::checkpoint::flush_task::FlushTask;
+use crate::extents::queue::ExtentQueues;
+use crate::extents::state::ShardExtents;
+use crate::flush::flusher::Flusher;
+use crate::handles::backlog::Backlog;
+use crate::handles::disk_state::DiskState;
+use crate::handles::membership::Membership;
+use crate::handles::raft::Raft;
+use crate::hooks::cluster_events::ClusterEvents;
+use crate::hooks::cold_logs::ColdLogs;
+use crate::hooks::hook::Hook;
+use crate::hooks::observers::Observers;
+use crate::hosting::adopter::Adopter;
+use crate::hosting::groups::GroupHost;
+use crate::hosting::handover::Handover;
+use crate::hosting::installer::ImageInstaller;
+use crate::hosting::log_opener::{LogOpener, log_store};
+use crate::hosting::obsolete_files::supply_proofs;
+use crate::hosting::reassigned_replicas::ReassignedReplicas;
+use crate::hosting::unreplayed::UnreplayedBatches;
+use crate::leadership::log_start::LogStartProposer;
+use crate::leadership::tracker::LeaderTracker;
+use crate::mirrored::append::MirroredAppender;
+use crate::partitions::table::Partitions;
+use crate::partitions::tail_bytes::TailBytes;
+use crate::partitions::traffic::TrafficCounters;
+use crate::producers::limiter::ProducerLimiter;
+use crate::producers::retries::RetryTracker;
+use crate::read::aborted::AbortLookup;
+use crate::read::cold_reader::ColdReader;
+use crate::read::fallback::ReadFallback;
+use crate::read::lookups::OffsetLookup;
+use crate::read::reader::PartitionReader;
+use crate::read::segment_errors::SegmentErrors;
+use crate::read::watcher::Watcher;
+use crate::spill::spills::Spills;
+use crate::startup::recovered_logs::RecoveredLogs;
+use crate::startup::stream::within_wal_files;
+use crate::transactions::writer::TransactionWriter;
 
 /// The most bytes that one batch may decompress to during validation.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
-
-/// The Raft groups of a shard on its WAL.
-pub type Raft = RaftShard<Wal>;
-
-/// A partition and its segments.
-pub struct Partition {
-    /// The topic id and partition index.
-    pub id: PartitionId,
-    /// Offsets and caches.
-    pub state: Tracked<PartitionState>,
-    /// Set by every mutable borrow of `state`, and by every change of `log`.
-    pub(crate) mark: Rc<ChangeMark>,
-    /// Segments.
-    pub log: Rc<Log>,
-    /// Its recent traffic.
-    pub load: crate::PartitionLoad,
-    /// The drive that holds `log`.
-    pub(crate) drive: RefCell<DriveLease>,
-    /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
-    pub(crate) incarnation: u64,
-    /// Whether `log` may be used.
-    pub files: Files,
-    /// Produce and fetch requests that wait on this partition.
-    pub waiters: RefCell<Waiters>,
-    /// Set while the partition is queued for a flush to segments.
-    pub(crate) queued: Cell<bool>,
-    /// The metadata index that replicas need to apply this partition's entries.
-    pub(crate) created_at: Cell<u64>,
-    /// Held by a request that waits for room, so that later batches cannot overtake it.
-    pub(crate) append_lock: Semaphore,
-    /// Its batches on their way to the segment past the WAL.
-    pub extents: PartitionExtents,
-    /// The counters of the partition's topic on this shard.
-    pub(crate) traffic: Rc<TopicTraffic>,
-}
-
-impl Partition {
-    /// Whether the partition is queued for a flush to segments.
-    pub fn is_queued(&self) -> bool {
-        self.queued.get()
-    }
-
-    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
-    /// advanced, and drops the cached batches before it.
-    pub fn follow_log_start(&self, tail: &TailBytes) {
-        if self.is_offline() {
-            return;
-        }
-        let start = self.log.log_start_offset();
-        let mut state = self.state.borrow_mut();
-        if start > state.log_start_offset() {
-            state.advance_log_start(start);
-        }
-        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
-        let flushed = start.min(state.flushed_end());
-        let freed = state.trim_cache(flushed);
-        drop(state);
-        tail.shrank(freed);
-    }
-}
 
 /// Builds a part from clones of the variables that have the names of its fields, and its own state.
 macro_rules! part {
@@ -134,7 +74,7 @@ macro_rules! part {
     };
 }
 
-/// The replica layer of one shard: its partitions, Raft groups and WAL.
+/// The handles, hooks and parts of one shard, from which the layers above pick what they use.
 pub struct ReplicaShard {
     /// The shard's identity, metrics and mailbox.
     pub shard: ShardContext,
@@ -152,14 +92,12 @@ pub struct ReplicaShard {
     pub wal: Rc<Wal>,
     /// The files of the partitions.
     pub log_store: Rc<LogStore>,
-    /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
+    /// Serializes segment flushes, checkpoints and deletions of segments.
     pub maintenance: Semaphore,
     /// Records and bytes appended and served, by topic.
     pub traffic: Rc<TrafficCounters>,
     /// What awaits a flush or a checkpoint.
     pub backlog: Rc<Backlog>,
-    /// Decides when a batch may be acknowledged.
-    pub acknowledger: Rc<Acknowledger>,
     /// Tracks rejected batches that producers will retry.
     pub retries: Rc<RetryTracker>,
     /// Bounds producer state.
@@ -218,11 +156,12 @@ pub struct ReplicaShard {
     pub group_host: Rc<GroupHost>,
     /// Creates, updates and drops partitions as the metadata changes.
     pub installer: Rc<ImageInstaller>,
-    /// Applies committed entries.
-    pub applier: Rc<Applier>,
+    /// Saves the batches that the replay of the WAL skips.
+    pub unreplayed: Rc<UnreplayedBatches>,
+    #[cfg(any(test, feature = "fixture"))]
+    pub(crate) applier: Rc<Applier>,
     #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
-    pub(crate) recovered: Rc<RecoveredLogs>,
 }
 
 impl ReplicaShard {
@@ -243,8 +182,8 @@ impl ReplicaShard {
         let metrics = shard.metrics.clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         let raft = RaftShard::new(options, wal.clone());
-        let log_store = segments::log_store(&node);
-        crate::obsolete_files::supply_proofs(&log_store, &shard, &images);
+        let log_store = log_store(&node);
+        supply_proofs(&log_store, &shard, &images);
         let maintenance = Semaphore::new(1);
         let traffic = Rc::new(TrafficCounters::default());
         let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
@@ -270,60 +209,78 @@ impl ReplicaShard {
         let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
         let aborts = Rc::new(part!(AbortLookup: partitions, tail, segment_errors, read_fallback));
-        let reader = Rc::new(
-            part!(PartitionReader: shard, images, partitions, raft, tail, aborts, segment_errors, read_fallback, cold_reader),
-        );
-        let lookups = Rc::new(
-            part!(OffsetLookup: images, partitions, membership, raft, segment_errors, cold_reader),
-        );
+        let reader = Rc::new(part! { PartitionReader:
+            shard, images, partitions, raft, tail, aborts, segment_errors, read_fallback,
+            cold_reader
+        });
+        let lookups = Rc::new(part! { OffsetLookup:
+            images, partitions, membership, raft, segment_errors, cold_reader
+        });
         let disk = DiskState::new(&shard, &images, &wal, &observers);
-        let extent_queues =
-            Rc::new(part!(ExtentQueues: shard, images, partitions, raft, disk; extents));
-        let flusher = Rc::new(
-            part!(Flusher: shard, tail, log_store, maintenance, backlog, spills, extent_queues; Default::default()),
-        );
+        let extent_queues = Rc::new(part! { ExtentQueues:
+            shard, images, partitions, raft, disk; extents
+        });
+        let flusher = Rc::new(part! { Flusher:
+            shard, tail, log_store, maintenance, backlog, spills, extent_queues; Default::default()
+        });
         let recovered = Rc::new(RecoveredLogs::default());
         let changes = Rc::new(ChangeList::default());
-        let checkpointer = router.register(part!(Checkpointer: shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills, events, extent_queues, flusher, recovered, changes; Default::default()));
-        let flush_task = Rc::new(
-            part!(FlushTask: shard, wal, maintenance, backlog, disk, flusher, checkpointer),
-        );
-        let leadership = Rc::new(
-            part!(LeaderTracker: shard, images, partitions, membership, raft, backlog, events, acknowledger, retries, extent_queues; Default::default()),
-        );
-        let log_start =
-            Rc::new(part!(LogStartProposer: partitions, membership, raft, lookups, leadership));
+        let checkpointer = router.register(part! { Checkpointer:
+            shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills,
+            events, extent_queues, flusher, recovered, changes; Default::default()
+        });
+        let flush_task = Rc::new(part! { FlushTask:
+            shard, wal, maintenance, backlog, disk, flusher, checkpointer
+        });
+        let leadership = Rc::new(part! { LeaderTracker:
+            shard, images, partitions, membership, raft, backlog, events, acknowledger, retries,
+            extent_queues; Default::default()
+        });
+        let log_start = Rc::new(part! { LogStartProposer:
+            partitions, membership, raft, lookups, leadership
+        });
         let append_check = Hook::default();
         let scratch = Rc::new(RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)));
         let large_batches = Rc::new(LargeBatches::new(&shard, &append_check));
-        let appender = Rc::new(
-            part!(Appender: shard, images, partitions, raft, backlog, disk, acknowledger, retries, producers, leadership, extent_queues, append_check, scratch, large_batches),
-        );
+        let appender = Rc::new(part! { Appender:
+            shard, images, partitions, raft, backlog, disk, acknowledger, retries, producers,
+            leadership, extent_queues, append_check, scratch, large_batches
+        });
         let transactions = TransactionWriter::new(&shard, &partitions, &producers, &appender);
-        let mirrored = Rc::new(
-            part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
-        );
+        let mirrored = Rc::new(part! { MirroredAppender:
+            images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start
+        });
         let handovers = Rc::new(HandoverStages::default());
-        let applier = Rc::new(
-            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, handovers; Default::default()),
-        );
-        let extent_replay = Rc::new(
-            part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
-        );
-        let logs = Rc::new(
-            part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
-        );
-        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, handovers, logs));
-        let adopter = Rc::new(
-            part!(Adopter: shard, partitions, observers, leadership, handovers, logs, reassigned),
-        );
-        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, handovers, applier, logs, reassigned, adopter));
-        let group_host = Rc::new(
-            part!(GroupHost: shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier, extent_replay; Default::default()),
-        );
-        let installer = Rc::new(
-            part!(ImageInstaller: shard, images, partitions, membership, traffic, observers, retries, flush_task, applier, logs, reassigned, adopter, handover, group_host),
-        );
+        let applier = Rc::new(part! { Applier:
+            shard, images, partitions, tail, backlog, disk, observers, cold_logs, events,
+            acknowledger, producers, extent_queues, leadership, handovers; Default::default()
+        });
+        let extent_replay = Rc::new(part! { ExtentReplay:
+            partitions, maintenance, extent_queues, flusher, applier; Default::default()
+        });
+        let logs = Rc::new(part! { LogOpener:
+            shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills,
+            producers, extent_queues, extent_replay, recovered, changes; Default::default()
+        });
+        let reassigned = router.register(part! { ReassignedReplicas:
+            shard, images, partitions, membership, log_store, maintenance, spills, checkpointer,
+            handovers, logs
+        });
+        let adopter = Rc::new(part! { Adopter:
+            shard, partitions, observers, leadership, handovers, logs, reassigned
+        });
+        let handover = router.register(part! { Handover:
+            shard, images, partitions, maintenance, traffic, spills, producers, checkpointer,
+            handovers, applier, logs, reassigned, adopter
+        });
+        let group_host = Rc::new(part! { GroupHost:
+            shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier,
+            extent_replay; Default::default()
+        });
+        let installer = Rc::new(part! { ImageInstaller:
+            shard, images, partitions, membership, traffic, observers, retries, flush_task, applier,
+            logs, reassigned, adopter, handover, group_host
+        });
         router.register(ReplicaShard {
             flusher,
             checkpointer,
@@ -339,16 +296,16 @@ impl ReplicaShard {
             reassigned,
             group_host,
             installer,
+            #[cfg(any(test, feature = "fixture"))]
             applier,
             #[cfg(test)]
             extent_queues,
-            recovered,
+            unreplayed: router.register(part!(UnreplayedBatches: shard, log_store, recovered)),
             append_check,
             shard,
             images,
             partitions,
             membership,
-            acknowledger,
             retries,
             producers,
             watcher,

@@ -20,12 +20,12 @@
 //! 4. **Adopt**: `FinishReassignment` names the new group and a leader epoch base above every epoch that
 //!    the old group can have published. From this entry on, the partition belongs to the new group.
 //!    Its leader writes the entry's index to the group's log before the first batch
-//!    (`broker/replica/src/leadership.rs`), so a replica that has not seen the entry waits for it. Nodes that
+//!    (`broker/replica/src/leadership/tracker.rs`), so a replica that has not seen the entry waits for it. Nodes that
 //!    are only in the old group drop the partition.
 //!
 //! A seal is identified by its entry, so an end offset found under one seal is never used under
 //! another. Nodes that are in both groups copy nothing: the partition stays in place, or
-//! is handed to the new group's shard (`broker/replica/src/shard_moves.rs`).
+//! is handed to the new group's shard (`broker/replica/src/apply/handover_stages.rs`).
 //!
 //! `controller::reassignment` decides when each step is due.
 //!

@@ -31,7 +31,6 @@ use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
 use raft_group::{GroupError, RecoveredGroup, newest_of};
 use replica::{
     CheckpointFailure, RecoveredLog, RecoveredStream, StreamError, keep_newer, newest_logs,
-    recovery,
 };
 use runtime::Mutant;
 use runtime::fs::MountedMirror;
@@ -147,7 +146,7 @@ async fn run_shard(
     let (raft_groups, logs, took) = (found.groups.len(), found.logs.len(), began.elapsed());
     tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
-    let wal_options = boot.node.space().fit_wal(recovery::wal_options(&boot.node.config));
+    let wal_options = boot.node.space().fit_wal(replica::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
     if let Some(mirror) = &start.mirror {
         WalCopies::start(&boot.node, id.0, mirror).await;
@@ -240,7 +239,7 @@ impl Boot {
         let (own, mirror) = streams.read(&self.node, self.id.0).await?;
         let RecoveredStream { mut groups, mut logs, metadata, mut reader } = own;
         reader.make_durable().await?;
-        let wal_file_bytes = self.node.space().fit_wal(recovery::wal_options(config)).file_bytes;
+        let wal_file_bytes = self.node.space().fit_wal(replica::wal_options(config)).file_bytes;
         reader.shrink_files(wal_file_bytes).await?;
         for stream in left_over_streams(&streams.numbers, self.count) {
             if usize::from(stream) % self.count == self.id.index() {
@@ -346,7 +345,7 @@ async fn coordinate_boot(
         true => ReassignedDirs::default(),
         false => shard.upkeep.strays.rename_strays(&image).await,
     };
-    replica::keep_unreplayed_batches(&shard.replicas, &image).await?;
+    shard.replicas.unreplayed.keep(&image).await?;
     shard.cluster.metadata_writer.publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
+use context::ImageSubscriber;
 use metadata::{ImageDelta, METADATA_SHARD};
-use replica::ImageSubscriber;
 use runtime::task::{self, Class};
 
 use crate::node::shard::Shard;

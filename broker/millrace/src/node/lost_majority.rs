@@ -33,7 +33,7 @@ use metadata::{
     RaftGroupId, ReassignmentState, RedundancyRecord, node_of,
 };
 use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
-use replica::{RecoveredLog, newest_logs, recovery};
+use replica::{RecoveredLog, newest_logs};
 use runtime::{Mutant, fs};
 
 use super::BootError;
@@ -151,7 +151,7 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for (stream, dir) in super::drives::locate_streams(config).await? {
-        let stream = recovery::read_stream(&dir, stream, config, DECODE_COLD_LOG).await?;
+        let stream = replica::read_stream(&dir, stream, config, DECODE_COLD_LOG).await?;
         if let Some(stored) = stream.metadata
             && stored.index > writer.applied_index()
         {

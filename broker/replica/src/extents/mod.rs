@@ -21,21 +21,15 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `reference.rs` | the payload of an `ExtentRef` entry |
-//! | `state.rs` | the state of a partition and of a shard |
+//! | `state.rs` | the state of a shard; a partition's is in `partitions/extents.rs` |
 //! | `queue.rs` | decides which batches are queued |
 //! | `writer.rs` | empties a queue into extents and inline entries |
 //!
-//! `apply.rs` applies references, `extent_flush.rs` flushes their batches, and `extent_replay.rs`
-//! reads them back after a restart.
+//! `format/extent_ref.rs` defines references, `apply/applier.rs` applies them, `flush/flusher.rs`
+//! flushes their batches, and `apply/extent_replay.rs` reads them back after a restart.
 
-mod queue;
-mod reference;
-mod state;
+pub(crate) mod queue;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod writer;
-
-pub(crate) use queue::{ExtentQueues, STARTING_BATCH_DIVISOR};
-pub(crate) use reference::ExtentRef;
-pub(crate) use state::{PartitionExtents, ShardExtents};

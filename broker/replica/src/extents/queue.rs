@@ -16,11 +16,13 @@ use raft_group::WindowFull;
 use record::{BatchHeader, Validated};
 use runtime::task::{self, Class};
 
-use super::state::{QueuedBatch, ShardExtents};
-use super::writer::run_writer;
-use crate::disk_state::DiskState;
-use crate::partition_table::Partitions;
-use crate::shard::{Partition, Raft};
+use crate::extents::state::ShardExtents;
+use crate::extents::writer::run_writer;
+use crate::handles::disk_state::DiskState;
+use crate::handles::raft::Raft;
+use crate::partitions::extents::QueuedBatch;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
 
 /// A batch below this fraction of the minimum extent never starts a queue.
 pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;

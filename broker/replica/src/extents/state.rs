@@ -1,79 +1,16 @@
-//! The state of extents in a partition and on a shard.
+//! The state of the extents of a shard.
 
-use std::cell::{Cell, OnceCell, RefCell, RefMut};
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use metadata::PartitionId;
 use raft_group::RaftOptions;
-use record::Validated;
 use runtime::fs::SlabRemainders;
 use runtime::sync::{Notify, Semaphore};
 
 /// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
 /// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
 const WRITES_MAX: usize = 4;
-
-/// A batch that has its offsets and is in no Raft entry yet.
-pub(super) struct QueuedBatch {
-    /// The batch as it was sent.
-    pub records: Bytes,
-    pub validated: Validated,
-    pub base_offset: i64,
-    pub leader_epoch: i32,
-    pub leadership_generation: u64,
-}
-
-impl QueuedBatch {
-    /// The bytes to copy, before [`QueuedBatch::stamp`].
-    pub fn bytes(&self) -> &[u8] {
-        self.validated.bytes(&self.records)
-    }
-
-    /// Turns a copy of [`QueuedBatch::bytes`] into the stored batch.
-    pub fn stamp(&self, copy: &mut [u8]) {
-        self.validated.patch(copy);
-        record::stamp(copy, self.base_offset, self.leader_epoch);
-    }
-}
-
-/// The state of a partition that has had a large batch.
-#[derive(Default)]
-pub(super) struct Stages {
-    pub queued: VecDeque<QueuedBatch>,
-    /// Whether a task is emptying `queued`.
-    pub has_writer: bool,
-    /// The batches of references that are not applied yet, with their base offsets.
-    pub referenced: VecDeque<(i64, Bytes)>,
-    /// The offset after the last batch that was committed by reference.
-    pub committed_end: i64,
-    /// The bytes by which recent extents exceeded the minimum size. Smaller ones may spend them.
-    pub credit: usize,
-}
-
-/// The extents of one partition. Most partitions never have any, and pay for one pointer.
-#[derive(Default)]
-pub struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
-
-impl PartitionExtents {
-    pub(super) fn stages(&self) -> RefMut<'_, Stages> {
-        self.0.get_or_init(Box::default).borrow_mut()
-    }
-
-    pub(super) fn read<T: Default>(&self, read: impl FnOnce(&Stages) -> T) -> T {
-        self.0.get().map(|stages| read(&stages.borrow())).unwrap_or_default()
-    }
-
-    /// The offset after the last batch that was committed by reference.
-    pub fn committed_end(&self) -> i64 {
-        self.read(|stages| stages.committed_end)
-    }
-
-    /// Whether the Raft log has a reference that is not applied yet.
-    pub fn has_unapplied_reference(&self) -> bool {
-        self.read(|stages| !stages.referenced.is_empty())
-    }
-}
 
 /// The extents of one shard.
 pub(crate) struct ShardExtents {

@@ -12,8 +12,9 @@ use metadata::{FormatVersion, MetadataRecord, PartitionId};
 use record::{BatchBuilder, ProducerFields};
 use runtime::fs::{self, File, OpenOptions};
 
+use crate::acks::append_part::{AppendPart, Origin};
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, on_a_shard_in};
-use crate::{AppendPart, Origin, Partition};
+use crate::partitions::partition::Partition;
 
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 const LARGE: usize = MIB / 2;

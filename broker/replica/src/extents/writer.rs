@@ -12,10 +12,10 @@ use raft_group::{Durability, EntryKind, ProposeError};
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::time::timeout;
 
-use super::queue::ExtentQueues;
-use super::reference::ExtentRef;
-use crate::entry::{self, ItemKind};
-use crate::shard::Partition;
+use crate::extents::queue::ExtentQueues;
+use crate::format::entry::{self, ItemKind};
+use crate::format::extent_ref::ExtentRef;
+use crate::partitions::partition::Partition;
 
 /// An extent takes no further batch once it has this size or count. It is copied without yielding.
 const EXTENT_BYTES_MAX: usize = 4 << 20;

@@ -17,69 +17,33 @@ use context::Images;
 use metadata::{Offset, PartitionId};
 use raft_group::{Durability, ProposeError, WindowFull};
 use record::BatchRejection;
-use record::copied::{self, CopiedError};
+use record::copied;
 use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
-use super::plan::{ADVANCE_MAX, AppendPlan, view};
-use crate::acknowledgement::{Acknowledger, Proposal};
-use crate::append_error::AppendError;
-use crate::append_part::{AppendPart, Appended, Origin};
-use crate::backlog::Backlog;
-use crate::disk_state::DiskState;
-use crate::entry::{self, ItemKind};
-use crate::leadership::LeaderTracker;
-use crate::log_start::LogStartProposer;
-use crate::partition_table::Partitions;
-use crate::producer_bound::ProducerLimiter;
-use crate::replica_acks::ReplicaAcks;
-use crate::shard::{Partition, Raft};
+use crate::acks::acknowledger::Acknowledger;
+use crate::acks::append_error::AppendError;
+use crate::acks::append_part::{AppendPart, Appended, Origin, Proposal};
+use crate::acks::replica_acks::ReplicaAcks;
+use crate::format::entry::{self, ItemKind};
+use crate::handles::backlog::Backlog;
+use crate::handles::disk_state::DiskState;
+use crate::handles::raft::Raft;
+use crate::leadership::log_start::LogStartProposer;
+use crate::leadership::tracker::LeaderTracker;
+use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
+use crate::mirrored::plan::{ADVANCE_MAX, AppendPlan, view};
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+use crate::partitions::traffic::data_records;
+use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
+use crate::producers::limiter::ProducerLimiter;
 use crate::spill::access::{check_online_replicas, rejects_as_offline};
-use crate::traffic::data_records;
-use crate::waiters::{ProduceJoin, ProduceTicket};
 
 /// How long an append waits for room in the Raft log.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A copy is checked like a produce with `acks=all`.
 const ORIGIN: Origin = Origin::Client { api_version: i16::MAX, all: true };
-
-/// Batches of a source log for one partition of a read-only topic.
-#[derive(Clone, Debug)]
-pub struct MirroredAppend {
-    /// The target partition.
-    pub partition: PartitionId,
-    /// The log end offset that the writer expects, counting uncommitted batches.
-    pub expected_end: i64,
-    /// Whole batches in offset order, with any gaps. Offsets below `expected_end` are skipped.
-    pub batches: Bytes,
-    /// The log start offset after the append, unless it is already higher. It may exceed the log
-    /// end offset.
-    pub log_start: i64,
-    /// The log end offset after the append, unless the batches end later.
-    pub end: i64,
-}
-
-/// Why a [`MirroredAppend`] failed.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum MirroredAppendError {
-    /// Any failure that a produce can have, or [`AppendError::ConditionFailed`].
-    #[error(transparent)]
-    Append(#[from] AppendError),
-    /// The topic has been promoted, or never was a copy.
-    #[error("the topic is writable, so it accepts no copied batches")]
-    Writable,
-    /// A batch is corrupt or out of order. Nothing was appended.
-    #[error(transparent)]
-    Batch(#[from] CopiedError),
-    /// The offsets jump too far. Nothing was appended.
-    #[error("the gap from offset {from} to {to} exceeds the limit of {ADVANCE_MAX} offsets")]
-    GapTooLarge {
-        /// The first missing offset.
-        from: i64,
-        /// The offset after the gap.
-        to: i64,
-    },
-}
 
 /// The offsets of a partition on its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use record::{BatchHeader, BatchView, copied};
 use runtime::task::yield_if_slice_used;
 
-use super::append::{MirroredAppend, MirroredAppendError};
-use crate::empty_batch::{GAP_MAX, without_records};
+use crate::format::empty_batch::{GAP_MAX, without_records};
+use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
 
 /// The most offsets that one append may advance a log by. A batch without records covers at most
 /// [`GAP_MAX`] and then needs a segment of its own, so this bounds their number to 2^14.

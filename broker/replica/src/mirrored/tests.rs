@@ -8,9 +8,11 @@ use metadata::{
 };
 use record::{BatchBuilder, EndTxnMarker, ProducerFields};
 
-use super::*;
+use crate::acks::append_error::AppendError;
 use crate::fixture::{Bench, TOPIC, on_a_shard};
-use crate::{AppendError, Read, ReadLimits, ReadPart};
+use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
+use crate::read::part::{Read, ReadLimits, ReadPart};
+use crate::transactions::mirrored::abort_mirrored_transactions;
 
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 

@@ -1,12 +1,10 @@
 //! What clients and peers get from an offline replica.
 
 use context::Images;
-use local_store::log::{ReadBatches, ReadRequest};
 
-use crate::append_error::AppendError;
-use crate::append_part::Origin;
-use crate::read::ReadError;
-use crate::shard::Partition;
+use crate::acks::append_error::AppendError;
+use crate::acks::append_part::Origin;
+use crate::partitions::partition::Partition;
 
 /// Whether requests for the partition get KAFKA_STORAGE_ERROR here: the replica is offline,
 /// and this node is not the leader that has to serve it nevertheless
@@ -37,26 +35,5 @@ pub(crate) fn check_online_replicas(
     match placement.in_sync.len() < required {
         true => Err(AppendError::NotEnoughReplicas),
         false => Ok(()),
-    }
-}
-
-impl Partition {
-    /// Reads from the spill log of an offline replica, or from its segments during a rebuild.
-    pub(crate) async fn read_offline(
-        &self,
-        request: ReadRequest,
-    ) -> Result<ReadBatches, ReadError> {
-        for log in [self.flush_log(), self.log.clone()] {
-            let has_offset = || {
-                let offsets = log.log_start_offset()..log.end_offset();
-                !log.is_offline() && offsets.contains(&request.offset)
-            };
-            if has_offset() {
-                // Checked again because a rebuild may truncate the segments during the read.
-                let read = log.read(request).await;
-                return read.ok().filter(|_| has_offset()).ok_or(ReadError::Storage);
-            }
-        }
-        Err(ReadError::Storage)
     }
 }

@@ -26,10 +26,10 @@ use record::BatchHeader;
 use runtime::task::yield_if_needed;
 use runtime::time::timeout;
 
-use super::Spills;
-use crate::entry::{self, ItemKind};
-use crate::recovery::wal_options;
-use crate::shard::Partition;
+use crate::format::entry::{self, ItemKind};
+use crate::partitions::partition::Partition;
+use crate::spill::spills::Spills;
+use crate::startup::stream::wal_options;
 
 /// Bytes held in memory between two writes to spill logs.
 const BUFFER_BYTES_MAX: usize = 4 << 20;

@@ -15,15 +15,11 @@
 //! | file | job |
 //! |---|---|
 //! | `spills.rs` | the shard's spill logs: attaching, replacing and retiring them |
-//! | `log.rs` | one spill log and its entry in a checkpoint |
+//! | `directory.rs` | names and opens a spill log |
 //! | `backfill.rs` | recovers batches that were flushed but never synced |
 //! | `access.rs` | what clients and peers get from a partition that spills |
 
 pub(crate) mod access;
-mod backfill;
-mod log;
-mod spills;
-
-pub(crate) use backfill::backfill_spills;
-pub use log::{OfflineCheckpoint, Spill, partition_of_spill};
-pub use spills::Spills;
+pub(crate) mod backfill;
+pub(crate) mod directory;
+pub(crate) mod spills;

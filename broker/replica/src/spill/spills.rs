@@ -14,8 +14,16 @@ use metadata::PartitionId;
 use runtime::Mutant;
 use runtime::time::wall_clock_ms;
 
-use super::log::{OfflineCheckpoint, Spill};
-use crate::{Backlog, Membership, Observers, Partition, Partitions, Raft, TailBytes};
+use crate::format::offline_checkpoint::OfflineCheckpoint;
+use crate::handles::backlog::Backlog;
+use crate::handles::membership::Membership;
+use crate::handles::raft::Raft;
+use crate::hooks::observers::Observers;
+use crate::partitions::files::Spill;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+use crate::partitions::tail_bytes::TailBytes;
+use crate::spill::directory::open_spill;
 
 /// Directs the flushes of partitions to spill logs, and back to their segments.
 pub struct Spills {
@@ -33,19 +41,6 @@ pub struct Spills {
     backlog: Rc<Backlog>,
     tail: TailBytes,
     observers: Observers,
-}
-
-impl Partition {
-    /// Whether this replica is offline. Its `log` must then be left alone: it is closed, or it is
-    /// being rebuilt.
-    pub fn is_offline(&self) -> bool {
-        self.files.are_offline()
-    }
-
-    /// The log that committed batches are flushed to.
-    pub fn flush_log(&self) -> Rc<Log> {
-        self.files.spill().map_or_else(|| self.log.clone(), |spill| spill.log)
-    }
 }
 
 impl Spills {
@@ -137,7 +132,7 @@ impl Spills {
             "replica is offline since before the restart; it is rebuilt once its files work again"
         );
         partition.log.delete_before(checkpoint.log_start_offset);
-        let spill = Spill::open(&self.log_store, partition, checkpoint.spill_id, spilled, drive);
+        let spill = open_spill(&self.log_store, partition, checkpoint.spill_id, spilled, drive);
         self.attach(partition, spill);
     }
 
@@ -151,7 +146,7 @@ impl Spills {
     fn create(&self, partition: &Partition, offset: i64) -> Spill {
         let state = LogState::new(offset, wall_clock_ms());
         let drive = self.shard.node.drives.for_spill(&partition.drive());
-        Spill::open(&self.log_store, partition, runtime::random::u64(), state, drive)
+        open_spill(&self.log_store, partition, runtime::random::u64(), state, drive)
     }
 
     fn attach(&self, partition: &Partition, spill: Spill) {

@@ -12,7 +12,7 @@ use config::NodeConfig;
 use context::{DataDirError, checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, CheckpointAge};
 use local_store::wal::WalCopy;
-use replica::{RecoveredStream, recovery};
+use replica::RecoveredStream;
 use runtime::{Mutant, fs};
 
 use crate::node::boot::BootError;
@@ -90,7 +90,7 @@ impl CopyChoice {
                 continue;
             }
             let drive = candidate.drive.clone();
-            match recovery::read_stream(&drive, self.stream, config, DECODE_COLD_LOG).await {
+            match replica::read_stream(&drive, self.stream, config, DECODE_COLD_LOG).await {
                 Ok(read) if Some(end(&read)) > reached => best = Some((drive, read)),
                 Ok(_) => {}
                 Err(error) => self.reject(&drive, error.into()),

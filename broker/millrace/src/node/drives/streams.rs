@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use context::drives::Drive;
 use context::{DataDirError, NodeContext, data_dir, stream_dir};
-use replica::{RecoveredStream, recovery};
+use replica::RecoveredStream;
 use runtime::fs::{self, Mirror, MountedMirror};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -57,7 +57,7 @@ impl Streams {
     ) -> Result<(RecoveredStream, Option<MountedMirror>), BootError> {
         let (config, dir) = (&node.config, &node.config.data_dir);
         let Some(all) = &self.copies else {
-            return Ok((recovery::read_stream(dir, stream, config, DECODE_COLD_LOG).await?, None));
+            return Ok((replica::read_stream(dir, stream, config, DECODE_COLD_LOG).await?, None));
         };
         let copies = all.get(&stream).cloned().unwrap_or_else(|| {
             let drives = ranked(node, stream, &[]).into_iter().map(|it| it.path.clone()).collect();

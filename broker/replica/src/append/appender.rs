@@ -1,0 +1,465 @@
+//! Appends batches to this shard's partitions: validate, assign offsets, copy into the open window,
+//! wait.
+//!
+//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous, except
+//! for large batches (`large_batch.rs`). The payload is copied exactly once, into the WAL frame of
+//! the Raft group's open window or into an extent (`extents`); base offset and leader epoch are
+//! stamped there.
+//!
+//! Order: requests that share a partition, from clients and coordinators alike, get their offsets
+//! in arrival order. A batch that finds no room takes its partition's append lock and waits; later
+//! batches queue after it, on that partition only. So a client that fills windows does not delay
+//! other partitions whose batches still fit.
+//!
+//! When `Appender::append` returns, every batch it reports as appended is as durable as the topic
+//! requires (`disk`: synced; `memory`: in the page cache of a majority), and with `acks=all` it is
+//! on `min.insync.replicas` voters. Cost: no allocation per batch beyond the waiter.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{Durability, TopicConfig};
+use context::{Images, ShardContext};
+use metadata::Offset;
+use partition::{AppendOutcome, BatchSource};
+use raft_group::{ProposeError, WindowFull};
+use record::{BatchHeader, BatchRejection, Scratch, Stored, Validated};
+use runtime::Mutant;
+use runtime::sync::{Permit, Semaphore};
+use runtime::task::yield_if_needed;
+use runtime::time::{Instant, wall_clock_ms};
+
+use crate::acks::acknowledger::Acknowledger;
+use crate::acks::append_error::{AppendError, Rejected, will_be_retried};
+use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin, Proposal};
+use crate::acks::replica_acks::ReplicaAcks;
+use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check, without_condition};
+use crate::append::large_batch::LargeBatches;
+use crate::append::queue::WaitingParts;
+use crate::append::rules::{is_rejected_by_the_log, validate};
+use crate::append::validation::Validation;
+use crate::extents::queue::ExtentQueues;
+use crate::format::entry::{self, ItemKind};
+use crate::handles::backlog::Backlog;
+use crate::handles::disk_state::DiskState;
+use crate::handles::raft::{Raft, raft_durability};
+use crate::hooks::hook::Hook;
+use crate::leadership::tracker::LeaderTracker;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+use crate::partitions::traffic::data_records;
+use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
+use crate::producers::limiter::ProducerLimiter;
+use crate::producers::retries::RetryTracker;
+use crate::spill::access::{check_online_replicas, rejects_as_offline};
+
+/// A request whose many large batches take longer than this to validate yields to other tasks.
+const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
+
+/// How long a batch waits for room if its request has no timeout (`acks=0`), and the minimum wait.
+const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
+const ROOM_WAIT_MIN: Duration = Duration::from_secs(1);
+
+enum Attempt {
+    Done(Appended),
+    NoRoom,
+    AwaitsCheck(PendingCheck),
+    IsLarge(Arc<TopicConfig>),
+}
+
+/// The state shared by the parts of one append request.
+pub(crate) struct Request<'a> {
+    origin: Origin,
+    source_of: &'a dyn Fn(&AppendPart) -> BatchSource,
+    now_ms: i64,
+    producer_clock_ms: i64,
+    join: &'a Rc<ProduceJoin>,
+}
+
+/// Appends batches to partitions.
+pub struct Appender {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) disk: Rc<DiskState>,
+    pub(crate) acknowledger: Rc<Acknowledger>,
+    pub(crate) retries: Rc<RetryTracker>,
+    pub(crate) producers: Rc<ProducerLimiter>,
+    pub(crate) leadership: Rc<LeaderTracker>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) append_check: Hook<dyn AppendCheck>,
+    pub(crate) scratch: Rc<RefCell<Scratch>>,
+    pub(crate) large_batches: Rc<LargeBatches>,
+}
+
+impl Appender {
+    /// Appends all parts and, if a timeout is given, waits up to that long for them to commit.
+    /// Returns the results in the order of the parts.
+    pub fn append(
+        &self,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        time_limit: Option<Duration>,
+    ) -> impl Future<Output = Vec<AppendResponse>> {
+        let source = match origin {
+            Origin::Client { .. } => BatchSource::Client,
+            Origin::Coordinator => BatchSource::Coordinator,
+        };
+        self.append_from(parts, origin, move |_| source, time_limit)
+    }
+
+    /// Like [`Appender::append`], with the checks of each part's source.
+    pub(crate) async fn append_from(
+        &self,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        source_of: impl Fn(&AppendPart) -> BatchSource,
+        mut time_limit: Option<Duration>,
+    ) -> Vec<AppendResponse> {
+        let join = ProduceJoin::new();
+        let (now_ms, producer_clock_ms) = (wall_clock_ms(), self.producers.clock_ms());
+        let request =
+            Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
+        let mut responses = Vec::with_capacity(parts.len());
+        let mut waiting = Vec::new();
+        let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
+        for part in &parts {
+            is_late |= began.is_some_and(|began| began.elapsed() > TIME_SLICE_MAX);
+            let response = if is_late { None } else { self.append_now(part, &request) };
+            let response = response.unwrap_or_else(|| {
+                waiting.push(responses.len());
+                Err(AppendError::TimedOut.into()) // replaced below
+            });
+            responses.push((part.slot, response));
+        }
+        if !waiting.is_empty() {
+            let (queued, limit) = (Instant::now(), time_limit.unwrap_or(ROOM_WAIT_DEFAULT));
+            let queue =
+                WaitingParts::new(self, &parts, &request, limit.max(ROOM_WAIT_MIN), is_late);
+            // Boxed to keep the future of every produce small.
+            if parts.len() == 1 {
+                responses[0].1 = Box::pin(queue.append_only()).await;
+            } else {
+                for (at, response) in Box::pin(queue.append(&waiting)).await {
+                    responses[at].1 = response;
+                }
+            }
+            time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
+        }
+        self.producers.bound_producers();
+        // While one part waited for room, earlier parts may have been lost with the leadership. The
+        // join is then complete, but the results must still be checked.
+        if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
+            && (!waiting.is_empty() || join.is_open())
+        {
+            self.acknowledger.wait(&join, time_limit).await;
+            self.acknowledger.check_acknowledged(&parts, &mut responses);
+        }
+        responses
+    }
+
+    /// Appends a part if there is room and no earlier batch is waiting on its partition.
+    fn append_now(
+        &self,
+        part: &AppendPart,
+        request: &Request<'_>,
+    ) -> Option<Result<Appended, Rejected>> {
+        self.disk.report_if_wal_is_full();
+        let partition = self.partitions.get(part.partition);
+        if let Some(partition) = &partition
+            && partition.append_lock.try_acquire(1).is_none()
+        {
+            return None;
+        }
+        self.append_first_in_queue(partition, part, request)
+    }
+
+    /// Appends a part that no earlier batch is waiting before, if it need not wait itself.
+    pub(crate) fn append_first_in_queue(
+        &self,
+        partition: Option<Rc<Partition>>,
+        part: &AppendPart,
+        request: &Request<'_>,
+    ) -> Option<Result<Appended, Rejected>> {
+        if partition.is_some() && self.waits_for_flush() {
+            return None;
+        }
+        match self.try_append(partition, part, request, Validation::Bounded) {
+            Ok(Attempt::Done(appended)) => Some(Ok(appended)),
+            Ok(Attempt::NoRoom | Attempt::AwaitsCheck(_) | Attempt::IsLarge(_)) => None,
+            Err(e) => Some(Err(self.rejected(part, e))),
+        }
+    }
+
+    /// Appends a part once there is room. `lock` is its partition's append lock.
+    pub(crate) async fn append_with_lock(
+        &self,
+        part: &AppendPart,
+        request: &Request<'_>,
+        mut lock: Option<Permit>,
+        one_at_a_time: Option<&Semaphore>,
+    ) -> Result<Appended, Rejected> {
+        let mut large = None;
+        loop {
+            while self.waits_for_flush() {
+                self.backlog.room().await;
+            }
+            let partition = self.partitions.get(part.partition);
+            // Checked first to avoid validating the batch again. On a full disk it is rejected.
+            let may_wait = !self.disk.is_full() || request.origin == Origin::Coordinator;
+            if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
+                self.raft.window_closed().await;
+                continue;
+            }
+            let validation = large.as_deref().map_or(Validation::Bounded, Validation::Done);
+            let attempt = match one_at_a_time {
+                None => self.try_append(partition, part, request, validation),
+                Some(pace) => {
+                    let _alone = pace.acquire(1).await;
+                    yield_if_needed().await;
+                    self.try_append(self.partitions.get(part.partition), part, request, validation)
+                }
+            };
+            match attempt {
+                Ok(Attempt::Done(appended)) => return Ok(appended),
+                Ok(Attempt::NoRoom) => self.raft.window_closed().await,
+                Ok(Attempt::AwaitsCheck(check)) => {
+                    check.await.map_err(|e| self.rejected(part, e))?;
+                }
+                Ok(Attempt::IsLarge(config)) => {
+                    // An outdated result holds memory that the new one needs.
+                    drop((large.take(), lock.take_if(|_| Mutant::LargeBatchOvertaken.is_on())));
+                    let (records, Request { origin, now_ms, .. }) = (part.records.clone(), request);
+                    let valid =
+                        Box::pin(self.large_batches.validate(records, config, *origin, *now_ms));
+                    large = Some(valid.await.map_err(|e| self.rejected(part, e))?);
+                }
+                Err(e) => return Err(self.rejected(part, e)),
+            }
+        }
+    }
+
+    fn waits_for_flush(&self) -> bool {
+        self.backlog.is_backlogged() && !self.disk.is_full()
+    }
+
+    /// Whether the window is temporarily too full for this batch.
+    pub(crate) fn lacks_room(&self, partition: &Partition, part: &AppendPart) -> bool {
+        let (group, durability) = {
+            let (state, queues) = (partition.state.borrow(), &self.extent_queues);
+            if queues.takes(partition, &state, Some(part.records.len())) {
+                return queues.is_full();
+            }
+            (state.group(), raft_durability(state.config()))
+        };
+        match self.raft.open_window(group, durability) {
+            Ok(window) => {
+                let room = window.check_room(entry::ITEM_HEADER_BYTES + part.records.len());
+                matches!(room, Err(WindowFull::Later { .. }))
+            }
+            Err(error) => matches!(error, ProposeError::Backlog { .. }),
+        }
+    }
+
+    /// Rejects a part that never reaches `try_append`.
+    pub(crate) fn rejected_early(&self, part: &AppendPart, error: AppendError) -> Rejected {
+        self.note_missing(part);
+        Rejected { log_start_offset: Offset::NONE, ..self.rejected(part, error) }
+    }
+
+    fn note_missing(&self, part: &AppendPart) {
+        if let Some(missing) = part.missing {
+            self.retries.note(part.partition, missing);
+        }
+    }
+
+    fn rejected(&self, part: &AppendPart, error: AppendError) -> Rejected {
+        if will_be_retried(&error) {
+            self.retries.record_rejected(part);
+        }
+        let by_the_log = match &error {
+            AppendError::Sequence(_) => true,
+            AppendError::Batch(rejection) => is_rejected_by_the_log(rejection),
+            _ => false,
+        };
+        let partition = self.partitions.get(part.partition).filter(|_| by_the_log);
+        let log_start_offset = partition.map_or(-1, |p| p.state.borrow().earliest_offset());
+        Rejected { error, log_start_offset: Offset(log_start_offset) }
+    }
+
+    fn try_append(
+        &self,
+        partition: Option<Rc<Partition>>,
+        part: &AppendPart,
+        request: &Request<'_>,
+        validation: Validation<'_>,
+    ) -> Result<Attempt, AppendError> {
+        let (origin, source) = (request.origin, (request.source_of)(part));
+        let is_marker = matches!(source, BatchSource::Marker { .. });
+        self.note_missing(part);
+        let partition =
+            partition.ok_or_else(|| AppendError::absent(&self.partitions, part.partition))?;
+        if rejects_as_offline(&self.images, &partition) {
+            return Err(AppendError::Offline);
+        }
+        if !partition.state.borrow().accepts_batches() {
+            return Err(AppendError::NotLeader);
+        }
+        check_online_replicas(&self.images, &partition, origin)?;
+        if origin != Origin::Coordinator && self.disk.lacks_space_for_produce(&partition) {
+            return Err(AppendError::DiskFull);
+        }
+        let config = partition.state.borrow().config().clone();
+        if config.read_only {
+            return Err(AppendError::ReadOnly);
+        }
+        let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
+        let replica_acks = self.acknowledger.required_replica_acks(
+            partition.state.borrow().group(),
+            &config,
+            all,
+        )?;
+        if is_marker {
+            let header = BatchHeader::parse(&part.records).map_err(BatchRejection::Corrupt)?;
+            let validated = Validated { header, stored: Stored::AsSent };
+            let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
+            return self.place(&partition, &config, part, &validated, replica_acks, request);
+        }
+        let (records, now_ms) = (&part.records, request.now_ms);
+        let validated = match validate(&self.scratch, records, &config, origin, now_ms, validation)
+        {
+            Err(BatchRejection::BaseOffset { base_offset }) => {
+                let check = self.append_check.get();
+                let part = without_condition(check, &partition, part, base_offset)?;
+                return self.try_append(Some(partition), &part, request, Validation::Unbounded);
+            }
+            validated => validated?,
+        };
+        let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
+        if is_checked(&config, origin)
+            && let Some(check) = self.append_check.get()
+            && let Some(pending) =
+                run_check(check, &partition, &config, records, validation, &self.scratch)?
+        {
+            return Ok(Attempt::AwaitsCheck(pending));
+        }
+        let bytes = validated.bytes(&part.records).len();
+        if bytes as u64 > config.segment_bytes {
+            return Err(AppendError::TooLarge { bytes });
+        }
+        if origin != Origin::Coordinator {
+            self.producers.admit_producer(&partition, &validated.header)?;
+        }
+        self.place(&partition, &config, part, &validated, replica_acks, request)
+    }
+
+    fn place(
+        &self,
+        partition: &Rc<Partition>,
+        config: &TopicConfig,
+        part: &AppendPart,
+        validated: &Validated,
+        replica_acks: Option<ReplicaAcks>,
+        request: &Request<'_>,
+    ) -> Result<Attempt, AppendError> {
+        let memory = config.durability == Durability::Memory && !validated.header.is_control();
+        let mut state = partition.state.borrow_mut();
+        let stored = validated.bytes(&part.records);
+        if !self.leadership.bind_metadata(partition, state.group())? {
+            return Ok(Attempt::NoRoom);
+        }
+        // Coordinators load their partitions early in a start, before corrupt extents are evicted.
+        let size = (request.origin != Origin::Coordinator).then_some(stored.len());
+        let queues = &self.extent_queues;
+        let open = || self.raft.open_window(state.group(), raft_durability(config));
+        let mut window = match (!queues.takes(partition, &state, size)).then(open).transpose() {
+            Ok(window) => window,
+            Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
+            Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
+            Err(_) => return Err(AppendError::NotLeader),
+        };
+        let bytes = entry::ITEM_HEADER_BYTES + stored.len();
+        match window.as_ref().map_or_else(|| queues.check_room(bytes), |it| it.check_room(bytes)) {
+            Ok(()) => {}
+            Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
+            // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
+            Err(WindowFull::Never { bytes, bytes_max }) => {
+                return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
+            }
+        }
+        let batch = &validated.header;
+        if self.retries.hold_back(partition.id, batch) && !state.continues(batch) {
+            return Err(AppendError::TooEarly);
+        }
+        let known = state.producers().counts();
+        let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
+        self.retries.record_appended(partition.id, batch);
+        self.producers.count_added(known, state.producers().counts());
+        match (outcome, &mut window) {
+            (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
+                let header =
+                    entry::item_header(ItemKind::Batch, memory, partition.id, stored.len());
+                let at = window.append_all(&[&header, stored]).expect("room was checked");
+                let copy = window.bytes_mut(at.start + header.len()..at.end);
+                validated.patch(copy);
+                record::stamp(copy, base_offset, state.leader_epoch());
+            }
+            (AppendOutcome::Appended { base_offset, .. }, None) => {
+                queues.push(partition, &state, &part.records, validated, base_offset);
+            }
+            (AppendOutcome::Duplicate(_), _) => {}
+        }
+        // The original of a duplicate batch is already in the log or in this window. A queued batch
+        // has one replica, and needs no index.
+        let index = window.map_or(0, |it| it.ticket().index.0 - u64::from(it.is_empty()));
+        let replica_acks = replica_acks.map(|replica_acks| (state.group(), replica_acks, index));
+        let log_start_offset = state.earliest_offset();
+        let (base_offset, last_offset, log_append_time_ms) = match outcome {
+            AppendOutcome::Appended { base_offset, last_offset } => {
+                self.shard.metrics.produce_batches.add(1);
+                self.shard.metrics.produce_bytes.add(stored.len() as u64);
+                self.shard.metrics.produce_records.add(data_records(batch));
+                partition.traffic.count_in(data_records(batch), stored.len());
+                partition.load.count_in(stored.len());
+                (base_offset, last_offset, validated.log_append_time_ms())
+            }
+            AppendOutcome::Duplicate(b) => {
+                self.shard.metrics.produce_duplicates.add(1);
+                (b.base_offset, b.last_offset, b.timestamp)
+            }
+        };
+        let committed = last_offset < state.high_watermark();
+        if !committed && !matches!(replica_acks, Some((_, ReplicaAcks::Held, _))) {
+            partition
+                .waiters
+                .borrow_mut()
+                .wait_commit(last_offset, ProduceTicket::take(request.join));
+        }
+        if let Some((group, replica_acks, index)) = replica_acks
+            && !(committed && replica_acks == ReplicaAcks::Held)
+        {
+            self.acknowledger.wait_replica_acks(group, replica_acks, index, request.join);
+        }
+        let proposal = Proposal {
+            incarnation: partition.incarnation,
+            leadership_generation: state.leadership_generation(),
+            replica_acks,
+        };
+        Ok(Attempt::Done(Appended {
+            base_offset: Offset(base_offset),
+            last_offset: Offset(last_offset),
+            log_append_time_ms,
+            log_start_offset: Offset(log_start_offset),
+            proposal,
+        }))
+    }
+}
+
+/// A mutant that acknowledges clients' batches before they are durable; see [`Mutant`].
+fn responds_early(origin: Origin) -> bool {
+    origin != Origin::Coordinator && Mutant::AcknowledgedBeforeDurable.is_on()
+}

@@ -1,0 +1,10 @@
+//! Validates batches, assigns their offsets and proposes them to Raft.
+
+pub(crate) mod appender;
+pub(crate) mod check;
+pub(crate) mod large_batch;
+mod queue;
+mod rules;
+#[cfg(test)]
+mod tests;
+pub(crate) mod validation;

@@ -1,0 +1,298 @@
+//! Applies durable entries on a shard: the state machine of its Raft groups.
+//!
+//! Lives on: every shard; called by the commit loop of `raft_group`, in log order, never while the
+//! Raft state is borrowed. Waiters are woken once per entry and partition, not once per batch.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use context::{Images, ShardContext};
+use metadata::{METADATA_GROUP, RaftGroupId};
+use partition::cached_bytes;
+use raft_group::{
+    Accepted, Apply, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
+    WindowTicket,
+};
+use record::BatchHeader;
+use runtime::Mutant;
+
+use crate::acks::acknowledger::Acknowledger;
+use crate::acks::replica_acks::ReplicaAcks;
+use crate::apply::handover_stages::HandoverStages;
+use crate::extents::queue::ExtentQueues;
+use crate::format::entry::{self, Item, ItemKind};
+use crate::format::extent_ref::ExtentRef;
+use crate::handles::backlog::Backlog;
+use crate::handles::disk_state::DiskState;
+use crate::hooks::cluster_events::ClusterEvents;
+use crate::hooks::cold_logs::ColdLogs;
+use crate::hooks::hook::Hook;
+use crate::hooks::observers::Observers;
+use crate::leadership::tracker::{Held, LeaderTracker};
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+use crate::partitions::tail_bytes::TailBytes;
+use crate::producers::limiter::ProducerLimiter;
+
+/// Batches below this size are copied out of their frames.
+const COPIED_BYTES_END: usize = 2048;
+
+#[derive(Default)]
+pub(crate) struct ApplyState {
+    /// Partitions changed by the entry that is being applied; empty between entries.
+    touched: RefCell<Vec<Rc<Partition>>>,
+    loading_extents: Cell<usize>,
+}
+
+/// Applies committed entries to the partitions, or defers them.
+pub(crate) struct Applier {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) tail: TailBytes,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) disk: Rc<DiskState>,
+    pub(crate) observers: Observers,
+    pub(crate) cold_logs: Hook<dyn ColdLogs>,
+    pub(crate) events: Hook<dyn ClusterEvents>,
+    pub(crate) acknowledger: Rc<Acknowledger>,
+    pub(crate) producers: Rc<ProducerLimiter>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) leadership: Rc<LeaderTracker>,
+    pub(crate) handovers: Rc<HandoverStages>,
+    pub(crate) state: ApplyState,
+}
+
+impl Apply for &Applier {
+    fn apply(&mut self, committed: Committed) {
+        self.shard.metrics.entries_committed.add(1);
+        match self.must_hold(&committed) {
+            true => {
+                let until = self.lacks(&committed).unwrap_or_default();
+                self.leadership.hold(committed.raft_group, Held::Entry(committed), until);
+            }
+            false => self.apply_entry(&committed),
+        }
+    }
+
+    fn accepted(&mut self, accepted: Accepted) {
+        let WindowTicket { raft_group, index, .. } = accepted.ticket;
+        self.apply_items(raft_group, &accepted.payload, true);
+        self.acknowledger.reached(raft_group, ReplicaAcks::Held, index.0);
+    }
+
+    fn majority_staged(&mut self, ticket: WindowTicket) {
+        self.acknowledger.reached(ticket.raft_group, ReplicaAcks::Held, ticket.index.0);
+    }
+
+    fn replicated(&mut self, replicated: Replicated) {
+        let replica_acks = ReplicaAcks::Durable(replicated.voters);
+        self.acknowledger.reached(replicated.raft_group, replica_acks, replicated.index.0);
+    }
+
+    fn leadership_changed(&mut self, change: LeadershipChange) {
+        match self.leadership.is_held(change.raft_group) {
+            true => self.leadership.hold(change.raft_group, Held::Leadership(change), 0),
+            false => self.leadership.leadership_changed(change),
+        }
+    }
+
+    fn snapshot_offered(&mut self, offer: SnapshotOffer) {
+        self.observers.notify(|it| it.snapshot_offered(&offer));
+    }
+}
+
+impl Applier {
+    /// Applies the items of one payload; with `early`, only those with memory durability.
+    ///
+    /// A replica that was offline may receive batches of a partition that has since left the group.
+    /// They are skipped: the partition's current group has a copy of them, and they must not interleave
+    /// with that copy if the partition is being reassigned back.
+    fn apply_items(&self, group: RaftGroupId, payload: &Bytes, early: bool) {
+        let mut touched = self.state.touched.take();
+        for item in entry::items(payload) {
+            let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
+            if early && !item.memory {
+                continue;
+            }
+            let Some(partition) = self.partitions.get(item.partition) else {
+                continue;
+            };
+            if partition.state.borrow().group() == group
+                && self.apply_item(&partition, item, early)
+                && !touched.last().is_some_and(|last: &Rc<Partition>| Rc::ptr_eq(last, &partition))
+            {
+                touched.push(partition);
+            }
+        }
+        for partition in touched.drain(..) {
+            partition.wake(partition.state.borrow().announce());
+        }
+        self.state.touched.replace(touched);
+    }
+
+    /// Returns whether anything became visible.
+    ///
+    /// After a topic changes from `disk` to `memory`, earlier batches may still await their sync. This
+    /// batch is then applied with them, on commit.
+    fn apply_item(&self, partition: &Rc<Partition>, item: Item, early: bool) -> bool {
+        let mut state = partition.state.borrow_mut();
+        match item.kind {
+            ItemKind::Batch => {
+                let header = BatchHeader::parse(&item.body)
+                    .unwrap_or_else(|e| panic!("committed batch of {:?}: {e}", partition.id));
+                if early && header.base_offset > state.high_watermark() {
+                    return false;
+                }
+                let bytes = item.body.len();
+                let body = unpinned(item.body);
+                let known = state.producers().counts();
+                let news = state.commit(&header, body, self.producers.clock_ms());
+                self.producers.count_added(known, state.producers().counts());
+                if news {
+                    self.tail.grew(cached_bytes(bytes));
+                    self.backlog.mark_dirty(partition);
+                    self.shard.node.memory.note_batch(bytes);
+                    if bytes < COPIED_BYTES_END {
+                        self.backlog.pin_unframed(cached_bytes(bytes));
+                    }
+                }
+                news
+            }
+            ItemKind::ColdLog => {
+                drop(state);
+                let owner = self.cold_logs.get().expect(
+                    "the partition has a cold log, and this build has no feature that keeps one",
+                );
+                owner.apply(partition, &item.body);
+                false
+            }
+            ItemKind::LogStart => {
+                let to = item.body.as_ref().try_into().map(i64::from_le_bytes);
+                let to =
+                    to.unwrap_or_else(|_| panic!("log start of {:?} is malformed", partition.id));
+                partition.wake(state.commit_log_start(to));
+                if !Mutant::DeletionForgotten.is_on() {
+                    partition.log.delete_before(to);
+                }
+                drop(state);
+                self.observers.notify(|it| it.log_start_moved(partition.id));
+                true
+            }
+        }
+    }
+
+    /// Applies one committed entry.
+    fn apply_entry(&self, committed: &Committed) {
+        let (group, index) = (committed.raft_group, committed.index);
+        let mut bytes = committed.payload.len();
+        match committed.kind {
+            EntryKind::Inline => self.apply_items(group, &committed.payload, false),
+            EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange
+                if group == METADATA_GROUP =>
+            {
+                self.events.wired().metadata_committed(committed);
+            }
+            EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange => {}
+            EntryKind::ExtentRef => bytes += self.apply_reference(committed),
+        }
+        self.extent_queues.state.entry_applied();
+        self.acknowledger.reached(group, ReplicaAcks::Held, index.0);
+        self.backlog.entry_applied(group, index, bytes);
+        self.disk.count_written(bytes);
+        self.producers.bound_producers();
+    }
+
+    /// Applies an `ExtentRef` entry. Returns the size of the batches that it has added.
+    fn apply_reference(&self, committed: &Committed) -> usize {
+        let reference = ExtentRef::decode(&committed.payload)
+            .unwrap_or_else(|e| panic!("{e}: written by another version?"));
+        let id = reference.partition;
+        let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == committed.raft_group;
+        let Some(partition) = self.partitions.get(id).filter(is_in_group) else { return 0 };
+        let mut bytes = 0;
+        for (header, _) in &reference.headers {
+            let Some(body) = self.extent_queues.take_referenced(&partition, header) else {
+                // A replay meets batches that the checkpoint covers.
+                let (offset, end) = (header.base_offset, partition.state.borrow().high_watermark());
+                assert!(offset < end, "{id:?}: the referenced batch at {offset} was not loaded");
+                continue;
+            };
+            bytes += body.len();
+            let item = Item { kind: ItemKind::Batch, memory: false, partition: id, body };
+            self.apply_item(&partition, item, false);
+        }
+        partition.wake(partition.state.borrow().announce());
+        self.extent_queues.reference_applied(bytes);
+        bytes
+    }
+
+    pub(crate) fn must_hold(&self, committed: &Committed) -> bool {
+        self.leadership.is_held(committed.raft_group) || self.lacks(committed).is_some()
+    }
+
+    fn lacks(&self, committed: &Committed) -> Option<u64> {
+        let awaits_extents = committed.kind == EntryKind::ExtentRef && self.loading_extents() > 0;
+        if self.handovers.blocks(committed) || awaits_extents {
+            // No later image is needed: the arrival or the replay applies the deferred events.
+            return Some(0);
+        }
+        let required =
+            required_metadata(committed).filter(|index| *index > self.images.current().index);
+        let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
+        required.filter(|_| !never_comes && !Mutant::MetadataNotWaitedFor.is_on())
+    }
+
+    /// Applies the deferred events that were waiting for the current image.
+    pub(crate) fn apply_held(&self) {
+        for group in self.leadership.due_groups(self.images.current().index) {
+            let mut waiting = self.leadership.take_held(group);
+            while let Some(next) = waiting.pop_front() {
+                match next {
+                    Held::Entry(committed) => match self.lacks(&committed) {
+                        Some(until) => {
+                            waiting.push_front(Held::Entry(committed));
+                            self.leadership.hold_again(group, waiting, until);
+                            break;
+                        }
+                        None => self.apply_entry(&committed),
+                    },
+                    Held::Leadership(change) => self.leadership.leadership_changed(change),
+                }
+            }
+        }
+    }
+
+    /// The number of partitions whose extents are being read back. References wait for them.
+    pub(crate) fn loading_extents(&self) -> usize {
+        self.state.loading_extents.get()
+    }
+
+    /// Adds a partition to [`Applier::loading_extents`].
+    pub(crate) fn begin_loading_extents(&self) {
+        self.state.loading_extents.update(|count| count + 1);
+    }
+
+    /// Removes one, and after the last applies the entries that waited.
+    pub(crate) fn end_loading_extents(&self) {
+        self.state.loading_extents.update(|count| count - 1);
+        if self.loading_extents() == 0 {
+            self.apply_held();
+        }
+    }
+}
+
+/// Copies a small batch out of its frame, because a slice would keep 4 KiB in memory.
+fn unpinned(batch: Bytes) -> Bytes {
+    if batch.len() < COPIED_BYTES_END { Bytes::copy_from_slice(&batch) } else { batch }
+}
+
+/// The metadata index that a `Control` entry of a data group requires.
+fn required_metadata(committed: &Committed) -> Option<u64> {
+    if committed.raft_group == METADATA_GROUP || committed.kind != EntryKind::Control {
+        return None;
+    }
+    committed.payload.as_ref().try_into().ok().map(u64::from_le_bytes)
+}

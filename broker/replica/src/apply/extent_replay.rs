@@ -1,0 +1,201 @@
+//! Reads referenced batches back from their segments at startup, so that the replay applies them
+//! like inline ones.
+//!
+//! Opening a partition protects its extents from truncation and starts reading them. Until all are
+//! read, the Raft groups' entries are deferred from the first reference on (`leadership/tracker.rs`).
+//!
+//! A batch that is missing or corrupt keeps its offsets and its producer's sequence, and reads of it
+//! fail as in any corrupt segment. A file that cannot be read stops the start, as a WAL file does:
+//! the records may be intact, and continuing without them would make the loss permanent.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use local_store::log::{Extents, LogError};
+use metadata::{PartitionId, RaftGroupId};
+use raft_group::{EntryKind, RecoveredGroup};
+use record::{BatchHeader, BatchView};
+use runtime::sync::{Notify, Semaphore};
+use runtime::task::{self, Class};
+
+use crate::apply::applier::Applier;
+use crate::extents::queue::ExtentQueues;
+use crate::flush::flusher::Flusher;
+use crate::flush::pace::Pace;
+use crate::format::extent_ref::ExtentRef;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+
+/// The most partitions whose extents are read at a time.
+const CONCURRENT_READS_MAX: usize = 16;
+
+/// Why the batches that the WAL refers to cannot be recovered.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "failed to recover acknowledged records from a segment ({0}); make the file accessible again, or \
+     remove it to continue without its records"
+)]
+pub struct UnreadableExtent(LogError);
+
+/// The progress of a shard's replay.
+pub(crate) struct ReplayState {
+    /// The references in the recovered Raft logs, until their partition is opened.
+    references: RefCell<BTreeMap<(PartitionId, RaftGroupId), Vec<ExtentRef>>>,
+    /// Notified when the reads of a partition have ended.
+    progress: Notify,
+    reads: Semaphore,
+    failure: Cell<Option<LogError>>,
+    has_corrupt_batches: Cell<bool>,
+}
+
+impl Default for ReplayState {
+    fn default() -> ReplayState {
+        ReplayState {
+            references: RefCell::default(),
+            progress: Notify::new(),
+            reads: Semaphore::new(CONCURRENT_READS_MAX),
+            failure: Cell::new(None),
+            has_corrupt_batches: Cell::new(false),
+        }
+    }
+}
+
+/// Recovers the batches that the WAL refers to.
+pub struct ExtentReplay {
+    pub(crate) partitions: Partitions,
+    pub(crate) maintenance: Semaphore,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) flusher: Rc<Flusher>,
+    pub(crate) applier: Rc<Applier>,
+    pub(crate) state: ReplayState,
+}
+
+impl ExtentReplay {
+    /// Collects the references of a recovered group.
+    pub(crate) fn collect(&self, group: &RecoveredGroup) {
+        let mut references = self.state.references.borrow_mut();
+        for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::ExtentRef) {
+            let reference = ExtentRef::decode(payload)
+                .unwrap_or_else(|e| panic!("{e}: written by another version?"));
+            references.entry((reference.partition, group.raft_group)).or_default().push(reference);
+        }
+    }
+
+    /// Whether the recovered log of `group` refers to batches of a partition that is not open yet.
+    pub(crate) fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
+        self.state.references.borrow().contains_key(&(id, group))
+    }
+
+    /// Starts reading the extents of a partition that was just opened.
+    pub(crate) fn partition_opened(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let replay = &self.state;
+        let (group, end) = {
+            let state = partition.state.borrow();
+            (state.group(), state.high_watermark())
+        };
+        let mut references =
+            replay.references.borrow_mut().remove(&(partition.id, group)).unwrap_or_default();
+        references.retain(|reference| reference.end_offset() > end);
+        let Some(last) = references.last() else { return };
+        Extents::of(&partition.log).restore(last.end(), last.end_offset());
+        self.applier.begin_loading_extents();
+        let (replay, partition) = (self.clone(), partition.clone());
+        let load = async move {
+            match replay.load(&partition, &references).await {
+                Err(error) if replay.partitions.still_has(&partition) => {
+                    replay.state.failure.set(Some(error))
+                }
+                _ => replay.applier.end_loading_extents(),
+            }
+            replay.state.progress.notify_waiters();
+        };
+        task::spawn(Class::Latency, load).detach();
+    }
+
+    async fn load(
+        &self,
+        partition: &Rc<Partition>,
+        references: &[ExtentRef],
+    ) -> Result<(), LogError> {
+        let _read = self.state.reads.acquire(1).await;
+        if !partition.drive().is_online() {
+            return Err(LogError::Offline { dir: partition.log.dir().to_path_buf() });
+        }
+        let (mut corrupt, end) = (Vec::new(), partition.state.borrow().high_watermark());
+        for reference in references {
+            let mut rest =
+                Extents::of(&partition.log).read(reference.start, reference.bytes()).await?;
+            if !self.partitions.still_has(partition) {
+                return Ok(());
+            }
+            for (header, header_bytes) in &reference.headers {
+                let mut batch = rest.split_to(header.size.min(rest.len()));
+                if header.base_offset < end {
+                    continue;
+                }
+                if !is_intact(&batch, header) {
+                    corrupt.push(header);
+                    batch = with_header(header_bytes, &batch, header.size);
+                }
+                self.extent_queues.keep_referenced(partition, header.base_offset, batch);
+            }
+            runtime::task::yield_if_needed().await;
+        }
+        if let (Some(first), Some(last)) = (corrupt.first(), corrupt.last())
+            && self.partitions.still_has(partition)
+        {
+            tracing::error!(
+                dir = %partition.log.dir().display(), batches = corrupt.len(),
+                offsets = ?(first.base_offset..last.next_offset()),
+                "acknowledged batches are missing or corrupt; reads of them fail with CORRUPT_MESSAGE"
+            );
+            self.state.has_corrupt_batches.set(true);
+        }
+        Ok(())
+    }
+
+    /// Waits until the extents of all opened partitions are read.
+    ///
+    /// # Errors
+    /// A segment cannot be read. The node must not start.
+    pub async fn wait_loaded(&self) -> Result<(), UnreadableExtent> {
+        let replay = &self.state;
+        while self.applier.loading_extents() > 0 {
+            if let Some(error) = replay.failure.take() {
+                return Err(UnreadableExtent(error));
+            }
+            replay.progress.notified().await;
+        }
+        Ok(())
+    }
+
+    /// Ends the replay, once the groups have applied their entries. Corrupt batches leave the tail
+    /// cache, whose reads verify no checksum.
+    ///
+    /// # Errors
+    /// They cannot be flushed.
+    pub async fn finish(&self) -> Result<(), UnreadableExtent> {
+        let replay = &self.state;
+        replay.references.take();
+        if replay.has_corrupt_batches.take() {
+            let _lock = self.maintenance.acquire(1).await;
+            self.flusher.flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;
+            self.flusher.evict_all();
+        }
+        Ok(())
+    }
+}
+
+fn is_intact(batch: &[u8], header: &BatchHeader) -> bool {
+    BatchView::parse(batch).is_ok_and(|it| it.header == *header && it.verify_crc().is_ok())
+}
+
+/// A batch of `size` bytes with this header and what was found of its records.
+fn with_header(header: &[u8], found: &[u8], size: usize) -> Bytes {
+    let mut batch = found.to_vec();
+    batch.resize(size, 0);
+    batch[..header.len()].copy_from_slice(header);
+    batch.into()
+}

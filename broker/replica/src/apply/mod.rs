@@ -1,0 +1,5 @@
+//! Applies committed entries to partitions.
+
+pub(crate) mod applier;
+pub(crate) mod extent_replay;
+pub(crate) mod handover_stages;

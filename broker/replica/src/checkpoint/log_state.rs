@@ -1,0 +1,30 @@
+//! A partition's entry in a checkpoint.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use local_store::checkpoint::LogCheckpoint;
+use local_store::log::LogState;
+
+use crate::format::offline_checkpoint::OfflineCheckpoint;
+use crate::format::partition_extra::PartitionExtra;
+use crate::partitions::partition::Partition;
+
+/// Records appended since the flush may already be deleted, which puts the log start offset past
+/// the end of the segments. Replay restores both the records and the offset.
+pub(crate) fn within_segments(state: LogState) -> LogState {
+    LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
+}
+
+pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
+    let state = within_segments(state);
+    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
+    extra.drives = partition.stored_drives();
+    let mut extra = extra.encode();
+    if let Some(spill) = partition.files.spill() {
+        let segments = within_segments(partition.log.synced_state());
+        let start = partition.state.borrow().log_start_offset().min(state.end_offset);
+        extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();
+    }
+    LogCheckpoint { state, blob: Bytes::from(extra) }
+}

@@ -1,0 +1,136 @@
+//! The steps of a checkpoint that concern partitions: syncing their logs, recording their states,
+//! and releasing what the durable checkpoint covers.
+//!
+//! Lives on: every shard, under the maintenance lock. Every loop yields, because a checkpoint may
+//! visit all partitions.
+
+use std::rc::Rc;
+
+use local_store::checkpoint::CheckpointError;
+use local_store::log::{Leave, Log, LogError, LogState};
+use runtime::task::yield_if_slice_used;
+use runtime::time::Instant;
+
+use crate::checkpoint::checkpointer::{CheckpointFailure, Checkpointer};
+use crate::checkpoint::log_state::{log_checkpoint, within_segments};
+use crate::checkpoint::update::CheckpointUpdate;
+use crate::flush::pace::Pace;
+use crate::format::checkpoint::log_name;
+use crate::partitions::partition::Partition;
+
+/// Logs are synced one by one for at most this fraction of the checkpoint interval.
+const ONE_BY_ONE_SHARE: u32 = 10;
+
+impl Checkpointer {
+    /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
+    /// concurrently would delay requests.
+    pub(crate) async fn sync_one_by_one(
+        &self,
+        all: &[Rc<Partition>],
+        pace: Pace,
+    ) -> Result<(), LogError> {
+        let syncfs_min = self.shard.node.config.checkpoint_syncfs_partitions_min;
+        let mut dirty = Vec::new();
+        for partition in all {
+            if !partition.is_offline() && partition.log.is_dirty() {
+                dirty.push(partition);
+            }
+            yield_if_slice_used().await;
+        }
+        if dirty.len() >= syncfs_min {
+            return Ok(());
+        }
+        let until = Instant::now() + self.shard.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
+        for partition in dirty {
+            let began = Instant::now();
+            if began >= until || !self.flusher.has_spare_time(pace) {
+                break;
+            }
+            let synced =
+                self.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
+            if let Some(Err(error)) = synced.await?.pop() {
+                self.spills.contain_failure(partition, error)?;
+            }
+            self.flusher.pause_after_write(began.elapsed(), pace).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the durable state of each partition's log, except for those that fail.
+    pub(crate) async fn sync_logs(
+        &self,
+        partitions: Vec<Rc<Partition>>,
+        leave: Leave,
+    ) -> Result<Vec<(Rc<Partition>, Rc<Log>, LogState)>, CheckpointFailure> {
+        let mut synced = Vec::with_capacity(partitions.len());
+        let (mut unsynced, mut logs) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let log = partition.flush_log();
+            match log.state_if_synced().filter(|_| leave == Leave::Open || !log.needs_closing()) {
+                Some(state) => synced.push((partition, log, state)),
+                None => {
+                    unsynced.push(partition);
+                    logs.push(log);
+                }
+            }
+            yield_if_slice_used().await;
+        }
+        let states = self.log_store.sync_each(&logs, leave).await?;
+        for ((partition, log), state) in unsynced.into_iter().zip(logs).zip(states) {
+            match state {
+                Ok(state) => synced.push((partition, log, state)),
+                Err(error) => self.spills.contain_failure(&partition, error)?,
+            }
+        }
+        Ok(synced)
+    }
+
+    /// Passes the synced logs and the carried ones to `update`. Returns the former.
+    pub(crate) async fn record_logs(
+        &self,
+        update: &mut CheckpointUpdate<'_>,
+        synced: Vec<(Rc<Partition>, Rc<Log>, LogState)>,
+    ) -> Result<Vec<(Rc<Partition>, LogState)>, CheckpointError> {
+        let mut recorded = Vec::with_capacity(synced.len());
+        for (partition, log, state) in synced {
+            // The state of a spill log is meaningless without the spill log.
+            if Rc::ptr_eq(&log, &partition.flush_log()) {
+                if self.partitions.still_has(&partition) {
+                    partition.mark.take();
+                }
+                update.put(log_name(partition.id), log_checkpoint(&partition, state)).await?;
+                recorded.push((partition, state));
+            }
+            yield_if_slice_used().await;
+        }
+        let carried = self.state.carried_logs.borrow().clone();
+        for (name, log) in carried {
+            if !update.has(&name) {
+                update.put(name, log).await?;
+            }
+            yield_if_slice_used().await;
+        }
+        Ok(recorded)
+    }
+
+    /// Follows a durable checkpoint that holds `state`. The partition's mark stays set only if the
+    /// partition differs from that checkpoint.
+    pub(crate) fn log_checkpointed(&self, partition: &Rc<Partition>, state: LogState) {
+        if !self.partitions.still_has(partition) {
+            return partition.mark.set();
+        }
+        let (has_changed, start) =
+            (partition.mark.take(), partition.state.borrow().log_start_offset());
+        partition.flush_log().mark_checkpointed(&within_segments(state));
+        partition.state.borrow_mut().release_aborted(state.end_offset);
+        partition.follow_log_start(&self.tail);
+        // An offline replica keeps its mark, because its spill log sets none.
+        if !has_changed
+            && partition.state.borrow().log_start_offset() == start
+            && !partition.is_offline()
+            && partition.log.state_if_synced() == Some(state)
+        {
+            partition.mark.take();
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! What checkpoints write and visit.
+
+use bytes::Bytes;
+use context::{checkpoint_path, stream_dir};
+use local_store::checkpoint::{Checkpoint, LogCheckpoint};
+use local_store::log::{ActiveState, LogState};
+use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
+use runtime::fs;
+
+use crate::checkpoint::log_state::within_segments;
+use crate::fixture::{Bench, TOPIC, on_a_shard};
+use crate::format::checkpoint::{log_name, parse_log_name};
+use crate::startup::recovered_logs::newest_logs;
+
+async fn checkpoint(bench: &Bench) -> Checkpoint {
+    bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
+    let path = checkpoint_path(&bench.shard.shard.node.config.data_dir, 0);
+    Checkpoint::load(&path).await.unwrap().unwrap()
+}
+
+/// The total size of the journals, if there are any.
+async fn journal_bytes(bench: &Bench) -> Option<usize> {
+    let (dir, mut total) = (stream_dir(&bench.shard.shard.node.config.data_dir, 0), None);
+    for entry in fs::read_dir(&dir).await.unwrap() {
+        if entry.name.ends_with(".journal") {
+            *total.get_or_insert(0) += fs::read(dir.join(entry.name)).await.unwrap().len();
+        }
+    }
+    total
+}
+
+#[test]
+fn from_version_5_on_a_checkpoint_visits_and_writes_only_the_partition_that_changed() {
+    on_a_shard(|bench| async move {
+        let partitions = vec![PartitionRecord { group: RaftGroupId(1), epoch_base: 0 }; 5_000];
+        let (topic, name) = (TopicId([8; 16]), "idle".to_owned());
+        let create = MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] };
+        bench.change(&[create]).await;
+        bench.shard.checkpointer.drop_carried();
+        bench.write(0, 1).await;
+        bench.write(1, 1).await;
+        assert_eq!((checkpoint(&bench).await.logs.len(), journal_bytes(&bench).await), (2, None));
+
+        bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V5 }]).await;
+        checkpoint(&bench).await;
+        let before = journal_bytes(&bench).await.unwrap();
+        bench.write(1, 2).await;
+        metadata::visits::take();
+        let stored = checkpoint(&bench).await;
+        let visited = metadata::visits::take();
+        assert!(visited < 10, "{visited} partitions were visited");
+        let end =
+            |index| stored.logs[&log_name(PartitionId { topic: TOPIC, index })].state.end_offset;
+        assert_eq!((end(0), end(1)), (1, 2));
+        let after = journal_bytes(&bench).await.unwrap();
+        assert!((100..200).contains(&(after - before)), "{before} bytes grew to {after}");
+        checkpoint(&bench).await;
+        assert_eq!(journal_bytes(&bench).await, Some(after), "nothing has changed");
+
+        bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
+        assert!(checkpoint(&bench).await.logs.is_empty());
+    });
+}
+
+#[test]
+fn a_checkpoint_has_no_log_that_starts_after_its_end() {
+    let deleted = LogState { log_start_offset: 63, ..LogState::new(0, 0) };
+    assert_eq!(within_segments(deleted).log_start_offset, 0);
+    let whole = LogState { end_offset: 70, ..deleted };
+    assert_eq!(within_segments(whole), whole);
+}
+
+#[test]
+fn a_log_name_round_trips_and_the_later_of_two_states_wins() {
+    let id = PartitionId { topic: TopicId([0xfe; 16]), index: 12 };
+    assert_eq!(parse_log_name(&log_name(id)), Some(id));
+    assert_eq!(parse_log_name("orders-3"), None);
+    let log = |end| {
+        let state = LogState { end_offset: end, ..LogState::new(0, 0) };
+        (log_name(id), LogCheckpoint { state, blob: Bytes::new() })
+    };
+    let newest = newest_logs([log(5), log(9), log(7), ("x".to_owned(), log(1).1)]);
+    assert_eq!(newest.len(), 1);
+    assert_eq!(newest[&id].state.end_offset, 9);
+}
+
+#[test]
+fn of_two_states_with_the_same_end_the_one_with_a_rolled_segment_wins() {
+    let id = PartitionId { topic: TopicId([7; 16]), index: 0 };
+    let before = LogState { end_offset: 56, ..LogState::new(0, 0) };
+    let rolled = LogState { active: ActiveState::new(56, 0), closed_bytes: 15_900, ..before };
+    let log = |state| (log_name(id), LogCheckpoint { state, blob: Bytes::new() });
+    for all in [[log(before), log(rolled)], [log(rolled), log(before)]] {
+        assert_eq!(newest_logs(all)[&id].state, rolled);
+    }
+}

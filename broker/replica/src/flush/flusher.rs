@@ -1,0 +1,330 @@
+//! Flushes committed batches from the tail cache to segments: deferred, in large writes, unsynced.
+//!
+//! Lives on: every shard, under the maintenance lock. `checkpoint/flush_task.rs` decides when.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::ShardContext;
+use futures_util::future::join_all;
+use local_store::log::{LogError, LogStore};
+use metadata::PartitionId;
+use partition::cached_bytes;
+use raft_group::{RaftGroupId, RaftIndex};
+use record::layout;
+use runtime::sync::Semaphore;
+use runtime::time::{self, Instant};
+use runtime::{Mutant, task};
+
+use crate::extents::queue::ExtentQueues;
+use crate::flush::cached_writes::{CachedWrites, RELEASED_BYTES_MIN};
+use crate::flush::pace::Pace;
+use crate::handles::backlog::{Backlog, FlushInProgress};
+use crate::partitions::partition::Partition;
+use crate::partitions::tail_bytes::TailBytes;
+use crate::spill::backfill::backfill_spills;
+use crate::spill::spills::Spills;
+
+/// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
+/// yielding. Unthrottled writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
+const WRITE_BYTES: usize = 4 << 20;
+const THROTTLED_WRITE_BYTES: usize = 384 << 10;
+/// The most partitions that are written concurrently, and the limit on their combined bytes.
+const CONCURRENT_WRITES_MAX: usize = 32;
+const CONCURRENT_BYTES_MAX: usize = 256 << 10;
+/// With time to spare, a pause is this many times as long as the preceding write, up to the limit.
+const PAUSE_FACTOR: u32 = 5;
+const PAUSE_MAX: Duration = Duration::from_millis(12);
+/// The most logs that are synced concurrently.
+const CONCURRENT_SYNCS_MAX: usize = 32;
+
+/// How many leading partitions (at least one) have so little to flush that they are written
+/// concurrently. A small write mostly waits for another thread.
+fn concurrent_flush_count(dirty: &[Rc<Partition>]) -> usize {
+    let mut bytes = 0;
+    let small = dirty.iter().take(CONCURRENT_WRITES_MAX).take_while(|partition| {
+        bytes += partition.state.borrow().tail().unflushed_bytes();
+        bytes <= CONCURRENT_BYTES_MAX
+    });
+    small.count().max(1)
+}
+
+/// Flushes committed batches to segments.
+pub struct Flusher {
+    pub(crate) shard: ShardContext,
+    pub(crate) tail: TailBytes,
+    pub(crate) log_store: Rc<LogStore>,
+    pub(crate) maintenance: Semaphore,
+    pub(crate) backlog: Rc<Backlog>,
+    pub(crate) spills: Rc<Spills>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) state: CachedWrites,
+}
+
+impl Flusher {
+    /// Flushes everything applied so far to segments, releases the Raft payloads and evicts the
+    /// oldest cached batches. Returns the last flushed entry of each group.
+    pub async fn flush_to_segments(
+        &self,
+        pace: Pace,
+    ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
+        let applied = self.backlog.all_applied();
+        let pinned = self.backlog.pinned.get();
+        // A replica that goes offline in one pass is flushed to its spill log in the next.
+        let mut failures = None;
+        while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
+            backfill_spills(&self.spills).await?;
+            let logs = self.backlog.dirty_logs();
+            self.log_store.make_dirs(&logs).await?;
+            let mut work = FlushInProgress::take(&self.backlog);
+            let ends = self.flush_all_extents(work.left.make_contiguous()).await?;
+            while !work.left.is_empty() {
+                let left = work.left.make_contiguous();
+                let together = &left[..concurrent_flush_count(left)];
+                let moved = together.iter().map(|p| self.flush_partition(p, ends.get(&p.id), pace));
+                let moved = join_all(moved).await;
+                work.done(moved)?;
+            }
+        }
+        self.backlog.flushed(&applied, pinned);
+        self.state.evict_to(&self.tail, self.shard.node.config.tail_cache_bytes / 2);
+        Ok(applied)
+    }
+
+    /// Flushes pending batches at a throttled pace, which leaves little for the next checkpoint.
+    pub async fn flush_throttled(&self) -> Result<(), LogError> {
+        let _lock = self.maintenance.acquire(1).await;
+        self.flush_to_segments(Pace::Throttled).await.map(drop)
+    }
+
+    /// `until` is the result of [`Flusher::flush_extents`], if this pass has called it for the partition.
+    async fn flush_partition(
+        &self,
+        partition: &Rc<Partition>,
+        until: Option<&i64>,
+        pace: Pace,
+    ) -> Result<(), LogError> {
+        // Later batches wait for the next pass; otherwise a steady stream would never let this one
+        // end.
+        let until = match until {
+            Some(until) => *until,
+            None => self.flush_extents(partition).await?,
+        };
+        let log = partition.flush_log();
+        while partition.state.borrow().flushed_end() < until {
+            let is_throttled = self.is_throttled(pace);
+            let bytes_max = if is_throttled { THROTTLED_WRITE_BYTES } else { WRITE_BYTES };
+            // The write's buffer stays resident.
+            let bytes_max = bytes_max.min(self.shard.node.memory.per_shard_bytes() / 64);
+            let mut batches = partition.state.borrow().tail().unflushed(bytes_max);
+            if partition.extents.committed_end() > until {
+                batches.retain(|batch| batch.last_offset < until);
+            }
+            if batches.is_empty() {
+                return Ok(());
+            }
+            let began = Instant::now();
+            let bytes: usize = batches.iter().map(|b| b.bytes.len()).sum();
+            let mut batches: Vec<_> = batches.into_iter().map(|b| b.bytes).collect();
+            if Mutant::ReplicasDiffer.is_on() && self.shard.node.node_id().0 == 2 {
+                let mut otherwise = batches[0].to_vec();
+                otherwise[layout::PARTITION_LEADER_EPOCH] ^= 1;
+                batches[0] = otherwise.into();
+            }
+            let aborted = partition.state.borrow().transactions().aborted_among(&batches);
+            if let Err(error) = log.append(&batches, &aborted).await {
+                return self.spills.contain_failure(partition, error);
+            }
+            partition.state.borrow_mut().mark_flushed(log.end_offset());
+            self.shard.metrics.destaged_bytes.add(bytes as u64);
+            let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
+            self.state.push(partition, cached);
+            // Small writes run concurrently and need no pause.
+            if is_throttled && bytes >= CONCURRENT_BYTES_MAX {
+                self.pause_after_write(began.elapsed(), pace).await;
+            } else {
+                task::yield_if_needed().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the backlog is small enough to throttle the flush.
+    pub(crate) fn is_throttled(&self, pace: Pace) -> bool {
+        pace != Pace::Urgent && self.backlog.pinned.get() <= self.backlog.bytes_max() / 2
+    }
+
+    /// Whether there is time for longer pauses.
+    pub(crate) fn has_spare_time(&self, pace: Pace) -> bool {
+        pace == Pace::Background
+            && self.backlog.pinned.get() <= self.backlog.flush_threshold() / 4 * 5
+            && !self.maintenance.is_awaited()
+    }
+
+    /// Leaves the disk and the CPU to requests after throttled work that lasted `took`.
+    ///
+    /// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the pause
+    /// ends early for a task that awaits the lock, such as the checkpoint of a sealed partition.
+    pub(crate) async fn pause_after_write(&self, took: Duration, pace: Pace) {
+        let longer = PAUSE_MAX.min(took * PAUSE_FACTOR).max(took);
+        let mut left = if self.has_spare_time(pace) { longer } else { took };
+        let until = Instant::now() + left;
+        loop {
+            time::sleep(left.min(PAUSE_MAX)).await;
+            left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() || self.maintenance.is_awaited() {
+                return;
+            }
+        }
+    }
+
+    /// [`Flusher::flush_extents`] for those of `partitions` that have any, concurrently.
+    async fn flush_all_extents(
+        &self,
+        partitions: &[Rc<Partition>],
+    ) -> Result<BTreeMap<PartitionId, i64>, LogError> {
+        let partitions: Vec<_> = partitions.iter().filter(|it| has_unflushed_extents(it)).collect();
+        let mut ends = BTreeMap::new();
+        for together in partitions.chunks(CONCURRENT_SYNCS_MAX) {
+            let flushed = join_all(together.iter().map(|it| self.flush_extents(it))).await;
+            for (partition, end) in together.iter().zip(flushed) {
+                ends.insert(partition.id, end?);
+            }
+        }
+        Ok(ends)
+    }
+
+    /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset up to
+    /// which the flush continues: the high watermark at the call, or 0 if the replica has gone offline.
+    /// The caller holds the maintenance lock.
+    pub(crate) async fn flush_extents(&self, partition: &Rc<Partition>) -> Result<i64, LogError> {
+        let until = partition.state.borrow().high_watermark();
+        if !has_unflushed_extents(partition) {
+            return Ok(until);
+        }
+        let end = partition.extents.committed_end();
+        let (batches, aborted) = {
+            let state = partition.state.borrow();
+            let unflushed =
+                state.tail().iter_unflushed().take_while(|batch| batch.last_offset < end);
+            let batches: Vec<Bytes> = unflushed.map(|batch| batch.bytes.clone()).collect();
+            let aborted = state.transactions().aborted_among(&batches);
+            (batches, aborted)
+        };
+        let stored = async {
+            partition.log.append(&batches, &aborted).await?;
+            partition.log.sync().await
+        };
+        // Boxed to keep the future of every flush small.
+        if let Err(error) = Box::pin(stored).await {
+            return self.spills.contain_failure(partition, error).map(|()| 0);
+        }
+        partition.state.borrow_mut().mark_flushed(end);
+        self.shard.metrics.destaged_bytes.add(batches.iter().map(|batch| batch.len() as u64).sum());
+        let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
+        self.state.push(partition, cached);
+        Ok(until)
+    }
+
+    /// Flushes what a burst has left, so that [`Flusher::release_caches`] can evict it.
+    pub async fn flush_after_burst(&self) {
+        if self.backlog.pinned.get() >= RELEASED_BYTES_MIN
+            && let Err(error) = self.flush_throttled().await
+        {
+            tracing::debug!(%error, "failed to flush after a burst; the flush task will retry");
+        }
+    }
+
+    /// Evicts all flushed batches, so that their slabs become free, and frees the unused read
+    /// buffers. Keeping some of the batches would keep whole slabs.
+    pub fn release_caches(&self) {
+        self.state.release(&self.tail);
+        local_store::wal::release_slab_remainders();
+        runtime::buffer_pool::release();
+        self.extent_queues.state.release_slab_remainder();
+    }
+
+    /// Evicts all flushed batches.
+    pub(crate) fn evict_all(&self) {
+        self.state.evict_to(&self.tail, 0);
+    }
+}
+
+fn has_unflushed_extents(partition: &Partition) -> bool {
+    partition.extents.committed_end() > partition.state.borrow().flushed_end()
+        && !partition.is_offline()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Poll;
+
+    use futures_util::future::join;
+
+    use super::*;
+    use crate::fixture::{MIB, on_a_shard};
+
+    #[test]
+    fn a_cancelled_flush_leaves_its_partitions_dirty_for_the_next_one() {
+        on_a_shard(|bench| async move {
+            for index in [0, 1] {
+                bench.write(index, 1_000).await;
+            }
+            let ends = || -> Vec<i64> {
+                bench
+                    .shard
+                    .partitions
+                    .owned()
+                    .iter()
+                    .map(|partition| partition.log.end_offset())
+                    .collect()
+            };
+            let mut polls = 0;
+            while ends() != [1, 1] {
+                assert!(bench.shard.backlog.is_dirty(), "cancelled after {polls} polls");
+                polls += 1;
+                let mut work = Box::pin(bench.shard.flusher.flush_throttled());
+                for _ in 0..polls {
+                    let done = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_ready())).await;
+                    if done {
+                        break;
+                    }
+                    time::sleep(Duration::from_micros(100)).await;
+                }
+            }
+            assert!(polls > 1, "no flush was cancelled");
+        });
+    }
+
+    #[test]
+    fn a_pause_after_a_slow_write_ends_when_a_checkpoint_waits() {
+        on_a_shard(|bench| async move {
+            let (shard, slow) = (&bench.shard, Duration::from_secs(3_600));
+            let lock = shard.maintenance.acquire(1).await;
+            let pause = async {
+                shard.flusher.pause_after_write(slow, Pace::Background).await;
+                drop(lock);
+            };
+            let both = join(pause, shard.maintenance.acquire(1));
+            assert!(time::timeout(slow / 60, both).await.is_ok());
+        });
+    }
+
+    #[test]
+    fn the_cache_of_a_burst_is_released() {
+        on_a_shard(|bench| async move {
+            for _ in 0..12 {
+                bench.write_value(0, 1_000, &vec![0; MIB / 2]).await;
+            }
+            let (flusher, metrics) = (&bench.shard.flusher, &bench.shard.shard.metrics);
+            assert!(metrics.tail_cache_bytes.get() > 6 << 20);
+            flusher.flush_after_burst().await;
+            flusher.release_caches();
+            assert_eq!(metrics.tail_cache_bytes.get(), 0);
+            assert_eq!(bench.shard.raft.stats().log_bytes, 0);
+        });
+    }
+}

@@ -1,0 +1,5 @@
+//! Moves committed batches from the tail caches to segments.
+
+mod cached_writes;
+pub(crate) mod flusher;
+pub(crate) mod pace;

@@ -1,0 +1,169 @@
+//! The broker's part of a partition in a checkpoint: leader epochs and producer state.
+//!
+//! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
+
+use metadata::{Extensions, FormatError};
+use partition::{ColdLog, DecodeColdLog, PartitionState, ProducerStates, StoredPurge};
+use serde::{Deserialize, Serialize};
+
+use crate::format::offline_checkpoint::OfflineCheckpoint;
+use crate::format::replica_drives::{DRIVES_TAG, ReplicaDrives};
+
+const SHARD_MOVES_TAG: u16 = 6;
+const ADDED_BY_TAG: u16 = 7;
+const PURGE_TAG: u16 = 20;
+
+/// The state of a partition as of the end of its segments.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartitionExtra {
+    /// `(epoch, start offset)`, ascending.
+    pub epochs: Vec<(i32, i64)>,
+    /// [`ProducerStates::snapshot`] at the end of the segments.
+    pub producers: Vec<u8>,
+    /// [`PartitionState::shard_moves`]; omitted while it is 0.
+    #[serde(skip)]
+    pub shard_moves: u64,
+    /// [`PartitionState::added_by`]; a tagged field.
+    #[serde(skip)]
+    pub added_by: Option<u64>,
+    /// A tagged field.
+    #[serde(skip)]
+    pub drives: Option<ReplicaDrives>,
+    /// The fields of the [`ColdLog`], which only its owner reads. It has the tags 1 and 24.
+    #[serde(skip)]
+    pub sections: Extensions,
+    /// The field [`PURGE_TAG`], from format version 7 on.
+    #[serde(skip)]
+    pub purge: Option<StoredPurge>,
+}
+
+impl PartitionExtra {
+    /// The part of `state` that belongs to segments ending at `end`. An epoch without batches is
+    /// left out, so that an election does not change the entries of all its partitions.
+    pub fn of(state: &PartitionState, end: i64) -> PartitionExtra {
+        let starts = state.epochs().entries().iter();
+        let epochs = starts.filter(|e| e.start_offset < end).map(|e| (e.epoch, e.start_offset));
+        PartitionExtra {
+            epochs: epochs.collect(),
+            producers: state.producers().snapshot(end),
+            shard_moves: state.shard_moves(),
+            added_by: state.added_by(),
+            drives: None,
+            sections: state.cold_log().map(ColdLog::encode).unwrap_or_default(),
+            purge: state.purge().stored(),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut extensions = self.sections.clone();
+        if let Some(drives) = &self.drives {
+            extensions = extensions.with(DRIVES_TAG, drives);
+        }
+        if self.shard_moves > 0 {
+            extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
+        }
+        if let Some(reassignment) = &self.added_by {
+            extensions = extensions.with(ADDED_BY_TAG, reassignment);
+        }
+        if let Some(purge) = &self.purge {
+            extensions = extensions.with(PURGE_TAG, purge);
+        }
+        extensions.encode_after(self)
+    }
+
+    pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
+        let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
+        extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
+        extra.added_by = extensions.take(ADDED_BY_TAG)?;
+        extra.drives = extensions.take(DRIVES_TAG)?;
+        extra.purge = extensions.take(PURGE_TAG)?;
+        extra.sections = extensions;
+        Ok(extra)
+    }
+
+    /// Decodes the blob of an online or offline replica.
+    pub fn decode_any(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
+        let offline = OfflineCheckpoint::decode(blob)?;
+        PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra))
+    }
+
+    /// The moves between shards in the blob of an online or offline replica.
+    pub fn shard_moves_of(blob: &[u8]) -> u64 {
+        PartitionExtra::decode_any(blob).map_or(0, |extra| extra.shard_moves)
+    }
+
+    /// Checks that a partition can be opened from the blob of an online or offline replica.
+    pub fn check(blob: &[u8], decode_cold_log: DecodeColdLog) -> Result<(), FormatError> {
+        let mut extra = PartitionExtra::decode_any(blob)?;
+        decode_cold_log(&mut extra.sections)?;
+        extra.sections.finish()?;
+        let restored = ProducerStates::restore(&extra.producers, 0);
+        restored.map(drop).map_err(|error| FormatError::Malformed(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = &[2, 0, 0, 6, 0xd8, 4, 2, 7, 8];
+
+    #[test]
+    fn the_bytes_of_version_1_are_unchanged() {
+        let extra = PartitionExtra {
+            epochs: vec![(0, 0), (3, 300)],
+            producers: vec![7, 8],
+            ..Default::default()
+        };
+        assert_eq!(extra.encode(), GOLDEN);
+        assert_eq!(PartitionExtra::decode(GOLDEN), Ok(extra));
+    }
+
+    #[test]
+    fn the_moves_between_shards_are_field_6() {
+        let extra = PartitionExtra { shard_moves: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
+        assert_eq!(extra.encode(), [GOLDEN, &[6, 1, 3]].concat());
+        assert_eq!(PartitionExtra::shard_moves_of(&extra.encode()), 3);
+    }
+
+    #[test]
+    fn the_reassignment_of_an_adding_replica_is_field_7() {
+        let blob = [GOLDEN, &[7, 2, 0xac, 2]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!((extra.added_by, extra.encode()), (Some(300), blob));
+    }
+
+    #[test]
+    fn the_fields_of_a_cold_log_are_carried_and_need_their_owner() {
+        let blob = [&[0, 0], &[1, 4, 3, 8, 0, 0][..], &[6, 1, 3], &[24, 1, 18]].concat();
+        assert_eq!(PartitionExtra::decode(&blob).unwrap().encode(), blob);
+        assert_eq!(PartitionExtra::check(&blob, |_| Ok(None)), Err(FormatError::UnknownField(1)));
+        let owner: DecodeColdLog = |fields| {
+            fields.take::<[u8; 4]>(1)?;
+            fields.take::<i64>(24).map(|_| None)
+        };
+        assert_eq!(PartitionExtra::check(&blob, owner), Ok(()));
+    }
+
+    #[test]
+    fn the_purge_state_is_field_20() {
+        let blob = [GOLDEN, &[20, 6, 2, 1, 4, 1, 6, 8]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!(
+            format!("{:?}", extra.purge.unwrap()),
+            "StoredPurge { offset: 1, absent_since_ms: Some(2), copied: Some(CopiedPrefix { end: \
+             3, compacted: 4 }) }"
+        );
+        assert_eq!(extra.encode(), blob);
+    }
+
+    #[test]
+    fn a_truncated_blob_or_an_unknown_field_is_an_error() {
+        assert!(matches!(PartitionExtra::decode(&GOLDEN[..4]), Err(FormatError::Malformed(_))));
+        let extended = [GOLDEN, &[99, 0]].concat();
+        assert_eq!(
+            PartitionExtra::check(&extended, |_| Ok(None)),
+            Err(FormatError::UnknownField(99))
+        );
+    }
+}

@@ -1,0 +1,4 @@
+//! Which groups this shard leads, and the log start offsets that a leader proposes.
+
+pub(crate) mod log_start;
+pub(crate) mod tracker;

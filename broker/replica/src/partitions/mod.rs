@@ -1,0 +1,11 @@
+//! One partition, and the table of those that a shard owns.
+
+pub(crate) mod extents;
+pub(crate) mod files;
+mod load;
+pub(crate) mod partition;
+pub(crate) mod passes;
+pub(crate) mod table;
+pub(crate) mod tail_bytes;
+pub(crate) mod traffic;
+pub(crate) mod waiters;

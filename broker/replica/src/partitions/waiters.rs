@@ -1,0 +1,275 @@
+//! Requests that wait on a partition: produce requests for their commit, and fetches for new data.
+//!
+//! A produce request joins all its partitions in one [`ProduceJoin`]. Each partition holds a ticket
+//! until its high watermark passes the ticket's last offset. A fetch long poll holds one
+//! [`FetchSignal`], which any of its partitions may fire, once per commit window.
+//!
+//! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
+//! poll ends (`read/watcher.rs`), whichever comes first. So an idle partition holds only the signals of
+//! current polls, however many have waited before.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+/// Most long polls per partition. Beyond it, the oldest is woken early and registers again.
+const FETCH_SIGNALS_MAX: usize = 10_000;
+/// Queue capacity that is kept while no fetch waits.
+const FETCH_SIGNALS_KEPT: usize = 16;
+/// Queue capacity that is kept while no produce waits.
+const PRODUCE_TICKETS_KEPT: usize = 256;
+
+/// Completion of one produce request on this shard.
+#[derive(Debug, Default)]
+pub struct ProduceJoin {
+    open: Cell<usize>,
+    expired: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl ProduceJoin {
+    /// Creates a join without tickets.
+    pub fn new() -> Rc<ProduceJoin> {
+        Rc::new(ProduceJoin::default())
+    }
+
+    /// Resolves with true when every ticket taken so far has been completed, with false after
+    /// [`ProduceJoin::expire`].
+    pub async fn done(&self) -> bool {
+        std::future::poll_fn(|cx| {
+            if self.open.get() == 0 {
+                return Poll::Ready(true);
+            }
+            if self.expired.get() {
+                return Poll::Ready(false);
+            }
+            self.waker.replace(Some(cx.waker().clone()));
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// True while a ticket is open.
+    pub fn is_open(&self) -> bool {
+        self.open.get() > 0
+    }
+
+    /// Marks the request as timed out and wakes it.
+    pub fn expire(&self) {
+        self.expired.set(true);
+        if let Some(w) = self.waker.take() {
+            w.wake();
+        }
+    }
+}
+
+/// One partition's part of a [`ProduceJoin`]; completes when dropped.
+#[derive(Debug)]
+pub struct ProduceTicket(Rc<ProduceJoin>);
+
+impl ProduceTicket {
+    /// Adds one more part for `join` to wait for.
+    pub fn take(join: &Rc<ProduceJoin>) -> ProduceTicket {
+        join.open.set(join.open.get() + 1);
+        ProduceTicket(join.clone())
+    }
+
+    /// Whether the request has timed out and no longer waits for this ticket.
+    pub fn is_expired(&self) -> bool {
+        self.0.expired.get()
+    }
+}
+
+impl Drop for ProduceTicket {
+    fn drop(&mut self) {
+        let open = self.0.open.get() - 1;
+        self.0.open.set(open);
+        if open == 0
+            && let Some(w) = self.0.waker.take()
+        {
+            w.wake();
+        }
+    }
+}
+
+/// Fires when any partition that it is registered with changes.
+#[derive(Debug)]
+pub struct FetchSignal {
+    number: u64,
+    fired: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl FetchSignal {
+    /// Creates an unfired signal. On each shard, `number` must grow with every new signal.
+    pub fn new(number: u64) -> Rc<FetchSignal> {
+        Rc::new(FetchSignal { number, fired: Cell::new(false), waker: RefCell::default() })
+    }
+
+    /// Wakes the waiter.
+    pub fn fire(&self) {
+        self.fired.set(true);
+        if let Some(w) = self.waker.take() {
+            w.wake();
+        }
+    }
+
+    /// Resolves once fired.
+    pub async fn fired(&self) {
+        std::future::poll_fn(|cx| {
+            if self.fired.get() {
+                return Poll::Ready(());
+            }
+            self.waker.replace(Some(cx.waker().clone()));
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// The waiters of one partition.
+#[derive(Debug, Default)]
+pub struct Waiters {
+    produce: VecDeque<(i64, ProduceTicket)>,
+    log_start: Vec<(i64, ProduceTicket)>,
+    /// Sorted by number, oldest first.
+    fetch: VecDeque<Rc<FetchSignal>>,
+}
+
+impl Waiters {
+    /// Completes `ticket` once everything up to `last_offset` is committed.
+    pub fn wait_commit(&mut self, last_offset: i64, ticket: ProduceTicket) {
+        let at = self.produce.partition_point(|(o, _)| *o <= last_offset);
+        self.produce.insert(at, (last_offset, ticket));
+    }
+
+    /// Completes `ticket` once the log starts at `offset` or later.
+    pub fn wait_log_start(&mut self, offset: i64, ticket: ProduceTicket) {
+        self.log_start.push((offset, ticket));
+    }
+
+    /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
+    pub(super) fn log_start_moved(&mut self, offset: i64) {
+        self.log_start.retain(|(to, _)| *to > offset);
+        self.wake_fetches();
+    }
+
+    /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first. Signals are
+    /// registered as soon as they are created, so each new one has the largest number.
+    pub fn wait_for_change(&mut self, signal: &Rc<FetchSignal>) {
+        if self.fetch.back().is_some_and(|last| last.number >= signal.number) {
+            return;
+        }
+        if self.fetch.len() >= FETCH_SIGNALS_MAX
+            && let Some(oldest) = self.fetch.pop_front()
+        {
+            oldest.fire();
+        }
+        self.fetch.push_back(signal.clone());
+    }
+
+    /// Removes a signal whose poll has ended. Cheap for the oldest and the newest.
+    pub fn forget(&mut self, signal: &FetchSignal) {
+        if let Ok(at) = self.fetch.binary_search_by_key(&signal.number, |other| other.number) {
+            self.fetch.remove(at);
+        }
+        self.shrink_if_empty();
+    }
+
+    /// The number of waiting long polls.
+    pub fn polls(&self) -> usize {
+        self.fetch.len()
+    }
+
+    fn shrink_if_empty(&mut self) {
+        if self.fetch.is_empty() {
+            self.fetch.shrink_to(FETCH_SIGNALS_KEPT);
+        }
+    }
+
+    /// The high watermark moved to `high_watermark`: completes commits below it and wakes fetches.
+    pub(super) fn advanced(&mut self, high_watermark: i64) {
+        while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
+            self.produce.pop_front();
+        }
+        if self.produce.is_empty() {
+            self.produce.shrink_to(PRODUCE_TICKETS_KEPT);
+        }
+        self.wake_fetches();
+    }
+
+    /// Wakes all waiting fetches, because state that they report has changed.
+    pub fn wake_fetches(&mut self) {
+        self.fetch.drain(..).for_each(|signal| signal.fire());
+        self.shrink_if_empty();
+    }
+
+    /// Wakes all waiters, which then find that the partition or its leadership is gone.
+    pub fn close(&mut self) {
+        self.produce.clear();
+        self.log_start.clear();
+        self.wake_fetches();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_is_done_when_the_last_of_its_partitions_commits() {
+        runtime::block_on(async {
+            let join = ProduceJoin::new();
+            let (mut a, mut b) = (Waiters::default(), Waiters::default());
+            a.wait_commit(4, ProduceTicket::take(&join));
+            b.wait_commit(9, ProduceTicket::take(&join));
+            a.advanced(5);
+            assert_eq!(join.open.get(), 1);
+            b.advanced(9);
+            assert_eq!(join.open.get(), 1, "offset 9 is not below the watermark 9");
+            b.advanced(10);
+            assert!(join.done().await);
+        });
+    }
+
+    #[test]
+    fn an_expired_join_ends_without_its_tickets() {
+        runtime::block_on(async {
+            let join = ProduceJoin::new();
+            let mut w = Waiters::default();
+            w.wait_commit(4, ProduceTicket::take(&join));
+            join.expire();
+            assert!(!join.done().await);
+            assert!(join.is_open());
+            w.close();
+            assert!(join.done().await, "a late completion still counts");
+        });
+    }
+
+    #[test]
+    fn a_signal_registered_twice_is_remembered_once_and_until_it_fires() {
+        let mut w = Waiters::default();
+        let s = FetchSignal::new(0);
+        w.wait_for_change(&s);
+        w.wait_for_change(&s);
+        assert_eq!(w.polls(), 1);
+        w.wake_fetches();
+        assert!(s.fired.get());
+        assert_eq!(w.polls(), 0);
+    }
+
+    #[test]
+    fn a_forgotten_signal_is_removed_without_firing_and_its_memory_is_released() {
+        let mut w = Waiters::default();
+        let signals: Vec<_> = (0..1_000).map(FetchSignal::new).collect();
+        signals.iter().for_each(|s| w.wait_for_change(s));
+        w.forget(&signals[500]);
+        w.forget(&signals[500]);
+        assert_eq!(w.polls(), 999);
+        signals.iter().for_each(|s| w.forget(s));
+        assert_eq!(w.polls(), 0);
+        assert!(w.fetch.capacity() <= FETCH_SIGNALS_KEPT);
+        assert!(signals.iter().all(|s| !s.fired.get() && Rc::strong_count(s) == 1));
+    }
+}

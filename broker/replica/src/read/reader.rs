@@ -1,0 +1,359 @@
+//! Reads the partitions of this shard.
+//!
+//! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
+//! copied. Older offsets come from segments, in one buffer per partition, or from another replica
+//! if the local segments are unreadable. Offsets before the local log come from the cold reader.
+//!
+//! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
+//! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
+//! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
+//! the log ends. A follower that may be cut off rejects the read instead.
+//!
+//! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
+//! the limits; every other batch fits both its partition's limit and the rest of the request's.
+//! Once the response is full (`budget.rs`), no more files are read.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use context::{Images, ShardContext};
+use local_store::log::{LogError, ReadBatches, ReadRequest};
+use metadata::{LeaderEpoch, Offset, PartitionId};
+use partition::{PartitionState, ReadStart};
+use record::BatchHeader;
+use runtime::Mutant;
+use runtime::task::yield_if_slice_used;
+
+use crate::handles::raft::{Raft, is_leaderless};
+use crate::hooks::hook::Hook;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+use crate::partitions::tail_bytes::TailBytes;
+use crate::read::aborted::AbortLookup;
+use crate::read::budget::ReadBudget;
+use crate::read::cold_reader::ColdReader;
+use crate::read::fallback::ReadFallback;
+use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
+use crate::read::segment_errors::SegmentErrors;
+use crate::read::stored_read::StoredRead;
+use crate::spill::access::rejects_as_offline;
+
+/// Reads committed batches.
+pub struct PartitionReader {
+    pub(crate) shard: ShardContext,
+    pub(crate) images: Images,
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) tail: TailBytes,
+    pub(crate) aborts: Rc<AbortLookup>,
+    pub(crate) segment_errors: Rc<SegmentErrors>,
+    pub(crate) read_fallback: Hook<dyn ReadFallback>,
+    pub(crate) cold_reader: Hook<dyn ColdReader>,
+}
+
+impl PartitionReader {
+    /// Reads `parts` in order within the limits.
+    pub async fn read_parts(&self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
+        self.read_within(parts, limits, ReadBudget::new(limits.bytes_max)).await
+    }
+
+    /// Like [`PartitionReader::read_parts`], with `budget` in place of the limit on bytes.
+    pub async fn read_within(
+        &self,
+        parts: &[ReadPart],
+        limits: &ReadLimits,
+        mut budget: ReadBudget,
+    ) -> Vec<ReadResult> {
+        let mut results = Vec::with_capacity(parts.len());
+        for part in parts {
+            if !results.is_empty() {
+                yield_if_slice_used().await;
+            }
+            let partition = self.partitions.get(part.partition);
+            let cold = partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
+            let cold = cold.and_then(|_| self.cold_reader.get());
+            let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
+            let result = match self.read_part(partition, part, budget, limits).await {
+                Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
+                    let cold = self.cold_reader.get();
+                    cold.map_or(Err(failed), |cold| cold.read(part, budget, limits, failed))
+                }
+                result => result,
+            };
+            if let Ok(read) = &result {
+                budget.spend(part.bytes_max.unwrap_or(0), read);
+            }
+            results.push((part.slot, result));
+        }
+        results
+    }
+
+    async fn read_part(
+        &self,
+        partition: Option<Rc<Partition>>,
+        part: &ReadPart,
+        budget: ReadBudget,
+        limits: &ReadLimits,
+    ) -> Result<Read, ReadError> {
+        let partition =
+            partition.ok_or_else(|| match self.partitions.is_elsewhere(part.partition) {
+                true => ReadError::NotLeader,
+                false => ReadError::UnknownPartition,
+            })?;
+        if rejects_as_offline(&self.images, &partition) {
+            return Err(ReadError::Storage);
+        }
+        let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
+        let first = budget.is_empty();
+        let (mut read, limit, start) = {
+            let state = partition.state.borrow();
+            if !state.leads() && (state.is_adding() || !limits.from_any_replica) {
+                return Err(ReadError::NotLeader);
+            }
+            check_epochs(&state, part)?;
+            if !state.leads() && self.would_hold_consumer(&state, part.offset) {
+                return Err(ReadError::NotLeader);
+            }
+            let mut read = empty_read(&state);
+            read.diverging = diverging(&state, part)?;
+            if read.diverging.is_some() {
+                return Ok(read);
+            }
+            let is_within = part.offset <= read.high_watermark;
+            if state.leads() && is_within && part.offset >= read.log_start_offset {
+                read.preferred = part.preferred;
+            }
+            read.is_ahead = !state.leads() && !is_within;
+            if read.preferred.is_some() || read.is_ahead {
+                return Ok(read);
+            }
+            let limit = match limits.read_committed {
+                true => read.last_stable_offset.0,
+                false => read.high_watermark.0,
+            };
+            let mut start = state.read(part.offset.0, limit, bytes_max, first, &mut read.records);
+            if part.offset.0 < state.tail().empty_end() && matches!(start, ReadStart::Cache(_)) {
+                // `read_stored` leaves out the batches without records.
+                read.records.clear();
+                start = ReadStart::Segments;
+            }
+            let has_data = matches!(start, ReadStart::Cache(_) | ReadStart::Segments);
+            if has_data && part.bytes_max.is_none() {
+                return Err(ReadError::NegativeLimit);
+            }
+            match start {
+                ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
+                ReadStart::AtEnd => return Ok(read),
+                ReadStart::Cache(bytes) => {
+                    self.shard.metrics.tail_cache_hits.add(1);
+                    read.bytes = bytes;
+                    read.has_more = end_offset(&read.records).is_none_or(|end| end < limit);
+                }
+                ReadStart::Segments => read.has_more = true,
+            }
+            (read, limit, start)
+        };
+        if start == ReadStart::Segments && !budget.reads_files() {
+            return Ok(Read { is_deferred: true, ..read });
+        }
+        if start == ReadStart::Segments && (bytes_max > 0 || first) {
+            let request = ReadRequest {
+                offset: part.offset.0,
+                bytes_max,
+                min_one_batch: first,
+                offset_end: limit,
+            };
+            let stored = self.read_stored(&partition, request).await?;
+            read.has_more = stored.has_more();
+            read.records = stored.finish();
+            read.bytes = read.records.iter().map(Bytes::len).sum();
+            if read.bytes > bytes_max {
+                self.shard.node.memory.note_batch(read.bytes);
+            }
+        }
+        if limits.read_committed
+            && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
+        {
+            // Boxed to keep the future of every fetch small.
+            Box::pin(self.aborts.for_fetch(&partition, part.offset.0, &mut read)).await?;
+        }
+        partition.load.count_out(read.bytes);
+        Ok(read)
+    }
+
+    /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
+    /// nothing more for the consumer and its leader does not count it as in sync.
+    fn would_hold_consumer(&self, state: &PartitionState, offset: Offset) -> bool {
+        let is_out_of_sync = || {
+            let image = self.images.borrow();
+            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
+        };
+        // Beyond the high watermark, the fetch ends with an error of its own.
+        let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
+        is_leaderless(&self.raft, state.group())
+            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
+    }
+
+    /// Reads for a consumer, starting in the segments and continuing until it finds records.
+    async fn read_stored(
+        &self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<StoredRead, ReadError> {
+        let mut stored = StoredRead::new(request);
+        while let Some(next) = stored.next_request() {
+            let read = match read_cached(partition, &next) {
+                Some(read) => Ok(read),
+                None => self.read_segments(partition, next).await,
+            };
+            stored.accept(&match read {
+                Err(failed @ (ReadError::Corrupt | ReadError::Storage))
+                    if !Mutant::OtherReplicasNotRead.is_on() =>
+                {
+                    self.read_fallback.read(partition.id, next, failed).await?
+                }
+                read => read?,
+            });
+        }
+        Ok(stored)
+    }
+
+    /// Reads this replica's committed batches from `offset` on, whether or not this node leads.
+    pub async fn read_committed_batches(
+        &self,
+        id: PartitionId,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let partition = self.partitions.get(id).ok_or(ReadError::UnknownPartition)?;
+        let mut records = Vec::new();
+        let (start, limit) = {
+            let state = partition.state.borrow();
+            let limit = state.high_watermark();
+            (state.read(offset, limit, bytes_max, true, &mut records), limit)
+        };
+        match start {
+            ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
+            ReadStart::AtEnd | ReadStart::Cache(_) => {}
+            ReadStart::Segments => {
+                let request =
+                    ReadRequest { offset, bytes_max, min_one_batch: true, offset_end: limit };
+                records.push(self.read_segments(&partition, request).await?.bytes);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Reads from this replica's segments, or from its spill log while it is offline.
+    pub async fn read_segments(
+        &self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<ReadBatches, ReadError> {
+        self.shard.metrics.segment_reads.add(1);
+        if partition.is_offline() {
+            // Boxed to keep the future of every fetch small.
+            return Box::pin(read_offline(partition, request)).await;
+        }
+        match partition.log.read(request).await {
+            // Another shard may have changed the files since.
+            _ if !self.partitions.still_has(partition) => Err(ReadError::NotLeader),
+            // It went offline during the read, and may have been truncated.
+            _ if partition.is_offline() => Err(ReadError::Storage),
+            Ok(read) => Ok(read),
+            Err(LogError::OutOfRange { .. }) => {
+                partition.follow_log_start(&self.tail);
+                Err(ReadError::OutOfRange)
+            }
+            Err(error) => Err(self.segment_errors.report(partition, &error)),
+        }
+    }
+}
+
+/// Reads from the tail cache for a consumer that skips empty batches. It copies, which is rare.
+fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
+    let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
+    let mut batches = Vec::new();
+    let state = partition.state.borrow();
+    state.tail().read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
+    let next_offset = end_offset(&batches).unwrap_or(offset);
+    Some(ReadBatches { bytes: batches.concat().into(), next_offset })
+}
+
+/// The offset after the last of these batches.
+fn end_offset(batches: &[Bytes]) -> Option<i64> {
+    let last = BatchHeader::parse_prefix(batches.last()?).ok()?;
+    Some(last.next_offset())
+}
+
+/// A read without records, with the offsets of `state`.
+pub fn empty_read(state: &PartitionState) -> Read {
+    let off = i64::from(Mutant::HighWatermarkTooHigh.is_on())
+        - i64::from(Mutant::HighWatermarkTooLow.is_on());
+    Read {
+        high_watermark: Offset((state.high_watermark() + off).max(0)),
+        last_stable_offset: Offset(state.last_stable_offset()),
+        log_start_offset: Offset(state.earliest_offset()),
+        records: Vec::new(),
+        aborted: Vec::new(),
+        bytes: 0,
+        diverging: None,
+        preferred: None,
+        is_ahead: false,
+        has_more: false,
+        is_deferred: false,
+        is_loading: false,
+    }
+}
+
+fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
+    let epoch = if state.leads() { state.leader_epoch() } else { state.known_epoch() };
+    match part.current_leader_epoch.0 {
+        // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
+        e if e < 0 => Ok(()),
+        _ if Mutant::OldLeaderEpochServed.is_on() => Ok(()),
+        e if e < epoch => Err(ReadError::FencedEpoch),
+        e if e > epoch => Err(ReadError::UnknownEpoch),
+        _ => Ok(()),
+    }
+}
+
+/// KIP-595's truncation check, as in Kafka's `Partition.readRecords`: an unknown epoch is out of
+/// range; only a known epoch that ends before the fetch offset diverges.
+///
+/// # Errors
+/// [`ReadError::OutOfRange`].
+pub fn diverging(
+    state: &PartitionState,
+    part: &ReadPart,
+) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
+    if part.last_fetched_epoch.0 < 0 {
+        return Ok(None);
+    }
+    let log_end_offset = state.log_end_offset();
+    let (epoch, end) = state.epochs().end_offset_for(part.last_fetched_epoch.0, log_end_offset);
+    if epoch < 0 || end < 0 {
+        return Err(ReadError::OutOfRange);
+    }
+    let diverges = epoch < part.last_fetched_epoch.0 || end < part.offset.0;
+    Ok(diverges.then_some((LeaderEpoch(epoch), Offset(end))))
+}
+
+/// Reads from the spill log of an offline replica, or from its segments during a rebuild.
+async fn read_offline(
+    partition: &Partition,
+    request: ReadRequest,
+) -> Result<ReadBatches, ReadError> {
+    for log in [partition.flush_log(), partition.log.clone()] {
+        let has_offset = || {
+            let offsets = log.log_start_offset()..log.end_offset();
+            !log.is_offline() && offsets.contains(&request.offset)
+        };
+        if has_offset() {
+            // Checked again because a rebuild may truncate the segments during the read.
+            let read = log.read(request).await;
+            return read.ok().filter(|_| has_offset()).ok_or(ReadError::Storage);
+        }
+    }
+    Err(ReadError::Storage)
+}
