@@ -1,12 +1,12 @@
 //! The replicated append that keeps a source's offsets.
 //!
 //! Lives on: the shard that leads the partition. It writes ordinary batch and log start items, so
-//! replicas, recovery and catch-up need not know that a batch was copied. Batches get this cluster's
+//! replicas, recovery and catch-up need not know that a batch was mirrored. Batches get this cluster's
 //! leader epoch and producer ids (`record::copied`); timestamp, size and sequence rules do not apply.
 //!
 //! An append names the log end offset that it expects, which makes retries and failovers harmless:
 //! a writer that has lost track learns where the log ends and continues from there. A failed append
-//! may have placed a prefix of its batches. Copies are always synced, whatever the topic's
+//! may have placed a prefix of its batches. Such appends are synced, whatever the topic's
 //! durability.
 
 use std::rc::Rc;
@@ -32,7 +32,7 @@ use crate::handles::raft::Raft;
 use crate::leadership::log_start::LogStartProposer;
 use crate::leadership::tracker::LeaderTracker;
 use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
-use crate::mirrored::plan::{ADVANCE_MAX, AppendPlan, view};
+use crate::mirrored::plan::{AppendPlan, view};
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::partitions::traffic::data_records;
@@ -42,7 +42,7 @@ use crate::spill::access::{check_online_replicas, rejects_as_offline};
 
 /// How long an append waits for room in the Raft log.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
-/// A copy is checked like a produce with `acks=all`.
+/// A mirrored append is checked like a produce with `acks=all`.
 const ORIGIN: Origin = Origin::Client { api_version: i16::MAX, all: true };
 
 /// The offsets of a partition on its leader.

@@ -6,6 +6,10 @@ use record::copied::CopiedError;
 
 use crate::acks::append_error::AppendError;
 
+/// The most offsets that one append may advance a log by. A batch without records covers at most
+/// [`crate::GAP_MAX`] and then needs a segment of its own, so this bounds their number to 2^14.
+pub(super) const ADVANCE_MAX: i64 = 1 << 45;
+
 /// Batches of a source log for one partition of a read-only topic.
 #[derive(Clone, Debug)]
 pub struct MirroredAppend {
@@ -28,7 +32,7 @@ pub enum MirroredAppendError {
     /// Any failure that a produce can have, or [`AppendError::ConditionFailed`].
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// The topic has been promoted, or never was a copy.
+    /// The topic has been promoted, or never was a mirror.
     #[error("the topic is writable, so it accepts no copied batches")]
     Writable,
     /// A batch is corrupt or out of order. Nothing was appended.

@@ -9,11 +9,7 @@ use record::{BatchHeader, BatchView, copied};
 use runtime::task::yield_if_slice_used;
 
 use crate::format::empty_batch::{GAP_MAX, without_records};
-use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
-
-/// The most offsets that one append may advance a log by. A batch without records covers at most
-/// [`GAP_MAX`] and then needs a segment of its own, so this bounds their number to 2^14.
-pub(super) const ADVANCE_MAX: i64 = 1 << 45;
+use crate::mirrored::part::{ADVANCE_MAX, MirroredAppend, MirroredAppendError};
 
 /// Validated batches that begin at the expected log end offset and have no gaps.
 pub(super) struct AppendPlan {

@@ -1,4 +1,4 @@
-//! Copies into one shard: gaps, retries, log starts, transactions and promotion.
+//! Mirrored appends on one shard: gaps, retries, log starts, transactions and promotion.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ pub(crate) struct Stages {
 
 /// The extents of one partition. Most partitions never have any, and pay for one pointer.
 #[derive(Default)]
-pub(crate) struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
+pub struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
 
 impl PartitionExtents {
     pub(crate) fn stages(&self) -> RefMut<'_, Stages> {

@@ -2,7 +2,7 @@
 
 pub(crate) mod extents;
 pub(crate) mod files;
-mod load;
+pub(crate) mod load;
 pub(crate) mod partition;
 pub(crate) mod passes;
 pub(crate) mod table;

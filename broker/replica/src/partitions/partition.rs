@@ -46,7 +46,7 @@ pub struct Partition {
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
     /// Its batches on their way to the segment past the WAL.
-    pub(crate) extents: PartitionExtents,
+    pub extents: PartitionExtents,
     /// The counters of the partition's topic on this shard.
     pub(crate) traffic: Rc<TopicTraffic>,
 }

@@ -1,4 +1,4 @@
-//! Aborts the copied transactions that were open when their topic was promoted.
+//! Aborts the mirrored transactions that were open when their topic was promoted.
 //!
 //! Lives on: every shard. No coordinator of this cluster knows them, so they would hold back the
 //! last stable offset forever. Each leader checks its own partitions, so promotion is a single
