@@ -1,12 +1,8 @@
 //! The cluster layer of one shard.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::{NodeContext, Router, ShardMetrics, Sharded};
-use metadata::Image;
 use replica::ReplicaShard;
-use runtime::shards::ShardId;
 
 use crate::balancing::{Balancer, LoadMeter};
 use crate::entry_admission::EntryAdmission;
@@ -31,16 +27,8 @@ use crate::startup::Startup;
 use crate::upgrade::FormatUpgrades;
 use crate::voters::Voters;
 
-/// A shard's access to the metadata log and to other nodes.
+/// Owns the cluster parts of one shard. Constructors and the wiring pick from it what they use.
 pub struct ClusterShard {
-    /// This shard's number.
-    pub id: ShardId,
-    /// The number of shards of the node.
-    pub count: usize,
-    /// Read-only state shared by all shards of the node.
-    pub node: Arc<NodeContext>,
-    /// This shard's metrics.
-    pub metrics: Arc<ShardMetrics>,
     /// The layer below.
     pub replicas: Rc<ReplicaShard>,
     /// Calls the shards of all nodes.
@@ -109,11 +97,7 @@ impl ClusterShard {
         let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
         let events =
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
-        replicas.router().register(ClusterShard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+        Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
             producer_ids: ProducerIds::new(&writer),
@@ -136,16 +120,5 @@ impl ClusterShard {
             leaders,
             quorum,
         })
-    }
-
-    /// The image currently installed on this shard.
-    pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
-    }
-}
-
-impl Sharded for ClusterShard {
-    fn router(&self) -> &Router {
-        self.replicas.router()
     }
 }

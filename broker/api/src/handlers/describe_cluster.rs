@@ -40,8 +40,7 @@ pub async fn handle(
             Ok(cluster) => {
                 let report = cluster
                     .shard()
-                    .cluster
-                    .on(METADATA_SHARD, |there| async move { there.health.collect().await })
+                    .on(METADATA_SHARD, |there| async move { there.cluster.health.collect().await })
                     .await;
                 Some(compute(move || serde_json::to_vec(&report).expect("it has only lists")).await)
             }

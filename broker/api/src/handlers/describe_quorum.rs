@@ -41,8 +41,7 @@ pub async fn handle(ctx: RequestContext, request: DescribeQuorumRequest) -> Desc
     }
     match cluster
         .shard()
-        .cluster
-        .on(METADATA_SHARD, |there| async move { there.quorum.describe_quorum().await })
+        .on(METADATA_SHARD, |there| async move { there.cluster.quorum.describe_quorum().await })
         .await
     {
         Some(report) => describe(&report, version),

@@ -76,8 +76,7 @@ async fn execute(ctx: &RequestContext, cluster_id: Option<&str>, change: VoterCh
     }
     let changed = cluster
         .shard()
-        .cluster
-        .on(METADATA_SHARD, |there| async move { there.voters.change_voters(change).await })
+        .on(METADATA_SHARD, |there| async move { there.cluster.voters.change_voters(change).await })
         .await;
     changed.err().map(|rejection| (rejection.code(), rejection.to_string()))
 }

@@ -36,8 +36,7 @@ pub async fn handle(
     }
     let outcome = cluster
         .shard()
-        .cluster
-        .on(METADATA_SHARD, move |there| async move { there.voters.unregister(node).await })
+        .on(METADATA_SHARD, move |there| async move { there.cluster.voters.unregister(node).await })
         .await;
     let rejected = match outcome {
         Ok(Ok(())) => None,
