@@ -124,7 +124,7 @@ impl Shard {
             // The coordinators' pending appends may be blocked by a full disk.
             let close = futures_util::future::join(
                 self.groups.clone().close(),
-                self.transactions.clone().close(),
+                self.transactions.coordinators.clone().close(),
             );
             let coordinators = runtime::time::timeout(timeout, close);
             let _ = futures_util::future::join(running.stop(timeout), coordinators).await;
@@ -171,7 +171,7 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
     let stop = async move {
         requested.await;
         shard.node.set_ready(false);
-        shard.tiering.catalog.flush_all_shards().await;
+        shard.flush_features().await;
         join_all(shard.shards().map(|to| {
             shard.on(
                 to,
