@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use metadata::{Image, ImageDelta};
 use record::Scratch;
 use replica::{
-    Appender, LeaderTracker, OffsetLookup, PartitionReader, Partitions, Raft, ShardMoves,
+    Appender, HandoverStages, LeaderTracker, OffsetLookup, PartitionReader, Partitions, Raft,
     TransactionWriter,
 };
 use runtime::shards::ShardId;
@@ -42,7 +42,7 @@ pub struct CoordinatorRuntime<S: Coordinator> {
     pub(crate) partitions: Partitions,
     pub(crate) raft: Rc<Raft>,
     leadership: Rc<LeaderTracker>,
-    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) handovers: Rc<HandoverStages>,
     pub(crate) reader: Rc<PartitionReader>,
     pub(crate) lookups: Rc<OffsetLookup>,
     pub(crate) scratch: Rc<RefCell<Scratch>>,
@@ -78,7 +78,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             partitions: replicas.partitions.clone(),
             raft: replicas.raft.clone(),
             leadership: replicas.leadership.clone(),
-            moves: replicas.moves.clone(),
+            handovers: replicas.handovers.clone(),
             reader: replicas.reader.clone(),
             lookups: replicas.lookups.clone(),
             scratch: replicas.scratch.clone(),

@@ -68,7 +68,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Loads and opens the coordinator. Retries while the partition cannot be read.
     pub(crate) async fn load(self: Rc<Self>, runtime: Rc<CoordinatorRuntime<S>>) {
         let began = Instant::now();
-        runtime.moves.wait_arrived(self.partition).await;
+        runtime.handovers.wait_arrived(self.partition).await;
         for attempt in 1.. {
             match self.read(&runtime, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {

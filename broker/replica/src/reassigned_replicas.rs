@@ -33,7 +33,7 @@ use crate::pace::Pace;
 use crate::partition_table::Partitions;
 use crate::segments::LogOpener;
 use crate::shard::Partition;
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::spill::Spills;
 
 /// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
@@ -52,7 +52,7 @@ pub struct ReassignedReplicas {
     pub(crate) maintenance: Semaphore,
     pub(crate) spills: Rc<Spills>,
     pub(crate) checkpointer: Rc<Checkpointer>,
-    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) handovers: Rc<HandoverStages>,
     pub(crate) logs: Rc<LogOpener>,
 }
 
@@ -177,7 +177,7 @@ impl ReassignedReplicas {
             sleep(RETRY_AFTER).await;
         }
         for partition in &left {
-            self.moves.wait_ended(partition.id).await;
+            self.handovers.wait_ended(partition.id).await;
             if let Err(error) = Surplus::of(&partition.log).secure().await {
                 tracing::debug!(%error, "failed to check a removed replica for surplus records");
             }
@@ -205,7 +205,7 @@ impl ReassignedReplicas {
     /// that await removal.
     pub fn is_gone(&self, id: PartitionId, index: u64) -> bool {
         let removing = self.partitions.is_removing(id);
-        let is_in_use = removing || self.moves.is_moving(id);
+        let is_in_use = removing || self.handovers.is_in_progress(id);
         self.images.current().index >= index && self.partitions.get(id).is_none() && !is_in_use
     }
 
@@ -295,10 +295,10 @@ mod tests {
             bench.change(&[MetadataRecord::CreateRaftGroup { group: to, voters }]).await;
             for (index, recovers, suffix) in [(0, true, "-stray"), (1, false, "-delete")] {
                 let id = PartitionId { topic: TOPIC, index };
-                let dir = shard.partition(id).unwrap().log.dir().to_path_buf();
+                let dir = shard.partitions.get(id).unwrap().log.dir().to_path_buf();
                 bench.write(index, 1_000).await;
-                shard.flusher().flush_throttled().await.unwrap();
-                shard.node.is_recovering_alone.store(recovers, Ordering::Relaxed);
+                shard.flusher.flush_throttled().await.unwrap();
+                shard.shard.node.is_recovering_alone.store(recovers, Ordering::Relaxed);
                 let moved = [
                     MetadataRecord::BeginReassignment { topic: TOPIC, index, to, id: 0 },
                     MetadataRecord::FinishReassignment {
@@ -308,9 +308,9 @@ mod tests {
                     },
                 ];
                 bench.change(&moved).await;
-                assert!(shard.partition(id).is_none());
+                assert!(shard.partitions.get(id).is_none());
                 // The recovery ends before the files are removed.
-                shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
+                shard.shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
                 bench.run_until(|| shard.partitions.removing() == 0).await;
                 let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();
                 let name = format!("t-{index}.");

@@ -4,18 +4,15 @@
 //! effects. No borrow is held across an await. Other shards are reached by [`Sharded`] only.
 
 use std::cell::{Cell, RefCell};
-use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-use config::NodeConfig;
 use context::drives::DriveLease;
-use context::{ImageSubscriber, Images, NodeContext, Router, ShardContext, Sharded};
+use context::{Images, NodeContext, Router, ShardContext, Sharded};
 use local_store::checkpoint::{ChangeList, ChangeMark, Tracked};
 use local_store::log::{Log, LogStore};
 use local_store::wal::Wal;
-use metadata::{Image, PartitionId, RaftGroupId, TopicId};
+use metadata::{PartitionId, replica_of};
 use partition::PartitionState;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
@@ -39,7 +36,7 @@ use crate::files::Files;
 use crate::flush_task::FlushTask;
 use crate::handover::Handover;
 use crate::hook::Hook;
-use crate::hosting::{GroupHost, replica_of};
+use crate::hosting::GroupHost;
 use crate::large_batch::LargeBatches;
 use crate::leadership::LeaderTracker;
 use crate::log_start::LogStartProposer;
@@ -59,7 +56,7 @@ use crate::rejected::RetryTracker;
 use crate::segment_errors::SegmentErrors;
 use crate::segment_flush::Flusher;
 use crate::segments::{self, LogOpener};
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::spill::Spills;
 use crate::tail_bytes::TailBytes;
 use crate::traffic::{TopicTraffic, TrafficCounters};
@@ -179,6 +176,8 @@ pub struct ReplicaShard {
     pub reader: Rc<PartitionReader>,
     /// Looks up offsets, leader epochs and producers.
     pub lookups: Rc<OffsetLookup>,
+    /// The check before an append, for topics that ask for one.
+    pub append_check: Hook<dyn AppendCheck>,
     /// Serves the offsets below the local logs.
     pub cold_reader: Hook<dyn ColdReader>,
     /// Interprets the partitions' descriptions of those offsets.
@@ -207,8 +206,8 @@ pub struct ReplicaShard {
     pub transactions: Rc<TransactionWriter>,
     /// Appends batches of another cluster at their original offsets.
     pub mirrored: Rc<MirroredAppender>,
-    /// The hand-overs of partitions between shards that are in progress.
-    pub moves: Rc<ShardMoves>,
+    /// The handovers of partitions between shards that are in progress.
+    pub handovers: Rc<HandoverStages>,
     /// Recovers the batches that the WAL refers to.
     pub extent_replay: Rc<ExtentReplay>,
     /// Opens partitions and their logs.
@@ -224,9 +223,6 @@ pub struct ReplicaShard {
     #[cfg(test)]
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) recovered: Rc<RecoveredLogs>,
-
-    /// The check before an append, for topics that ask for one.
-    pub append_check: Hook<dyn AppendCheck>,
 }
 
 impl ReplicaShard {
@@ -307,9 +303,9 @@ impl ReplicaShard {
         let mirrored = Rc::new(
             part!(MirroredAppender: images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start),
         );
-        let moves = Rc::new(ShardMoves::default());
+        let handovers = Rc::new(HandoverStages::default());
         let applier = Rc::new(
-            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, moves; Default::default()),
+            part!(Applier: shard, images, partitions, tail, backlog, disk, observers, cold_logs, events, acknowledger, producers, extent_queues, leadership, handovers; Default::default()),
         );
         let extent_replay = Rc::new(
             part!(ExtentReplay: partitions, maintenance, extent_queues, flusher, applier; Default::default()),
@@ -317,11 +313,11 @@ impl ReplicaShard {
         let logs = Rc::new(
             part!(LogOpener: shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills, producers, extent_queues, extent_replay, recovered, changes; Default::default()),
         );
-        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, moves, logs));
+        let reassigned = router.register(part!(ReassignedReplicas: shard, images, partitions, membership, log_store, maintenance, spills, checkpointer, handovers, logs));
         let adopter = Rc::new(
-            part!(Adopter: shard, partitions, observers, leadership, moves, logs, reassigned),
+            part!(Adopter: shard, partitions, observers, leadership, handovers, logs, reassigned),
         );
-        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, moves, applier, logs, reassigned, adopter));
+        let handover = router.register(part!(Handover: shard, images, partitions, maintenance, traffic, spills, producers, checkpointer, handovers, applier, logs, reassigned, adopter));
         let group_host = Rc::new(
             part!(GroupHost: shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier, extent_replay; Default::default()),
         );
@@ -337,7 +333,7 @@ impl ReplicaShard {
             appender,
             transactions,
             mirrored,
-            moves,
+            handovers,
             extent_replay,
             logs,
             reassigned,
@@ -375,82 +371,6 @@ impl ReplicaShard {
             disk,
             events,
         })
-    }
-}
-
-// Transitional forwarders.
-impl ReplicaShard {
-    pub fn connect(&self, events: &Rc<impl ClusterEvents + 'static>) {
-        let events = Rc::downgrade(events);
-        self.events.set(events);
-    }
-
-    pub fn subscribe(&self, subscriber: &Rc<impl ImageSubscriber + 'static>) {
-        self.images.subscribe(subscriber);
-    }
-
-    pub fn has_other_replicas(&self, id: PartitionId) -> bool {
-        self.membership.has_other_replicas(id)
-    }
-
-    pub fn tail_shrank(&self, bytes: usize) {
-        self.tail.shrank(bytes);
-    }
-
-    pub fn clock_ms(&self) -> i64 {
-        runtime::time::wall_clock_ms()
-    }
-
-    pub fn image(&self) -> Arc<Image> {
-        self.images.current()
-    }
-
-    pub fn partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.partitions.get(id)
-    }
-
-    pub fn is_elsewhere(&self, id: PartitionId) -> bool {
-        self.partitions.is_elsewhere(id)
-    }
-
-    pub fn still_has(&self, partition: &Rc<Partition>) -> bool {
-        self.partitions.still_has(partition)
-    }
-
-    pub fn owned(&self) -> Vec<Rc<Partition>> {
-        self.partitions.owned()
-    }
-
-    pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
-        self.partitions.owned_in(group)
-    }
-
-    pub fn settings(&self) -> Rc<NodeConfig> {
-        self.images.settings()
-    }
-
-    pub async fn wait_leaders_confirmed(&self) {
-        self.images.wait_leaders_confirmed().await;
-    }
-
-    pub async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
-        self.images.leaders_known(topics, time_limit).await;
-    }
-
-    pub async fn next_image(&self) {
-        self.images.next().await;
-    }
-
-    pub fn events(&self) -> Rc<dyn ClusterEvents> {
-        self.events.wired()
-    }
-}
-
-impl Deref for ReplicaShard {
-    type Target = ShardContext;
-
-    fn deref(&self) -> &ShardContext {
-        &self.shard
     }
 }
 
