@@ -1,8 +1,8 @@
 //! Times out produce requests without one timer per request.
 //!
 //! Lives on: every shard. A commit takes a fraction of a millisecond, while a request's timeout is
-//! usually 30 s. So waiting requests are only listed here, and a sweep every [`SWEEP_INTERVAL`] expires
-//! the overdue ones. A timeout may be that much late; Kafka's purgatory promises no better.
+//! usually 30 s. So waiting requests are only listed here, and a sweep every [`SWEEP_INTERVAL`]
+//! expires the overdue ones. A timeout may be that much late; Kafka's purgatory promises no better.
 //!
 //! Bound: at most one entry per request of the last sweep interval, 24 bytes each plus its join.
 //! A new request drops the oldest completed ones, so that their memory is reused at once.

@@ -22,8 +22,8 @@ use crate::partitions::partition::Partition;
 pub type BatchScanner =
     fn(&TopicConfig, &[u8], &mut Decompressor) -> Result<BatchScan, AppendError>;
 
-/// What a check must wait for. The batch holds its partition's append lock meanwhile, and is checked
-/// again afterwards. It may be dropped without being polled.
+/// What a check must wait for. The batch holds its partition's append lock meanwhile, and is
+/// checked again afterwards. It may be dropped without being polled.
 pub type PendingCheck = LocalBoxFuture<'static, Result<(), AppendError>>;
 
 /// A valid batch, as a check sees it.

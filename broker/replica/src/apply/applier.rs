@@ -108,8 +108,8 @@ impl Applier {
     /// Applies the items of one payload; with `early`, only those with memory durability.
     ///
     /// A replica that was offline may receive batches of a partition that has since left the group.
-    /// They are skipped: the partition's current group has a copy of them, and they must not interleave
-    /// with that copy if the partition is being reassigned back.
+    /// They are skipped: the partition's current group has a copy of them, and they must not
+    /// interleave with that copy if the partition is being reassigned back.
     fn apply_items(&self, group: RaftGroupId, payload: &Bytes, early: bool) {
         let mut touched = self.state.touched.take();
         for item in entry::items(payload) {
@@ -135,8 +135,8 @@ impl Applier {
 
     /// Returns whether anything became visible.
     ///
-    /// After a topic changes from `disk` to `memory`, earlier batches may still await their sync. This
-    /// batch is then applied with them, on commit.
+    /// After a topic changes from `disk` to `memory`, earlier batches may still await their sync.
+    /// This batch is then applied with them, on commit.
     fn apply_item(&self, partition: &Rc<Partition>, item: Item, early: bool) -> bool {
         let mut state = partition.state.borrow_mut();
         match item.kind {

@@ -2,11 +2,12 @@
 //! like inline ones.
 //!
 //! Opening a partition protects its extents from truncation and starts reading them. Until all are
-//! read, the Raft groups' entries are deferred from the first reference on (`leadership/tracker.rs`).
+//! read, the Raft groups' entries are deferred from the first reference on
+//! (`leadership/tracker.rs`).
 //!
-//! A batch that is missing or corrupt keeps its offsets and its producer's sequence, and reads of it
-//! fail as in any corrupt segment. A file that cannot be read stops the start, as a WAL file does:
-//! the records may be intact, and continuing without them would make the loss permanent.
+//! A batch that is missing or corrupt keeps its offsets and its producer's sequence, and reads of
+//! it fail as in any corrupt segment. A file that cannot be read stops the start, as a WAL file
+//! does: the records may be intact, and continuing without them would make the loss permanent.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! The stage of each handover between shards in which this shard takes part (`hosting/handover.rs`).
+//! The stage of each handover between shards in which this shard takes part
+//! (`hosting/handover.rs`).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

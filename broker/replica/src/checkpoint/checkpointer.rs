@@ -243,7 +243,8 @@ impl Checkpointer {
             let (snapshot, retired) = (update.snapshot.take(), self.spills.retired_count());
             let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
             to_close.into_iter().flatten().for_each(|id| update.include(id));
-            // The unsynced batches of a replica that goes offline here must reach its spill log first.
+            // The unsynced batches of a replica that goes offline here must reach its spill log
+            // first.
             let (mut applied, synced) = loop {
                 let applied = self.flusher.flush_to_segments(pace).await?;
                 let failures = self.spills.failures();
@@ -324,7 +325,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Keeps the logs from the checkpoints of this shard's streams until `Checkpointer::drop_carried`.
+    /// Keeps the logs from the checkpoints of this shard's streams until
+    /// `Checkpointer::drop_carried`.
     pub fn carry(&self, logs: BTreeMap<String, LogCheckpoint>) {
         self.state.carried_logs.replace(logs);
     }
@@ -351,7 +353,8 @@ impl Checkpointer {
             .any(|id| self.partitions.get(id).is_none())
     }
 
-    /// Whether node startup is complete, so that no logs are carried any more (`Checkpointer::carry`).
+    /// Whether node startup is complete, so that no logs are carried any more
+    /// (`Checkpointer::carry`).
     pub fn is_settled(&self) -> bool {
         self.state.settled.get()
     }

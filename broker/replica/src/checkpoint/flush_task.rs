@@ -93,7 +93,8 @@ impl FlushTask {
                 self.stop_if_fatal(&error);
                 tracing::debug!(%error, "failed to amend the checkpoint; retention is delayed");
             }
-            // Even after a failure: no other checkpoint will come, and the waiters have more to check.
+            // Even after a failure: no other checkpoint will come, and the waiters have more to
+            // check.
             self.backlog.checkpoint_amended();
         }
     }

@@ -1,9 +1,10 @@
 //! Decides which partitions one checkpoint visits, and passes their states to the checkpoint file.
 //!
 //! Lives on: every shard, under the maintenance lock. A checkpoint normally visits the partitions
-//! whose change marks are set (`local_store::checkpoint::Tracked`) and appends to the journal. A *sweep*
-//! visits all partitions and removes every other log; it still writes only what differs. The first
-//! checkpoint after a start or a failure is a sweep, and so is one that rewrites the journal.
+//! whose change marks are set (`local_store::checkpoint::Tracked`) and appends to the journal. A
+//! *sweep* visits all partitions and removes every other log; it still writes only what differs.
+//! The first checkpoint after a start or a failure is a sweep, and so is one that rewrites the
+//! journal.
 //!
 //! The metadata image is the journal's history: one snapshot, then the entries of the metadata log.
 //! Before format version 5 is finalized there is no journal, and every checkpoint is written whole.

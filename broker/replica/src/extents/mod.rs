@@ -11,8 +11,8 @@
 //! flush     the log takes them without writing them again, and is synced
 //! ```
 //!
-//! Until the reference is proposed, nothing depends on the write, and on any obstacle the batches go
-//! into an inline entry instead. Invariants:
+//! Until the reference is proposed, nothing depends on the write, and on any obstacle the batches
+//! go into an inline entry instead. Invariants:
 //! - A partition's batches enter the Raft log in offset order: while any is queued, all later ones
 //!   are queued too.
 //! - A referenced batch is durable, and stays in place until a checkpoint covers it.

@@ -38,8 +38,8 @@ pub(crate) struct ExtentQueues {
 }
 
 impl ExtentQueues {
-    /// Whether the partition's next batch is to be queued. `bytes` is its size, or `None` if it must
-    /// not start a queue.
+    /// Whether the partition's next batch is to be queued. `bytes` is its size, or `None` if it
+    /// must not start a queue.
     pub fn takes(
         &self,
         partition: &Partition,
@@ -64,7 +64,8 @@ impl ExtentQueues {
         self.state.queued_bytes.get() >= self.state.queued_bytes_max
     }
 
-    /// Like `Window::check_room`. A queued batch must fit into an entry, since it may end up in one.
+    /// Like `Window::check_room`. A queued batch must fit into an entry, since it may end up in
+    /// one.
     pub fn check_room(&self, bytes: usize) -> Result<(), WindowFull> {
         match self.state.entry_bytes_max {
             bytes_max if bytes > bytes_max => Err(WindowFull::Never { bytes, bytes_max }),

@@ -151,7 +151,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The stored form of the run, `skew` bytes after an aligned address, and of each of its batches.
+    /// The stored form of the run, `skew` bytes after an aligned address, and of each of its
+    /// batches.
     fn copy(&self, run: Run, skew: usize) -> (Bytes, Vec<Bytes>) {
         let mut buffer = match skew + run.bytes {
             bytes @ SLAB_BUFFER_BYTES_MIN..=SLAB_BYTES => {

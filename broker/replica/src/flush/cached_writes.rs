@@ -1,7 +1,7 @@
 //! Evicts flushed batches from the tail caches of a shard, in the order of their writes.
 //!
-//! That is about the order of their frames in memory, so whole frames and slabs become free. A write
-//! counts until it is evicted, even if its batches were deleted earlier: the batches of other
+//! That is about the order of their frames in memory, so whole frames and slabs become free. A
+//! write counts until it is evicted, even if its batches were deleted earlier: the batches of other
 //! partitions still pin their frames.
 
 use std::cell::{Cell, RefCell};

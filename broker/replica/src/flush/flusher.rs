@@ -99,7 +99,8 @@ impl Flusher {
         self.flush_to_segments(Pace::Throttled).await.map(drop)
     }
 
-    /// `until` is the result of [`Flusher::flush_extents`], if this pass has called it for the partition.
+    /// `until` is the result of [`Flusher::flush_extents`], if this pass has called it for the
+    /// partition.
     async fn flush_partition(
         &self,
         partition: &Rc<Partition>,
@@ -165,8 +166,9 @@ impl Flusher {
 
     /// Leaves the disk and the CPU to requests after throttled work that lasted `took`.
     ///
-    /// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the pause
-    /// ends early for a task that awaits the lock, such as the checkpoint of a sealed partition.
+    /// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the
+    /// pause ends early for a task that awaits the lock, such as the checkpoint of a sealed
+    /// partition.
     pub(crate) async fn pause_after_write(&self, took: Duration, pace: Pace) {
         let longer = PAUSE_MAX.min(took * PAUSE_FACTOR).max(took);
         let mut left = if self.has_spare_time(pace) { longer } else { took };
@@ -196,9 +198,9 @@ impl Flusher {
         Ok(ends)
     }
 
-    /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset up to
-    /// which the flush continues: the high watermark at the call, or 0 if the replica has gone offline.
-    /// The caller holds the maintenance lock.
+    /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset
+    /// up to which the flush continues: the high watermark at the call, or 0 if the replica has
+    /// gone offline. The caller holds the maintenance lock.
     pub(crate) async fn flush_extents(&self, partition: &Rc<Partition>) -> Result<i64, LogError> {
         let until = partition.state.borrow().high_watermark();
         if !has_unflushed_extents(partition) {

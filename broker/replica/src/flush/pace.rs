@@ -7,7 +7,8 @@
 /// How fast batches are flushed to segments.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// Like [`Pace::Throttled`], but slower while ingest is low and no task awaits the maintenance lock.
+    /// Like [`Pace::Throttled`], but slower while ingest is low and no task awaits the maintenance
+    /// lock.
     Background,
     /// With pauses as long as the writes, unless more than half of the budget is pinned.
     Throttled,

@@ -1,5 +1,5 @@
-//! The payload of an `ExtentRef` entry: consecutive batches of one partition that are durable in its
-//! segment. Written from format version 6 on. Little endian, without padding:
+//! The payload of an `ExtentRef` entry: consecutive batches of one partition that are durable in
+//! its segment. Written from format version 6 on. Little endian, without padding:
 //!
 //! | offset | size | field |
 //! |--:|--:|---|

@@ -119,8 +119,8 @@ impl GroupHost {
         payloads.filter_map(|(.., payload)| decode_records(payload).ok()).flatten().collect()
     }
 
-    /// Recovers or creates a group. Returns whether it is new on this node. `applied` is the last entry
-    /// that the caller has restored from a snapshot.
+    /// Recovers or creates a group. Returns whether it is new on this node. `applied` is the last
+    /// entry that the caller has restored from a snapshot.
     pub fn bring_up(
         &self,
         group: RaftGroupId,

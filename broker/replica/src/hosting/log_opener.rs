@@ -188,8 +188,8 @@ impl LogOpener {
             .expect("recovery has checked the checkpoint")
     }
 
-    /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an offline
-    /// replica, `checkpointed_end` is the end of its spill log.
+    /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an
+    /// offline replica, `checkpointed_end` is the end of its spill log.
     fn protect_surplus(&self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
         let (wal, surplus) = (&self.recovered.wal_ends, Surplus::of(log));
         let end = wal.of(placement.id).max(checkpointed_end);

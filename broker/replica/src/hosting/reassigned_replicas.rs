@@ -209,8 +209,9 @@ impl ReassignedReplicas {
         self.images.current().index >= index && self.partitions.get(id).is_none() && !is_in_use
     }
 
-    /// Like `ReassignedReplicas::is_gone`, but the shard's checkpoint must omit the partition too. Otherwise a
-    /// partition that is opened empty would be restored from a stale checkpoint after a crash.
+    /// Like `ReassignedReplicas::is_gone`, but the shard's checkpoint must omit the partition too.
+    /// Otherwise a partition that is opened empty would be restored from a stale checkpoint after a
+    /// crash.
     pub async fn is_durably_removed(&self, id: PartitionId, index: u64) -> bool {
         self.is_gone(id, index)
             && self.checkpointer.ensure_checkpoint_pruned().await

@@ -1,9 +1,8 @@
 //! Keeps the batches in the WAL that its replay skips because the metadata is older than they are.
 //!
-//! Lives on: every shard, once per start, before a checkpoint can release the WAL. The metadata is in
-//! the first shard's stream, which may have been put back to a backup alone. It then lacks newer
-//! partitions, and newer handovers between shards. Their batches go to stray
-//! directories.
+//! Lives on: every shard, once per start, before a checkpoint can release the WAL. The metadata is
+//! in the first shard's stream, which may have been put back to a backup alone. It then lacks newer
+//! partitions, and newer handovers between shards. Their batches go to stray directories.
 //!
 //! Only a node that is the sole metadata voter does this: any other has caught up with the leader.
 //! Before format version 7 the metadata does not remember deleted topics, whose batches every crash

@@ -146,7 +146,8 @@ impl LogStartProposer {
         Ok(is_proposed)
     }
 
-    /// Appends an item other than a batch to the open window. Returns false if there is no room now.
+    /// Appends an item other than a batch to the open window. Returns false if there is no room
+    /// now.
     pub fn propose_item(
         &self,
         partition: &Partition,

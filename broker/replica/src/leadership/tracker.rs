@@ -136,7 +136,8 @@ impl LeaderTracker {
         self.state.held.borrow().contains_key(&group)
     }
 
-    /// Defers an event. If it is the first of its group, the group waits for metadata index `until`.
+    /// Defers an event. If it is the first of its group, the group waits for metadata index
+    /// `until`.
     pub(crate) fn hold(&self, group: RaftGroupId, held: Held, until: u64) {
         let mut groups = self.state.held.borrow_mut();
         if !groups.contains_key(&group) {

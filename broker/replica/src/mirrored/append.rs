@@ -1,8 +1,9 @@
 //! The replicated append that keeps a source's offsets.
 //!
 //! Lives on: the shard that leads the partition. It writes ordinary batch and log start items, so
-//! replicas, recovery and catch-up need not know that a batch was mirrored. Batches get this cluster's
-//! leader epoch and producer ids (`record::copied`); timestamp, size and sequence rules do not apply.
+//! replicas, recovery and catch-up need not know that a batch was mirrored. Batches get this
+//! cluster's leader epoch and producer ids (`record::copied`); timestamp, size and sequence rules
+//! do not apply.
 //!
 //! An append names the log end offset that it expects, which makes retries and failovers harmless:
 //! a writer that has lost track learns where the log ends and continues from there. A failed append

@@ -5,8 +5,8 @@
 //! [`FetchSignal`], which any of its partitions may fire, once per commit window.
 //!
 //! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
-//! poll ends (`read/watcher.rs`), whichever comes first. So an idle partition holds only the signals of
-//! current polls, however many have waited before.
+//! poll ends (`read/watcher.rs`), whichever comes first. So an idle partition holds only the
+//! signals of current polls, however many have waited before.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

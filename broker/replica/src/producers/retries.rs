@@ -10,13 +10,14 @@
 //!
 //! Lives on: every shard. Written when a batch is rejected or leadership is lost; it takes effect
 //! when a batch does not continue its producer's sequence. In the normal case a batch costs one
-//! check that the table is empty, which it is [`ENTRY_TTL`] after the last rejection. A batch rejected
-//! because this node does not know the topic yet is recorded on the connection's shard, and passed
-//! to the partition's shard with that producer's next batch. When a partition moves to another
-//! shard, its entries move with it.
+//! check that the table is empty, which it is [`ENTRY_TTL`] after the last rejection. A batch
+//! rejected because this node does not know the topic yet is recorded on the connection's shard,
+//! and passed to the partition's shard with that producer's next batch. When a partition moves to
+//! another shard, its entries move with it.
 //!
-//! Bound: one entry per producer and partition, [`ENTRIES_MAX`] per table, each kept for [`ENTRY_TTL`].
-//! A client that abandons a batch and continues after it gets the sequence error after that time.
+//! Bound: one entry per producer and partition, [`ENTRIES_MAX`] per table, each kept for
+//! [`ENTRY_TTL`]. A client that abandons a batch and continues after it gets the sequence error
+//! after that time.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
@@ -176,8 +177,8 @@ impl RetryTracker {
         }
     }
 
-    /// Takes the entry that `RetryTracker::record_unplaced` recorded for this batch's producer. It is
-    /// passed once, to the partition's shard.
+    /// Takes the entry that `RetryTracker::record_unplaced` recorded for this batch's producer. It
+    /// is passed once, to the partition's shard.
     pub fn take_unplaced(
         &self,
         at: impl FnOnce() -> Unplaced,

@@ -1,8 +1,8 @@
 //! How far the recovered Raft logs extend each partition. Records that lie beyond that in its
 //! files must not be truncated (`local_store::log::Surplus`).
 //!
-//! Lives on: every shard, until startup is complete. The replay cannot supply these offsets, because
-//! it flushes, and so truncates, before it has ended.
+//! Lives on: every shard, until startup is complete. The replay cannot supply these offsets,
+//! because it flushes, and so truncates, before it has ended.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,8 @@ impl WalEnds {
         self.batches.borrow().get(&(id, group)).cloned().unwrap_or_default()
     }
 
-    /// The partitions that have [`WalEnds::batches`] in a group with no other voter, and that group.
+    /// The partitions that have [`WalEnds::batches`] in a group with no other voter, and that
+    /// group.
     pub fn partitions(&self) -> Vec<(PartitionId, RaftGroupId)> {
         let groups = self.sole_voter_groups.borrow();
         self.batches.borrow().keys().copied().filter(|(_, group)| groups.contains(group)).collect()

@@ -1,4 +1,5 @@
-//! Appends what begins and ends transactions: verified first batches, and markers (KIP-98, KIP-890).
+//! Appends what begins and ends transactions: verified first batches, and markers (KIP-98,
+//! KIP-890).
 //!
 //! Lives on: the shard that owns the partitions. The markers of one call go into the open windows
 //! of their Raft groups, so a commit costs one entry per group. They are always synced: if a marker
@@ -196,7 +197,8 @@ impl TransactionWriter {
             (part.slot, Err(appender.rejected_early(&part, error)))
         };
         let mut responses: Vec<_> = failed.into_iter().map(reject).collect();
-        // No other request runs before the batches have their offsets or their places in the queues.
+        // No other request runs before the batches have their offsets or their places in the
+        // queues.
         drop((permit, queued));
         let source_of =
             |part: &AppendPart| sources.get(&part.slot).copied().unwrap_or(BatchSource::Client);
@@ -230,12 +232,6 @@ impl TransactionWriter {
     pub fn lacks_fences(&self, partition: PartitionId) -> bool {
         let partition = self.partitions.get(partition);
         partition.is_some_and(|it| it.state.borrow().producers().dropped_marker_end().is_some())
-    }
-
-    /// Whether a verification that began with `guard` still holds.
-    fn is_guard_valid(&self, partition: PartitionId, producer_id: i64, guard: TxnGuard) -> bool {
-        let partition = self.partitions.get(partition);
-        partition.is_some_and(|it| it.state.borrow().is_guard_valid(producer_id, guard))
     }
 
     /// Starts the task that updates the gauges of the partitions that this shard leads, and ends
