@@ -121,9 +121,4 @@ impl PartitionState {
         let (leader_epoch, log_end_offset) = (self.leader_epoch(), self.log_end_offset());
         Ok((!is_ongoing(producer, epoch)).then_some(TxnGuard { leader_epoch, log_end_offset }))
     }
-
-    /// Whether a verification that began with `guard` still holds.
-    pub fn is_guard_valid(&self, producer_id: i64, guard: TxnGuard) -> bool {
-        self.leads() && guard.is_valid(self.producers(), producer_id, self.leader_epoch())
-    }
 }
