@@ -43,9 +43,9 @@ pub(crate) fn peer_of(shard: &ApiShard, node: NodeId) -> Result<PeerId, Error> {
     if image.format_version() < FormatVersion::V4 {
         return Err(Error::FormatVersion);
     }
-    let link = image.nodes.get(&node).filter(|it| !it.fenced).and_then(|it| it.link.as_ref());
-    let link = link.ok_or(Error::Unavailable(node))?;
-    Ok(PeerId { node: node.0, shard: ShardId(shard.id.0 % link.shards) })
+    let peering = image.nodes.get(&node).filter(|it| !it.fenced).and_then(|it| it.peering.as_ref());
+    let peering = peering.ok_or(Error::Unavailable(node))?;
+    Ok(PeerId { node: node.0, shard: ShardId(shard.id.0 % peering.shards) })
 }
 
 /// Lets other nodes forward requests to this shard.

@@ -64,7 +64,7 @@ impl AppliedMetadata {
     /// only once a node has registered as a peer, which follows the entry that commits the id.
     pub fn snapshot_for_peer(&self) -> Vec<u8> {
         let image = self.latest();
-        if image.cluster_id.is_empty() || image.nodes.values().any(|node| node.link.is_some()) {
+        if image.cluster_id.is_empty() || image.nodes.values().any(|node| node.peering.is_some()) {
             return self.snapshot();
         }
         let id = MetadataRecord::ClusterId { id: image.cluster_id.to_string() };

@@ -147,7 +147,7 @@ impl ClusterFormation {
         let image = writer.latest();
         let mut nodes: BTreeMap<NodeId, NodeAddress> = BTreeMap::new();
         for (id, node) in &image.nodes {
-            nodes.extend(node.link.as_ref().map(|link| (*id, address_of(link))));
+            nodes.extend(node.peering.as_ref().map(|peering| (*id, address_of(peering))));
         }
         for record in self.group_host.recovered_metadata(writer.applied_index()) {
             match record {
@@ -177,7 +177,7 @@ impl ClusterFormation {
                 | MetadataRecord::ChangeRaftGroup { .. }
                 | MetadataRecord::FinalizeFormat { .. }
                 | MetadataRecord::Security(_)
-                | MetadataRecord::Copy(_)
+                | MetadataRecord::Origin(_)
                 | MetadataRecord::Capacity(_)
                 | MetadataRecord::Balancer(_)
                 | MetadataRecord::Link(_)
@@ -207,8 +207,8 @@ impl ClusterFormation {
             nodes.insert(NodeId(voter.node_id), address);
         }
         for (id, node) in &image.nodes {
-            if let Some(link) = &node.link {
-                nodes.insert(*id, (link.peer.0.to_string(), link.peer.1));
+            if let Some(peering) = &node.peering {
+                nodes.insert(*id, (peering.peer.0.to_string(), peering.peer.1));
             }
         }
         for (id, (host, port)) in &mut nodes {

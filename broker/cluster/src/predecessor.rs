@@ -29,7 +29,7 @@ pub async fn watch(node: Arc<NodeContext>, images: Images, peers: Rc<Peers>, fou
         if images.current().nodes.len() > 1 {
             return;
         }
-        let before = std::mem::replace(&mut attempts, foreign_links(&peers).await);
+        let before = std::mem::replace(&mut attempts, foreign_connections(&peers).await);
         checks = if attempts > before { checks + 1 } else { 0 };
     }
     let config = &node.config;
@@ -47,9 +47,9 @@ pub async fn watch(node: Arc<NodeContext>, images: Images, peers: Rc<Peers>, fou
 }
 
 /// Summed over the shards, since any of them may accept a connection.
-async fn foreign_links(peers: &Rc<Peers>) -> u64 {
+async fn foreign_connections(peers: &Rc<Peers>) -> u64 {
     let count = |there: Rc<Peers>| async move {
-        there.connections().map_or(0, |it| it.stats().foreign_links)
+        there.connections().map_or(0, |it| it.stats().foreign_connections)
     };
     join_all(peers.shards().map(|to| peers.on(to, count))).await.into_iter().sum()
 }

@@ -157,7 +157,7 @@ impl QuorumMonitor {
     ) -> Option<ReplicaReport> {
         let node = node_of(member.replica)?;
         let image = self.writer.latest();
-        let link = image.nodes.get(&node).and_then(|node| node.link.as_ref());
+        let peering = image.nodes.get(&node).and_then(|node| node.peering.as_ref());
         let is_leader = node == self.shard.node.node_id();
         let heard = match is_leader {
             true => {
@@ -172,15 +172,15 @@ impl QuorumMonitor {
             true => quorum.peer_advertised.as_ref(),
             false => named.map(|voter| &voter.address),
         };
-        let peer = match link {
-            Some(link) => Some((link.peer.0.to_string(), link.peer.1)),
+        let peer = match peering {
+            Some(peering) => Some((peering.peer.0.to_string(), peering.peer.1)),
             None => named.map(|address| (address.host.clone(), address.port)),
         };
         let matched = if is_leader { progress.last_index } else { member.matched };
         let to_kafka_ms = |ms: i64| if ms == 0 { -1 } else { ms };
         Some(ReplicaReport {
             node,
-            directory: link.map_or(TopicId::ZERO, |link| link.directory),
+            directory: peering.map_or(TopicId::ZERO, |peering| peering.directory),
             peer,
             log_end: offset(matched.0),
             heard: to_kafka_ms(heard.at),

@@ -230,9 +230,9 @@ impl Registration {
     /// Whether the local metadata has this node registered with its current data directory.
     fn knows_its_directory(&self) -> bool {
         let image = self.writer.latest();
-        let link = image.nodes.get(&image.node).and_then(|node| node.link.as_ref());
+        let peering = image.nodes.get(&image.node).and_then(|node| node.peering.as_ref());
         let identity = self.shard.node.identity.get().expect("the data directory is open");
-        link.is_some_and(|link| link.directory == identity.directory)
+        peering.is_some_and(|peering| peering.directory == identity.directory)
     }
 
     /// Asks the leader, if known, to replicate the metadata here. Voters receive it in any case.
@@ -299,16 +299,17 @@ impl Registration {
         let Some(connections) = self.peers.connections() else { return BTreeSet::new() };
         let image = self.writer.latest();
         for (id, node) in &image.nodes {
-            if let Some(link) = &node.link
+            if let Some(peering) = &node.peering
                 && connections.node_state(id.0).is_none()
                 && *id != image.node
             {
-                connections.set_node(id.0, crate::peers::address_of(link));
+                connections.set_node(id.0, crate::peers::address_of(peering));
             }
         }
         let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));
-        let linked = image.nodes.iter().filter(|(_, node)| node.link.is_some()).map(|(id, _)| *id);
-        voters.chain(linked).filter(|id| *id != image.node).collect()
+        let clustered =
+            image.nodes.iter().filter(|(_, node)| node.peering.is_some()).map(|(id, _)| *id);
+        voters.chain(clustered).filter(|id| *id != image.node).collect()
     }
 
     /// Records the node addresses that a peer reported.

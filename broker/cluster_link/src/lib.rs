@@ -1,7 +1,7 @@
 //! Links: mirrors topics of another Kafka-protocol cluster at the same offsets.
 //!
 //! - `source`: a Kafka client on a shard, with TLS and SASL;
-//! - `copy`: the leader of each mirror partition fetches from the source and appends;
+//! - `mirroring`: the leader of each mirror partition fetches from the source and appends;
 //! - `sync`: one node creates topics and syncs partition counts, configs and group offsets;
 //! - `admin.rs`, `promotion.rs`, `status.rs`: the operations of `millrace link`.
 //!
@@ -10,8 +10,8 @@
 #![forbid(unsafe_code)]
 
 mod admin;
-mod copy;
 mod error;
+mod mirroring;
 mod patterns;
 mod progress;
 mod promotion;

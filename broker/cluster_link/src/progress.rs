@@ -44,11 +44,11 @@ impl PeerCall for ProgressCall {
 
 impl ProgressCall {
     pub(crate) async fn serve(self, shard: Rc<LinkShard>) -> Vec<Option<Progress>> {
-        let copier = shard.copier(&self.link);
+        let fetchers = shard.fetchers(&self.link);
         let progress = |id| {
             let partition = shard.replicas.partition(id)?;
             let (state, cursor) =
-                (partition.state.borrow(), copier.as_ref().and_then(|it| it.cursor(id)));
+                (partition.state.borrow(), fetchers.as_ref().and_then(|it| it.cursor(id)));
             state.leads().then(|| Progress {
                 high_watermark: state.high_watermark(),
                 last_stable_offset: state.last_stable_offset(),

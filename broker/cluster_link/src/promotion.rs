@@ -12,7 +12,8 @@ use cluster::{Change, Method, PeerCall};
 use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    CopyRecord, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, PartitionId, TopicId,
+    Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, OriginRecord, PartitionId,
+    TopicId,
 };
 use runtime::Mutant;
 use runtime::time::timeout;
@@ -95,7 +96,7 @@ impl Promotion {
             }
             let mirror = Mirror { state: MirrorState::Promoted, ..mirror.clone() };
             records.push(MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror }));
-            records.push(MetadataRecord::Copy(CopyRecord::Promote { topic }));
+            records.push(MetadataRecord::Origin(OriginRecord::Promote { topic }));
         }
         records
             .extend((link != *before).then_some(MetadataRecord::Link(LinkRecord::SetLink(link))));

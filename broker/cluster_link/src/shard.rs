@@ -21,7 +21,7 @@ use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class, Task, yield_if_slice_used};
 use runtime::time::{sleep, timeout};
 
-use crate::copy::Copier;
+use crate::mirroring::Fetchers;
 use crate::progress::ProgressCall;
 use crate::promotion::DrainCall;
 use crate::settings::Settings;
@@ -62,7 +62,7 @@ pub struct LinkShard {
     pub(crate) create_topics: CreateTopics,
     pub(crate) offset_writer: OffsetWriter,
     buffers: Buffers,
-    copiers: Services<Copier>,
+    fetchers: Services<Fetchers>,
     syncers: Services<Syncer>,
     is_started: Cell<bool>,
     changed: Notify,
@@ -79,7 +79,7 @@ impl LinkShard {
             create_topics,
             offset_writer: OffsetWriter::default(),
             buffers: Buffers { bytes, permits: Semaphore::new(bytes) },
-            copiers: RefCell::default(),
+            fetchers: RefCell::default(),
             syncers: RefCell::default(),
             is_started: Cell::new(false),
             changed: Notify::new(),
@@ -92,8 +92,8 @@ impl LinkShard {
         shard
     }
 
-    pub(crate) fn copier(&self, link: &str) -> Option<Rc<Copier>> {
-        self.copiers.borrow().get(link).map(|running| running.service.clone())
+    pub(crate) fn fetchers(&self, link: &str) -> Option<Rc<Fetchers>> {
+        self.fetchers.borrow().get(link).map(|running| running.service.clone())
     }
 
     pub(crate) fn syncer(&self, link: &str) -> Option<Rc<Syncer>> {
@@ -111,9 +111,9 @@ impl LinkShard {
                 stats.topics_failed = (failed.count() + syncer.skipped_topics.get()) as u64;
                 stats.sync_age = syncer.synced_at.get().elapsed();
             }
-            let copier = self.copier(&link.name);
-            stats.copied_bytes = copier.as_ref().map_or(0, |it| it.copied_bytes.get());
-            for cursor in copier.map(|it| it.cursors()).unwrap_or_default() {
+            let fetchers = self.fetchers(&link.name);
+            stats.copied_bytes = fetchers.as_ref().map_or(0, |it| it.copied_bytes.get());
+            for cursor in fetchers.map(|it| it.cursors()).unwrap_or_default() {
                 yield_if_slice_used().await;
                 let Some(partition) = self.replicas.partition(cursor.id) else { continue };
                 let end = partition.state.borrow().high_watermark();
@@ -135,10 +135,10 @@ impl LinkShard {
             let is_ready = self.replicas.node.is_ready();
             let syncs =
                 self.replicas.id == METADATA_SHARD && syncing_node(&image) == Some(image.node);
-            stop_outdated(&self.copiers, &image, is_ready);
+            stop_outdated(&self.fetchers, &image, is_ready);
             stop_outdated(&self.syncers, &image, is_ready && syncs);
             for link in image.links.iter().filter(|_| is_ready) {
-                self.update_copier(&image, link).await;
+                self.update_fetchers(&image, link).await;
                 if syncs {
                     let create = |source| Syncer::new(&self, &link.name, source);
                     start(&self.syncers, link, create, Syncer::run_sync_loop);
@@ -152,7 +152,7 @@ impl LinkShard {
         }
     }
 
-    async fn update_copier(&self, image: &Image, link: &Arc<Link>) {
+    async fn update_fetchers(&self, image: &Image, link: &Arc<Link>) {
         let mut led: Vec<(PartitionId, Arc<Mirror>)> = Vec::new();
         for (id, mirror) in image.links.mirrors_of(&link.name) {
             let topic = image.topic_by_id(id).filter(|_| mirror.state == MirrorState::Mirroring);
@@ -168,11 +168,11 @@ impl LinkShard {
         }
         if !led.is_empty() {
             let create =
-                |source| Copier::new(&self.cluster, &link.name, source, self.buffers.clone());
-            start(&self.copiers, link, create, Copier::run_copier_loop);
+                |source| Fetchers::new(&self.cluster, &link.name, source, self.buffers.clone());
+            start(&self.fetchers, link, create, Fetchers::run_assignment_loop);
         }
-        if let Some(copier) = self.copier(&link.name) {
-            copier.set_partitions(led);
+        if let Some(fetchers) = self.fetchers(&link.name) {
+            fetchers.set_partitions(led);
         }
     }
 }

@@ -85,8 +85,10 @@ impl Joiners {
     }
 
     fn directory_of(&self, node: NodeId, image: &Image) -> Option<TopicId> {
-        let link = image.nodes.get(&node).and_then(|node| node.link.as_ref());
-        link.map(|link| link.directory).or(self.0.get(&node).map(|(_, directory)| *directory))
+        let peering = image.nodes.get(&node).and_then(|node| node.peering.as_ref());
+        peering
+            .map(|peering| peering.directory)
+            .or(self.0.get(&node).map(|(_, directory)| *directory))
     }
 
     /// A learner whose node is no longer in the cluster. `image` must cover the whole log, since a

@@ -15,7 +15,7 @@ pub fn form_cluster(
 ) -> Change<()> {
     let mut records = Vec::new();
     // A formerly standalone node has the cluster id in its directory; others learn it from the log.
-    let was_alone = image.nodes.values().all(|node| node.link.is_none());
+    let was_alone = image.nodes.values().all(|node| node.peering.is_none());
     let is_formed = image.groups.contains_key(&METADATA_GROUP);
     // A node that has missed the id of a formed cluster must not commit a second one, which would
     // stop every other node.
@@ -41,7 +41,7 @@ pub fn register(
     // Retire the unused groups in which an earlier directory of this node id had a replica: an
     // empty replica must not vote in them.
     let is_new = image.removed.get(&record.node).is_some_and(|removed| {
-        removed.node.link.as_ref().is_some_and(|link| link.directory != record.directory)
+        removed.node.peering.as_ref().is_some_and(|peering| peering.directory != record.directory)
     });
     let unused =
         if is_new || !is_broker { image.unused_groups_of(record.node) } else { Vec::new() };

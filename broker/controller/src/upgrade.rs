@@ -131,7 +131,7 @@ impl Upgrade {
 /// The broker epoch of every registered node; it changes with each start.
 fn registrations(image: &Image) -> BTreeMap<NodeId, Option<u64>> {
     let nodes = image.nodes.iter();
-    nodes.map(|(id, node)| (*id, node.link.as_ref().map(|link| link.epoch))).collect()
+    nodes.map(|(id, node)| (*id, node.peering.as_ref().map(|peering| peering.epoch))).collect()
 }
 
 fn check(

@@ -221,7 +221,7 @@ pub fn reason_to_stay_learner(image: &Image, voters: usize) -> Option<&'static s
 
 /// The data directory with which a node is registered.
 fn directory_of(image: &Image, node: NodeId) -> Option<TopicId> {
-    Some(image.nodes.get(&node)?.link.as_ref()?.directory)
+    Some(image.nodes.get(&node)?.peering.as_ref()?.directory)
 }
 
 /// Formats a voter like Kafka's `ReplicaKey`.

@@ -40,7 +40,7 @@ impl ReplicaHealth {
     /// Computes the counts. Visits every partition.
     pub fn of(image: &Image) -> ReplicaHealth {
         let fenced = image.nodes.values().filter(|node| node.fenced).count();
-        let is_alone = image.nodes.values().all(|node| node.link.is_none());
+        let is_alone = image.nodes.values().all(|node| node.peering.is_none());
         let mut health = ReplicaHealth {
             nodes_fenced: fenced as u64,
             metadata_leader: u64::from(is_alone || image.controller == Some(image.node)),

@@ -113,7 +113,7 @@ impl<'a> Import<'a> {
             self.statuses()?;
             self.check_retention();
             progress.step("copying records");
-            self.copy(progress)?;
+            self.mirror(progress)?;
             self.warnings.extend(self.source.finish()?);
             progress.step("committing group offsets");
             self.commit_offsets()?;
@@ -228,7 +228,7 @@ impl<'a> Import<'a> {
         }
     }
 
-    fn copy(&mut self, progress: &dyn Progress) -> Result<(), ImportError> {
+    fn mirror(&mut self, progress: &dyn Progress) -> Result<(), ImportError> {
         let mut jobs = Vec::new();
         for (topic, planned) in self.topics.iter().enumerate() {
             let is_resumed = planned.status == TopicStatus::Incomplete;
@@ -244,12 +244,12 @@ impl<'a> Import<'a> {
         let (jobs, has_failed) = (Mutex::new(jobs), AtomicBool::new(false));
         let transfer = Transfer { source, options, progress, jobs, has_failed };
         let work = || {
-            let copy = || {
+            let work = || {
                 let mut copies = Copies::new(connect()?);
                 retry(&mut copies, options.timeout, |copies| Ok(copies.refresh()?))?;
                 transfer.run_worker(&mut copies)
             };
-            copy().inspect_err(|_| transfer.has_failed.store(true, Ordering::Relaxed))
+            work().inspect_err(|_| transfer.has_failed.store(true, Ordering::Relaxed))
         };
         std::thread::scope(|scope| {
             let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();

@@ -98,8 +98,8 @@ impl BalancerState {
 impl Image {
     /// Whether an operator has drained the node since it last started.
     pub fn is_drained(&self, node: NodeId) -> bool {
-        let link = self.nodes.get(&node).and_then(|node| node.link.as_ref());
-        link.is_some_and(|link| self.balancer.drained.get(&node) == Some(&link.epoch))
+        let peering = self.nodes.get(&node).and_then(|node| node.peering.as_ref());
+        peering.is_some_and(|peering| self.balancer.drained.get(&node) == Some(&peering.epoch))
     }
 }
 

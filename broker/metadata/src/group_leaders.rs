@@ -70,8 +70,8 @@ impl Image {
     /// Suspects the leaders on a peer shard whose connection broke. Returns whether any group is
     /// newly suspected; a group stays suspected until its leader, or a new one, announces itself.
     pub fn suspect_leaders(&mut self, node: NodeId, shard: ShardId, now: Instant) -> bool {
-        let shards = self.nodes.get(&node).and_then(|node| node.link.as_ref());
-        let Some(shards) = shards.map(|link| usize::from(link.shards)) else { return false };
+        let shards = self.nodes.get(&node).and_then(|node| node.peering.as_ref());
+        let Some(shards) = shards.map(|peering| usize::from(peering.shards)) else { return false };
         let before = self.suspected_leaders.len();
         for (id, group) in &self.groups {
             if group.leader == Some(node) && hosting_shard(*id, shards) == shard {

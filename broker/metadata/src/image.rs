@@ -107,7 +107,7 @@ pub struct Topic {
     /// `__consumer_offsets`, `__transaction_state`, `__share_group_state`.
     pub internal: bool,
     /// Set if the topic is or was copied from elsewhere.
-    pub copy: Option<Arc<crate::TopicCopy>>,
+    pub origin: Option<Arc<crate::TopicOrigin>>,
 }
 
 /// Everything a handler needs to know about one partition.
@@ -329,7 +329,7 @@ impl Image {
                     rack: rack.as_deref().map(Arc::from),
                     endpoints: endpoints.clone().into(),
                     fenced: false,
-                    link: None,
+                    peering: None,
                     is_broker: true,
                 };
                 self.has_shard_endpoints |= endpoints_max(endpoints) > 1;
@@ -339,7 +339,9 @@ impl Image {
             MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
             MetadataRecord::Remote(remote) => remote.apply_to(self),
-            MetadataRecord::Copy(copy) => copy.apply_to(&mut self.topics).map_err(contradiction)?,
+            MetadataRecord::Origin(origin) => {
+                origin.apply_to(&mut self.topics).map_err(contradiction)?
+            }
             MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max }) => {
                 self.partition_limits.insert(*node, *partitions_max);
             }
@@ -393,7 +395,7 @@ impl Image {
                     config: self.topics.resolve(&overrides),
                     overrides,
                     internal: INTERNAL_TOPICS.contains(&name.as_str()),
-                    copy: None,
+                    origin: None,
                 });
             }
             MetadataRecord::AddPartitions { topic, partitions } => {

@@ -36,7 +36,7 @@ mod snapshot;
 mod snapshot_encoder;
 pub mod staleness;
 mod stored_configs;
-mod topic_copy;
+mod topic_origin;
 mod topics;
 pub mod visits;
 
@@ -56,7 +56,7 @@ pub use ids::{
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
 pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};
-pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
+pub use nodes::{Peering, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};
 pub use placement::{
@@ -74,4 +74,4 @@ pub use remote::RemoteRecord;
 pub use slots::Slots;
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
-pub use topic_copy::{CopyRecord, CopyWriter, TopicCopy};
+pub use topic_origin::{MirrorWriter, OriginRecord, TopicOrigin};

@@ -17,14 +17,14 @@ pub struct RegisteredNode {
     /// Its session has timed out: it is hidden from clients and gets no new replicas.
     pub fenced: bool,
     /// How other nodes reach it; absent for a standalone node.
-    pub link: Option<NodeLink>,
+    pub peering: Option<Peering>,
     /// False for `process.roles=controller`: such a node serves no clients and gets no replicas.
     pub is_broker: bool,
 }
 
 /// The part of a cluster node's registration that its peers use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeLink {
+pub struct Peering {
     /// `directory.id`.
     pub directory: TopicId,
     /// Host and port for other nodes.
@@ -57,16 +57,16 @@ impl RemovedNode {
 
 impl RegisteredNode {
     pub(crate) fn to_record(&self, node: NodeId) -> MetadataRecord {
-        let RegisteredNode { rack, endpoints, fenced, link, is_broker } = self;
+        let RegisteredNode { rack, endpoints, fenced, peering, is_broker } = self;
         let rack = rack.as_deref().map(str::to_owned);
         let endpoints = endpoints.to_vec();
         let register = match is_broker {
             true => MetadataRecord::RegisterBroker,
             false => MetadataRecord::RegisterController,
         };
-        match link {
+        match peering {
             None => MetadataRecord::RegisterNode { node, rack, endpoints },
-            Some(NodeLink { directory, peer, shards, epoch }) => register(BrokerRecord {
+            Some(Peering { directory, peer, shards, epoch }) => register(BrokerRecord {
                 node,
                 rack,
                 endpoints,
@@ -88,7 +88,7 @@ impl RegisteredNode {
 
 impl Image {
     pub fn register(&mut self, broker: &BrokerRecord, is_broker: bool) {
-        let link = NodeLink {
+        let peering = Peering {
             directory: broker.directory,
             peer: (broker.peer.0.as_str().into(), broker.peer.1),
             shards: broker.shards.max(1),
@@ -98,7 +98,7 @@ impl Image {
             rack: broker.rack.as_deref().map(Arc::from),
             endpoints: broker.endpoints.clone().into(),
             fenced: broker.fenced,
-            link: Some(link),
+            peering: Some(peering),
             is_broker,
         };
         self.has_shard_endpoints |= endpoints_max(&broker.endpoints) > 1;
@@ -124,7 +124,7 @@ impl Image {
     /// A message for the operator that explains why not.
     pub fn check_directory(&self, id: NodeId, directory: TopicId) -> Result<(), String> {
         let node = id.0;
-        let known = self.nodes.get(&id).and_then(|node| node.link.as_ref());
+        let known = self.nodes.get(&id).and_then(|node| node.peering.as_ref());
         if known.is_some_and(|known| known.directory != directory) {
             return Err(format!(
                 "node.id={node} is used by a node with another data directory; choose another id, \
@@ -132,7 +132,8 @@ impl Image {
             ));
         }
         let Some(removed) = self.removed.get(&id) else { return Ok(()) };
-        let is_same = removed.node.link.as_ref().is_none_or(|link| link.directory == directory);
+        let is_same =
+            removed.node.peering.as_ref().is_none_or(|peering| peering.directory == directory);
         if is_same && removed.expelled {
             return Err(format!(
                 "node {node} was expelled when the cluster was recovered without it, and its data \

@@ -163,7 +163,7 @@ pub enum MetadataRecord {
     /// Changes ACLs, roles, credentials, delegation tokens or quotas.
     Security(SecurityRecord),
     /// Makes a topic a read-only copy, or promotes it.
-    Copy(crate::CopyRecord),
+    Origin(crate::OriginRecord),
     /// Publishes a limit of a node.
     Capacity(crate::CapacityRecord),
     /// Changes what the balancer owns or must leave alone.

@@ -8,8 +8,9 @@
 use security::SecurityRecord;
 
 use crate::{
-    BalancerRecord, CapacityRecord, ConfigResource, CopyRecord, CopyWriter, DriveRecord,
-    FormatVersion, LinkRecord, MetadataRecord, Mirror, MirrorState, RedundancyRecord, RemoteRecord,
+    BalancerRecord, CapacityRecord, ConfigResource, DriveRecord, FormatVersion, LinkRecord,
+    MetadataRecord, Mirror, MirrorState, MirrorWriter, OriginRecord, RedundancyRecord,
+    RemoteRecord,
 };
 
 impl MetadataRecord {
@@ -55,9 +56,11 @@ impl MetadataRecord {
                 | SecurityRecord::HadScramCredentials => FormatVersion::V3,
                 SecurityRecord::SetTokenRoles { .. } => FormatVersion::V7,
             },
-            Self::Copy(record) => match record {
-                CopyRecord::Begin { writer: CopyWriter::Client | CopyWriter::Link, .. }
-                | CopyRecord::Promote { .. } => FormatVersion::V5,
+            Self::Origin(record) => match record {
+                OriginRecord::Begin {
+                    writer: MirrorWriter::Client | MirrorWriter::Link, ..
+                }
+                | OriginRecord::Promote { .. } => FormatVersion::V5,
             },
             Self::Capacity(CapacityRecord::Partitions { .. }) => FormatVersion::V5,
             Self::Balancer(record) => match record {

@@ -35,8 +35,8 @@ impl Slots<'_> {
 
     /// How many shards a node has.
     pub fn shards_of(self, node: NodeId) -> usize {
-        let link = self.image.nodes.get(&node).and_then(|node| node.link.as_ref());
-        link.map_or(self.image.shards, |link| usize::from(link.shards)).max(1)
+        let peering = self.image.nodes.get(&node).and_then(|node| node.peering.as_ref());
+        peering.map_or(self.image.shards, |peering| usize::from(peering.shards)).max(1)
     }
 
     /// The number of slots of a replica list: the shards of its largest node.

@@ -15,15 +15,15 @@ use crate::remote::RemoteRecord;
 impl Topic {
     pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         // `config` and `internal` are derived.
-        let Topic { id, name, partitions, overrides, copy, config: _, internal: _ } = self;
+        let Topic { id, name, partitions, overrides, origin, config: _, internal: _ } = self;
         let create = MetadataRecord::CreateTopic {
             topic: *id,
             name: name.to_string(),
             partitions: partitions.to_vec(),
             configs: overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
         };
-        let copy = copy.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
-        [create].into_iter().chain(copy.flat_map(|copy| copy.to_records(*id)))
+        let origin = origin.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
+        [create].into_iter().chain(origin.flat_map(|origin| origin.to_records(*id)))
     }
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     if *format_version > FormatVersion::V1 {
         before.push(MetadataRecord::FinalizeFormat { version: *format_version });
     }
-    if nodes.values().any(|node| node.link.is_some()) {
+    if nodes.values().any(|node| node.peering.is_some()) {
         before.push(MetadataRecord::ClusterId { id: cluster_id.to_string() });
     }
     before.extend(nodes.iter().map(|(id, node)| node.to_record(*id)));

@@ -8,7 +8,7 @@ use crate::image::{Image, PartitionPlacement};
 
 /// Whether this is a node of a cluster that knows no metadata leader.
 pub fn lacks_metadata_leader(image: &Image) -> bool {
-    image.controller.is_none() && image.nodes.values().any(|node| node.link.is_some())
+    image.controller.is_none() && image.nodes.values().any(|node| node.peering.is_some())
 }
 
 /// Whether the metadata leader is out of this node's reach. A node that receives but cannot send

@@ -53,12 +53,13 @@ pub(crate) fn log_changes(delta: &ImageDelta<'_>) {
 fn log_membership(before: &Image, image: &Image) {
     for (id, new) in &image.nodes {
         let (node, old) = (id.0, before.nodes.get(id));
-        if old.is_none_or(|old| (&old.link, &old.endpoints) != (&new.link, &new.endpoints)) {
+        if old.is_none_or(|old| (&old.peering, &old.endpoints) != (&new.peering, &new.endpoints)) {
             let endpoints = new.endpoints.iter();
             let endpoints =
                 endpoints.map(|(name, _, host, port)| format!("{name}://{host}:{port}"));
             let endpoints = endpoints.collect::<Vec<_>>().join(",");
-            let (rack, epoch) = (new.rack.as_deref(), new.link.as_ref().map(|link| link.epoch));
+            let (rack, epoch) =
+                (new.rack.as_deref(), new.peering.as_ref().map(|peering| peering.epoch));
             info!(node, endpoints, rack, epoch, "node registered");
         }
         match (old.is_some_and(|old| old.fenced), new.fenced) {

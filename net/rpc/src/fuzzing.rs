@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use crate::frame::{FrameKind, FrameReader, HEADER_BYTES};
 use crate::hello::{Greeting, HELLO_BYTES, Hello, Reply};
-use crate::link::read_failure;
+use crate::outbound::read_failure;
 
 /// Decodes `input` as handshake blocks and as frames, and returns the number of valid frames. The
 /// leading checksums are corrected first, or no mutation would get past them.

@@ -97,7 +97,7 @@ pub(crate) async fn greet(
         let ours = shared.identity();
         let verdict = hello.validate(&ours, shared.directory(hello.identity.peer.node));
         if verdict == Err(Rejection::ForeignCluster) && hello.wanted_node == ours.peer.node {
-            shared.foreign_links.set(shared.foreign_links.get() + 1);
+            shared.foreign_connections.set(shared.foreign_connections.get() + 1);
         }
         verdict.map(|_| hello)
     });

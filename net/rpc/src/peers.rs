@@ -16,7 +16,7 @@ use crate::frame::{Body, FrameKind, FrameReader, OutFrame, body_bytes};
 use crate::handshake::{dial, initiate_handshake};
 use crate::hello::{ANY_NODE, Identity, NO_CLUSTER};
 use crate::inbound::{TransferredConnection, adopt_transferred, start_handshake};
-use crate::link::{Link, read_failure};
+use crate::outbound::{Outbound, read_failure};
 use crate::shared::{Node, Shared};
 use crate::{CallError, CloseReason, FrameError, Handler, Options, PeerId, Rejection, SendError};
 
@@ -70,22 +70,22 @@ pub struct Stats {
     pub rejected: u64,
     pub rejected_logged: u64,
     /// Connections that a node of another cluster opened to this node's id.
-    pub foreign_links: u64,
+    pub foreign_connections: u64,
 }
 
-/// Each link with its task.
-type Links = BTreeMap<PeerId, (Rc<Link>, Task<()>)>;
+/// Each connection with its task.
+type Connections = BTreeMap<PeerId, (Rc<Outbound>, Task<()>)>;
 
 /// A shard's connections to other nodes. Dropping it closes all of them.
 pub struct Peers {
     shared: Rc<Shared>,
-    links: RefCell<Links>,
+    connections: RefCell<Connections>,
 }
 
 impl Peers {
     /// Starts with no connections, no known nodes and no cluster id.
     pub fn new(options: Options, handler: Rc<dyn Handler>) -> Peers {
-        Peers { shared: Rc::new(Shared::new(options, handler)), links: RefCell::default() }
+        Peers { shared: Rc::new(Shared::new(options, handler)), connections: RefCell::default() }
     }
 
     /// Secures all connections. Call it at most once, before the first connection.
@@ -98,7 +98,9 @@ impl Peers {
         self.shared.cluster.set(cluster);
         let foreign = |it: &Identity| it.cluster != NO_CLUSTER && it.cluster != cluster;
         self.shared.retain_inbound(|_, connection| !foreign(&connection.identity));
-        self.end_links(|link| link.remote.get().is_some_and(|remote| foreign(&remote)));
+        self.end_connections(|connection| {
+            connection.remote.get().is_some_and(|remote| foreign(&remote))
+        });
     }
 
     /// Sets a node's address. A changed address or directory closes the node's connections.
@@ -115,7 +117,7 @@ impl Peers {
             rejected: Default::default(),
         });
         self.shared.nodes.borrow_mut().insert(node, known);
-        self.end_links(|link| link.peer.node == node);
+        self.end_connections(|connection| connection.peer.node == node);
         self.shared.retain_inbound(|_, connection| {
             let it = &connection.identity;
             it.peer.node != node || directory.is_none_or(|directory| directory == it.directory)
@@ -131,7 +133,7 @@ impl Peers {
     /// Removes a node and closes its connections.
     pub fn remove_node(&self, node: i32) {
         self.shared.nodes.borrow_mut().remove(&node);
-        self.end_links(|link| link.peer.node == node);
+        self.end_connections(|connection| connection.peer.node == node);
         self.shared.retain_inbound(|_, connection| connection.identity.peer.node != node);
     }
 
@@ -140,7 +142,7 @@ impl Peers {
     pub fn send(&self, to: PeerId, kind: u16, body: impl Into<Body>) -> Result<(), SendError> {
         let body = body.into();
         let bytes = self.check_size(&body.pieces)?;
-        self.link(to)?.send(kind, body, bytes)
+        self.connection(to)?.send(kind, body, bytes)
     }
 
     /// Calls a method and waits up to `limit` for the response. Dropping the future abandons the
@@ -153,9 +155,9 @@ impl Peers {
         limit: Duration,
     ) -> Result<Bytes, CallError> {
         let bytes = self.check_size(&body)?;
-        let link = self.link(to)?;
-        let (call, response) = link.call(method, body, bytes)?;
-        let _forget = Forget { link, call };
+        let connection = self.connection(to)?;
+        let (call, response) = connection.call(method, body, bytes)?;
+        let _forget = Forget { connection, call };
         match timeout(limit, response).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(CallError::Lost(CloseReason::Closed.to_string())),
@@ -262,39 +264,46 @@ impl Peers {
     /// The state of a node, if it is known.
     pub fn node_state(&self, node: i32) -> Option<NodeState> {
         let known = self.shared.node(node)?;
-        let links = self.links.borrow();
-        let links = || links.values().filter(|(link, _)| link.peer.node == node);
-        let connected = links().filter(|(link, _)| link.remote.get().is_some());
+        let connections = self.connections.borrow();
+        let connections =
+            || connections.values().filter(|(connection, _)| connection.peer.node == node);
+        let connected = connections().filter(|(connection, _)| connection.remote.get().is_some());
         Some(NodeState {
             address: known.address.clone(),
             last_heard: known.last_heard.get(),
             shard_count: known.shard_count.get(),
             rejected: known.rejected.get(),
-            connected: connected.map(|(link, _)| link.peer.shard).collect(),
-            queued_bytes: links().map(|(link, _)| link.outbox.bytes()).sum(),
-            dropped: links().map(|(link, _)| link.dropped.get()).sum(),
+            connected: connected.map(|(connection, _)| connection.peer.shard).collect(),
+            queued_bytes: connections().map(|(connection, _)| connection.outbox.bytes()).sum(),
+            dropped: connections().map(|(connection, _)| connection.dropped.get()).sum(),
         })
     }
 
     /// Totals over all nodes.
     pub fn stats(&self) -> Stats {
-        let links = self.links.borrow();
+        let connections = self.connections.borrow();
         let (rejected, rejected_logged) = self.shared.rejections.counts();
         Stats {
-            outbound: links.values().filter(|(link, _)| link.remote.get().is_some()).count(),
+            outbound: connections
+                .values()
+                .filter(|(connection, _)| connection.remote.get().is_some())
+                .count(),
             inbound: self.shared.inbound.borrow().len(),
             greeting: self.shared.greeting.borrow().len(),
-            queued_bytes: links.values().map(|(link, _)| link.outbox.bytes()).sum(),
-            dropped: links.values().map(|(link, _)| link.dropped.get()).sum(),
+            queued_bytes: connections
+                .values()
+                .map(|(connection, _)| connection.outbox.bytes())
+                .sum(),
+            dropped: connections.values().map(|(connection, _)| connection.dropped.get()).sum(),
             rejected,
             rejected_logged,
-            foreign_links: self.shared.foreign_links.get(),
+            foreign_connections: self.shared.foreign_connections.get(),
         }
     }
 
     /// Closes all connections and fails pending calls.
     pub fn close(&self) {
-        self.end_links(|_| true);
+        self.end_connections(|_| true);
         self.shared.retain_inbound(|_, _| false);
         let greeting = std::mem::take(&mut *self.shared.greeting.borrow_mut());
         drop(greeting);
@@ -308,32 +317,35 @@ impl Peers {
         Ok(bytes)
     }
 
-    /// The link to a peer shard, created if needed.
-    fn link(&self, to: PeerId) -> Result<Rc<Link>, SendError> {
-        if let Some((link, _)) = self.links.borrow().get(&to) {
-            return Ok(Rc::clone(link));
+    /// The connection to a peer shard, created if needed.
+    fn connection(&self, to: PeerId) -> Result<Rc<Outbound>, SendError> {
+        if let Some((connection, _)) = self.connections.borrow().get(&to) {
+            return Ok(Rc::clone(connection));
         }
         if self.shared.node(to.node).is_none() {
             return Err(SendError::UnknownNode(to.node));
         }
-        let link = Rc::new(Link::new(to, &self.shared.options));
-        let task = spawn(Class::Control, Rc::clone(&link).run(Rc::clone(&self.shared)));
-        self.links.borrow_mut().insert(to, (Rc::clone(&link), task));
-        Ok(link)
+        let connection = Rc::new(Outbound::new(to, &self.shared.options));
+        let task = spawn(Class::Control, Rc::clone(&connection).run(Rc::clone(&self.shared)));
+        self.connections.borrow_mut().insert(to, (Rc::clone(&connection), task));
+        Ok(connection)
     }
 
-    fn end_links(&self, which: impl Fn(&Link) -> bool) {
+    fn end_connections(&self, which: impl Fn(&Outbound) -> bool) {
         let mut ended = Vec::new();
-        let mut links = self.links.borrow_mut();
-        let peers: Vec<PeerId> =
-            links.iter().filter(|(_, (link, _))| which(link)).map(|(peer, _)| *peer).collect();
+        let mut connections = self.connections.borrow_mut();
+        let peers: Vec<PeerId> = connections
+            .iter()
+            .filter(|(_, (connection, _))| which(connection))
+            .map(|(peer, _)| *peer)
+            .collect();
         for peer in peers {
-            ended.extend(links.remove(&peer));
+            ended.extend(connections.remove(&peer));
         }
-        drop(links);
-        for (link, task) in ended {
+        drop(connections);
+        for (connection, task) in ended {
             drop(task);
-            link.fail(&CloseReason::Closed, true);
+            connection.fail(&CloseReason::Closed, true);
         }
     }
 }
@@ -346,12 +358,12 @@ impl Drop for Peers {
 
 /// Abandons a call when its future is dropped.
 struct Forget {
-    link: Rc<Link>,
+    connection: Rc<Outbound>,
     call: u64,
 }
 
 impl Drop for Forget {
     fn drop(&mut self) {
-        self.link.forget(self.call);
+        self.connection.forget(self.call);
     }
 }

@@ -22,8 +22,8 @@ pub(crate) struct Shared {
     /// Addresses that are dialled before those of `nodes`.
     pub preferred: RefCell<BTreeMap<i32, (String, u16)>>,
     pub rejections: RejectionLog,
-    /// See [`crate::Stats::foreign_links`].
-    pub foreign_links: Cell<u64>,
+    /// See [`crate::Stats::foreign_connections`].
+    pub foreign_connections: Cell<u64>,
     /// Inbound connections that have sent a valid hello.
     pub inbound: RefCell<BTreeMap<u64, Inbound>>,
     /// Inbound connections that have not sent their hello yet, oldest first.
@@ -57,7 +57,7 @@ impl Shared {
             cluster: Cell::new(NO_CLUSTER),
             nodes: RefCell::default(),
             preferred: RefCell::default(),
-            foreign_links: Cell::new(0),
+            foreign_connections: Cell::new(0),
             rejections: RejectionLog::default(),
             inbound: RefCell::default(),
             greeting: RefCell::default(),

@@ -29,7 +29,7 @@ pub async fn handle(
     let cluster = ctx.cluster(Operation::Alter);
     let node = cluster.as_ref().map(|cluster| (cluster.image(), &cluster.shard().node.drives));
     let check = |path: &str, topic: &str, index: i32| match &node {
-        Ok((image, drives)) => request_move(image, drives, path, topic, index),
+        Ok((image, drives)) => request_relocation(image, drives, path, topic, index),
         Err(denied) => denied.code(),
     };
     let mut results: BTreeMap<&TopicName, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
@@ -80,7 +80,13 @@ async fn delete_stray(shard: &ApiShard, path: &str, name: &str) -> ErrorCode {
     }
 }
 
-fn request_move(image: &Image, drives: &Drives, path: &str, topic: &str, index: i32) -> ErrorCode {
+fn request_relocation(
+    image: &Image,
+    drives: &Drives,
+    path: &str,
+    topic: &str,
+    index: i32,
+) -> ErrorCode {
     let Some(to) = drives.holding(Path::new(path)).filter(|it| it.path == Path::new(path)) else {
         return ErrorCode::LogDirNotFound;
     };
@@ -97,7 +103,7 @@ fn request_move(image: &Image, drives: &Drives, path: &str, topic: &str, index: 
         if is_stuck || !to.is_online() {
             return ErrorCode::KafkaStorageError;
         }
-        drives.request_move(placement.id, to.id);
+        drives.request_relocation(placement.id, to.id);
     }
     match image.reported_replicas(placement.id, &placement.replicas).contains(&image.node) {
         true => ErrorCode::None,

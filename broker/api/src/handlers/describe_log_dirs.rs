@@ -11,7 +11,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use context::Sharded;
-use context::drives::RequestedMove;
+use context::drives::RequestedRelocation;
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
 use protocol::log_dirs::{ContentKind, DirContent, asks_for_contents, set_contents, set_cordoned};
@@ -109,7 +109,7 @@ struct Replica {
     drive: TopicId,
     bytes: u64,
     records: i64,
-    moving: Option<RequestedMove>,
+    moving: Option<RequestedRelocation>,
 }
 
 /// The topics that the client's broker has on each drive.
@@ -137,7 +137,7 @@ async fn topics(
         partitions.entry((drive, &topic.name)).or_default().push(sized(bytes));
         if let Some(moving) = moving.filter(|moving| moving.to != drive) {
             // Files are copied, not records, so the lag is an estimate.
-            let copied = moving.copied_bytes.unwrap_or(0).min(bytes);
+            let copied = moving.relocated_bytes.unwrap_or(0).min(bytes);
             let lag = records as f64 * (bytes - copied) as f64 / bytes.max(1) as f64;
             let future = sized(copied).with_is_future_key(true).with_offset_lag(lag.ceil() as i64);
             partitions.entry((moving.to, &topic.name)).or_default().push(future);
@@ -154,9 +154,9 @@ async fn topics(
 }
 
 fn replicas(shard: &Rc<ApiShard>) -> Vec<Replica> {
-    let moves = shard.node.drives.moves();
+    let relocations = shard.node.drives.relocations();
     let describe = |partition: Rc<replica::Partition>| {
-        let (state, moving) = (partition.state.borrow(), moves.get(&partition.id).copied());
+        let (state, moving) = (partition.state.borrow(), relocations.get(&partition.id).copied());
         let drive = moving.and_then(|it| it.from).unwrap_or_else(|| partition.drive().id);
         let records = state.high_watermark() - state.log_start_offset();
         Replica { id: partition.id, drive, bytes: partition.size_bytes(), records, moving }

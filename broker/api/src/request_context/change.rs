@@ -4,7 +4,7 @@
 use cluster::{Change, ChangeError};
 use context::excerpt;
 use metadata::{
-    ConfigChange, ConfigResource, CopyRecord, FormatVersion, Image, MetadataRecord, TopicId,
+    ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, OriginRecord, TopicId,
 };
 use protocol::ApiKey;
 use runtime::task::yield_if_slice_used;
@@ -142,7 +142,7 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         | MetadataRecord::FinalizeFormat { .. }
         | MetadataRecord::RegisterController(_)
         | MetadataRecord::Security(_)
-        | MetadataRecord::Copy(_)
+        | MetadataRecord::Origin(_)
         | MetadataRecord::Capacity(_)
         | MetadataRecord::Balancer(_)
         | MetadataRecord::Redundancy(_)
@@ -171,7 +171,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::AddPartitions { topic, partitions } => {
             format!("added {} partition(s) to topic {}", partitions.len(), name(topic))
         }
-        MetadataRecord::Copy(CopyRecord::Promote { topic }) => {
+        MetadataRecord::Origin(OriginRecord::Promote { topic }) => {
             format!("promoted topic {}", name(topic))
         }
         MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
@@ -214,7 +214,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::ChangeRaftGroup { .. }
         | MetadataRecord::FinalizeFormat { .. }
         | MetadataRecord::RegisterController(_)
-        | MetadataRecord::Copy(CopyRecord::Begin { .. })
+        | MetadataRecord::Origin(OriginRecord::Begin { .. })
         | MetadataRecord::Capacity(_)
         | MetadataRecord::Balancer(_)
         | MetadataRecord::Redundancy(_)

@@ -33,7 +33,7 @@ pub fn operator_holds(
         gaining.extend(reassignment.adding);
     }
     let drained = losing.into_iter().filter(|node| ends_empty(&after, *node)).filter_map(|node| {
-        let epoch = image.nodes.get(&node)?.link.as_ref()?.epoch;
+        let epoch = image.nodes.get(&node)?.peering.as_ref()?.epoch;
         Some(BalancerRecord::Drained { node, epoch: Some(epoch) })
     });
     let refilled = gaining.into_iter().filter(|node| image.is_drained(*node));

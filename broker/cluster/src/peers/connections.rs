@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use context::{ImageSubscriber, Sharded};
 use metadata::{
-    ImageDelta, METADATA_GROUP, METADATA_SHARD, NodeId, NodeLink, PartitionId, PartitionPlacement,
+    ImageDelta, METADATA_GROUP, METADATA_SHARD, NodeId, PartitionId, PartitionPlacement, Peering,
     RaftGroupId, hosting_shard,
 };
 use rpc::{Handler, NodeAddress, PeerId};
@@ -47,8 +47,8 @@ impl Peers {
             return Some(METADATA_SHARD);
         }
         let image = self.images.borrow();
-        let link = image.nodes.get(&node)?.link.as_ref()?;
-        Some(hosting_shard(group, usize::from(link.shards)))
+        let peering = image.nodes.get(&node)?.peering.as_ref()?;
+        Some(hosting_shard(group, usize::from(peering.shards)))
     }
 
     /// The node and shard that lead a partition, if known.
@@ -165,12 +165,12 @@ impl ImageSubscriber for Peers {
         };
         let (before, image) = (delta.before, delta.image);
         for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
-            let Some(link) = &node.link else { continue };
-            let known = before.nodes.get(id).and_then(|node| node.link.as_ref());
-            if known
-                .is_none_or(|known| known.peer != link.peer || known.directory != link.directory)
-            {
-                connections.set_node(id.0, address_of(link));
+            let Some(peering) = &node.peering else { continue };
+            let known = before.nodes.get(id).and_then(|node| node.peering.as_ref());
+            if known.is_none_or(|known| {
+                known.peer != peering.peer || known.directory != peering.directory
+            }) {
+                connections.set_node(id.0, address_of(peering));
             }
         }
         for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(*id)) {
@@ -179,9 +179,9 @@ impl ImageSubscriber for Peers {
     }
 }
 
-pub(crate) fn address_of(link: &NodeLink) -> NodeAddress {
-    let (host, port) = (link.peer.0.to_string(), link.peer.1);
-    NodeAddress { host, port, directory: Some(link.directory.0) }
+pub(crate) fn address_of(peering: &Peering) -> NodeAddress {
+    let (host, port) = (peering.peer.0.to_string(), peering.peer.1);
+    NodeAddress { host, port, directory: Some(peering.directory.0) }
 }
 
 /// The 16-byte form of a cluster id; Kafka allows any string as an id.

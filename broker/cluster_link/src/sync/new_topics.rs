@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster::Change;
 use context::{NodeContext, excerpt};
 use metadata::{
-    CopyRecord, CopyWriter, INTERNAL_TOPICS, Image, Link, LinkRecord, MetadataRecord, Mirror,
-    MirrorState, TopicId,
+    INTERNAL_TOPICS, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, MirrorWriter,
+    OriginRecord, TopicId,
 };
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
@@ -179,9 +179,9 @@ impl NewTopics {
             }
             let (topic, source) =
                 (TopicId(result.topic_id.into_bytes()), format!("link {}", link.name));
-            records.push(MetadataRecord::Copy(CopyRecord::Begin {
+            records.push(MetadataRecord::Origin(OriginRecord::Begin {
                 topic,
-                writer: CopyWriter::Link,
+                writer: MirrorWriter::Link,
                 source,
             }));
             let mirror = Mirror {

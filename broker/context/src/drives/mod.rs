@@ -3,13 +3,13 @@
 //! | file | job |
 //! |---|---|
 //! | `drive.rs` | one drive and its state |
-//! | `table.rs` | all drives of the node, the choice among them, and the requested moves |
-//! | `catalog.rs` | what every drive stores about the others |
+//! | `table.rs` | all drives of the node, the choice among them, and the requested relocations |
+//! | `manifest.rs` | what every drive stores about the others |
 
-mod catalog;
 mod drive;
+mod manifest;
 mod table;
 
-pub use catalog::{Catalog, CatalogEntry};
 pub use drive::{Drive, DriveLease, DriveState};
-pub use table::{Drives, RequestedMove};
+pub use manifest::{Manifest, ManifestEntry};
+pub use table::{Drives, RequestedRelocation};

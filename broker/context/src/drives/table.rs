@@ -1,4 +1,4 @@
-//! All drives of a node, and the moves that were requested between them.
+//! All drives of a node, and the relocations that were requested between them.
 //!
 //! All shards share the table. Its lock is taken to open a partition and by background tasks, never
 //! by a produce or fetch request, and is not held across I/O.
@@ -14,11 +14,11 @@ use super::drive::{Drive, DriveLease, DriveState};
 
 /// A replica that is to be on another drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestedMove {
+pub struct RequestedRelocation {
     /// The directory id of the target.
     pub to: TopicId,
     /// Bytes copied so far; `None` until the copy starts.
-    pub copied_bytes: Option<u64>,
+    pub relocated_bytes: Option<u64>,
     /// The drive that the replica has left, from the switch until the node no longer needs it.
     pub from: Option<TopicId>,
 }
@@ -39,7 +39,7 @@ struct Table {
     /// The drive of the replicas whose checkpoint names none.
     original: Option<TopicId>,
     cordoned: Vec<String>,
-    moves: BTreeMap<PartitionId, RequestedMove>,
+    relocations: BTreeMap<PartitionId, RequestedRelocation>,
 }
 
 impl Table {
@@ -139,7 +139,7 @@ impl Drives {
     pub fn place(&self, id: PartitionId, preferred: Option<&Path>) -> DriveLease {
         let table = self.table();
         let requested =
-            table.moves.get(&id).and_then(|it| table.emptiest(|drive| drive.id == it.to));
+            table.relocations.get(&id).and_then(|it| table.emptiest(|drive| drive.id == it.to));
         let is_preferred = |drive: &Drive| Some(&*drive.path) == preferred && !drive.is_cordoned();
         let drive = requested.or_else(|| table.emptiest(is_preferred));
         let drive = drive.or_else(|| table.emptiest(|_| true));
@@ -178,52 +178,54 @@ impl Drives {
         }
     }
 
-    /// Requests a move, in place of any earlier request for that partition.
-    pub fn request_move(&self, id: PartitionId, to: TopicId) {
+    /// Requests a relocation, in place of any earlier request for that partition.
+    pub fn request_relocation(&self, id: PartitionId, to: TopicId) {
         let mut table = self.table();
-        if table.moves.get(&id).is_none_or(|known| known.to != to) {
-            table.moves.insert(id, RequestedMove { to, copied_bytes: None, from: None });
+        if table.relocations.get(&id).is_none_or(|known| known.to != to) {
+            table
+                .relocations
+                .insert(id, RequestedRelocation { to, relocated_bytes: None, from: None });
         }
     }
 
-    /// The move that is requested for a partition.
-    pub fn move_of(&self, id: PartitionId) -> Option<RequestedMove> {
-        self.table().moves.get(&id).copied()
+    /// The relocation that is requested for a partition.
+    pub fn relocation_of(&self, id: PartitionId) -> Option<RequestedRelocation> {
+        self.table().relocations.get(&id).copied()
     }
 
-    /// All requested moves.
-    pub fn moves(&self) -> BTreeMap<PartitionId, RequestedMove> {
-        self.table().moves.clone()
+    /// All requested relocations.
+    pub fn relocations(&self) -> BTreeMap<PartitionId, RequestedRelocation> {
+        self.table().relocations.clone()
     }
 
-    /// The number of moves that are copying.
-    pub fn moves_in_progress(&self) -> usize {
+    /// The number of relocations that are copying.
+    pub fn relocations_in_progress(&self) -> usize {
         self.table()
-            .moves
+            .relocations
             .values()
-            .filter(|it| it.copied_bytes.is_some() && it.from.is_none())
+            .filter(|it| it.relocated_bytes.is_some() && it.from.is_none())
             .count()
     }
 
-    /// Records the progress of a move. Returns false if it is no longer requested.
-    pub fn note_copied(&self, id: PartitionId, to: TopicId, bytes: Option<u64>) -> bool {
+    /// Records the progress of a relocation. Returns false if it is no longer requested.
+    pub fn note_progress(&self, id: PartitionId, to: TopicId, bytes: Option<u64>) -> bool {
         let mut table = self.table();
-        let requested = table.moves.get_mut(&id).filter(|it| it.to == to);
-        requested.map(|it| it.copied_bytes = bytes).is_some()
+        let requested = table.relocations.get_mut(&id).filter(|it| it.to == to);
+        requested.map(|it| it.relocated_bytes = bytes).is_some()
     }
 
     /// Records that a replica has switched drives, if that was requested.
     pub fn note_switched(&self, id: PartitionId, from: TopicId, to: TopicId) {
-        if let Some(requested) = self.table().moves.get_mut(&id).filter(|it| it.to == to) {
+        if let Some(requested) = self.table().relocations.get_mut(&id).filter(|it| it.to == to) {
             requested.from = Some(from);
         }
     }
 
     /// Forgets a request, unless another target was requested meanwhile.
-    pub fn end_move(&self, id: PartitionId, to: TopicId) {
+    pub fn end_relocation(&self, id: PartitionId, to: TopicId) {
         let mut table = self.table();
-        if table.moves.get(&id).is_some_and(|it| it.to == to) {
-            table.moves.remove(&id);
+        if table.relocations.get(&id).is_some_and(|it| it.to == to) {
+            table.relocations.remove(&id);
         }
     }
 }

@@ -274,7 +274,8 @@ fn marker_error(error: &AppendError) -> MarkerError {
 #[cfg(test)]
 mod tests {
     use metadata::{
-        CopyRecord, CopyWriter, Extensions, MetadataRecord, NodeId, PartitionRecord, RaftGroupId,
+        Extensions, MetadataRecord, MirrorWriter, NodeId, OriginRecord, PartitionRecord,
+        RaftGroupId,
     };
 
     use super::*;
@@ -285,16 +286,16 @@ mod tests {
         let mut image = Image::empty("c", NodeId(1), 1, config.values.into());
         let (topic, group) = (TopicId([9; 16]), RaftGroupId(1));
         let partitions = vec![PartitionRecord { group, epoch_base: 0 }];
-        let (writer, source) = (CopyWriter::Link, "s".to_owned());
+        let (writer, source) = (MirrorWriter::Link, "s".to_owned());
         let records = [
             MetadataRecord::FinalizeFormat { version: FormatVersion::V5 },
             MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] },
             MetadataRecord::CreateTopic { topic, name: "t".into(), partitions, configs: vec![] },
-            MetadataRecord::Copy(CopyRecord::Begin { topic, writer, source }),
+            MetadataRecord::Origin(OriginRecord::Begin { topic, writer, source }),
         ];
         image.apply_all(&records).unwrap();
         assert!(placement_of(&image, &("t".into(), 0)).is_none());
-        image.apply(&MetadataRecord::Copy(CopyRecord::Promote { topic })).unwrap();
+        image.apply(&MetadataRecord::Origin(OriginRecord::Promote { topic })).unwrap();
         assert!(placement_of(&image, &("t".into(), 0)).is_some());
     }
 

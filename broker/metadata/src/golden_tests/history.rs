@@ -121,16 +121,16 @@ fn set_mirror(state: MirrorState) -> MetadataRecord {
 #[rustfmt::skip]
 fn version_5() -> Vec<Golden> {
     let (node, topic) = (NODE, TOPIC);
-    let begin_copy = |writer| Copy(CopyRecord::Begin { topic, writer, source: "s".into() });
+    let begin_copy = |writer| Origin(OriginRecord::Begin { topic, writer, source: "s".into() });
     let partitions = vec![PartitionId { topic, index: 0 }];
     vec![
         (FinalizeFormat { version: FormatVersion::V5 }, b"\x05\x01\x13\x05"),
         create_topic(),
-        (begin_copy(CopyWriter::Client), b"\x05\x01\x16\x00TTTTTTTTTTTTTTTT\x00\x01s"),
+        (begin_copy(MirrorWriter::Client), b"\x05\x01\x16\x00TTTTTTTTTTTTTTTT\x00\x01s"),
         delete_topic(),
         create_topic(),
-        (begin_copy(CopyWriter::Link), b"\x05\x01\x16\x00TTTTTTTTTTTTTTTT\x01\x01s"),
-        (Copy(CopyRecord::Promote { topic }), b"\x05\x01\x16\x01TTTTTTTTTTTTTTTT"),
+        (begin_copy(MirrorWriter::Link), b"\x05\x01\x16\x00TTTTTTTTTTTTTTTT\x01\x01s"),
+        (Origin(OriginRecord::Promote { topic }), b"\x05\x01\x16\x01TTTTTTTTTTTTTTTT"),
         (Capacity(CapacityRecord::Partitions { node, partitions_max: 300 }), b"\x05\x01\x17\x00\x06\xac\x02"),
         (Balancer(BalancerRecord::Round { id: 9, now_ms: 1 }), b"\x05\x01\x18\x00\x09\x02"),
         (Balancer(BalancerRecord::Hold { partitions, until_ms: 2 }), b"\x05\x01\x18\x01\x01TTTTTTTTTTTTTTTT\x00\x04"),

@@ -221,8 +221,8 @@ impl<'a> Placer<'a> {
     /// Whether all voters are registered in a cluster. A standalone node is not; its groups already
     /// exist.
     fn can_create(&self, voters: &[NodeId]) -> bool {
-        let is_linked = |id| self.image.nodes.get(id).is_some_and(|node| node.link.is_some());
-        !voters.is_empty() && voters.iter().all(is_linked)
+        let has_peering = |id| self.image.nodes.get(id).is_some_and(|node| node.peering.is_some());
+        !voters.is_empty() && voters.iter().all(has_peering)
     }
 
     fn lists(&mut self, replicas: usize) -> Lists {

@@ -191,15 +191,15 @@ pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {
 /// Locks every directory that exists. A node with several drives tolerates those that cannot be
 /// written, and then points `config.data_dir` at one that can.
 fn lock_all(config: &mut NodeConfig) -> Result<Vec<fs::File>, String> {
-    let has_catalog = |dir: &PathBuf| context::drives::Catalog::path(dir).exists();
-    let is_several = config.drives.dirs.iter().any(has_catalog);
+    let has_manifest = |dir: &PathBuf| context::drives::Manifest::path(dir).exists();
+    let is_several = config.drives.dirs.iter().any(has_manifest);
     let mut locks = if is_several { Vec::new() } else { vec![lock(&config.data_dir)?] };
     let mut writable = Vec::new();
     for dir in config.drives.dirs.iter().filter(|dir| is_several || **dir != config.data_dir) {
         let mut options = fs::File::options();
         if options.create(true).truncate(false).write(true).open(dir.join(LOCK_FILE)).is_ok() {
             locks.push(lock(dir)?);
-            writable.extend(has_catalog(dir).then(|| dir.clone()));
+            writable.extend(has_manifest(dir).then(|| dir.clone()));
         }
     }
     if let Some(first) = writable.first().filter(|_| !writable.contains(&config.data_dir)) {

@@ -67,7 +67,7 @@ impl Refill {
         let synced_end = partition.log.synced_state().end_offset;
         let (has_source, is_last) = self.other_replicas(partition);
         let discards = is_last && self.images.settings().drives.discards_lost;
-        let target = drives.move_of(partition.id).map(|it| drives.find(Some(it.to)));
+        let target = drives.relocation_of(partition.id).map(|it| drives.find(Some(it.to)));
         let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
         // Records that are in the object store are not lost with the segments.
         let remote_end = partition.state.borrow().remote_end();

@@ -21,7 +21,7 @@ use super::leftovers::Leftovers;
 
 /// The most bytes that the last pass copies.
 const LAST_PASS_BYTES_MAX: u64 = 4 << 20;
-/// Moves that end within this time share one checkpoint.
+/// Relocations that end within this time share one checkpoint.
 const BATCH_TIME: Duration = Duration::from_secs(1);
 
 /// Relocates this shard's replicas between drives.
@@ -66,7 +66,7 @@ impl Relocator {
                 }
             }
             let mut batch_began = Instant::now();
-            for (id, requested) in drives.moves() {
+            for (id, requested) in drives.relocations() {
                 if let Some(partition) = self.partitions.get(id) {
                     self.relocate(&partition, drives.find(Some(requested.to))).await;
                 }
@@ -84,11 +84,12 @@ impl Relocator {
         let (drives, from) = (&self.shard.node.drives, partition.drive());
 
         if from.id == to.id {
-            // The move ends once the replica is complete here, and a checkpoint says so.
-            let has_switched = drives.move_of(partition.id).is_some_and(|it| it.from.is_some());
+            // The relocation ends once the replica is complete here, and a checkpoint says so.
+            let has_switched =
+                drives.relocation_of(partition.id).is_some_and(|it| it.from.is_some());
             let has_leftover = || self.leftovers.has(partition.id, |_| true);
             if !(has_switched && (partition.is_offline() || has_leftover())) {
-                drives.end_move(partition.id, to.id);
+                drives.end_relocation(partition.id, to.id);
             }
             return;
         }
@@ -96,14 +97,14 @@ impl Relocator {
         if partition.is_offline()
             || partition.files.are_resetting()
             || self.leftovers.has(partition.id, |drive| drive.id == to.id)
-            || !drives.note_copied(partition.id, to.id, Some(0))
+            || !drives.note_progress(partition.id, to.id, Some(0))
         {
             return;
         }
         let (name, dir) = (partition.name(), to.path.display());
         let failure = match to.is_online() && !to.is_full() {
             false => "the directory is full or has failed".to_owned(),
-            true => match self.copy_and_switch(partition, &to).await {
+            true => match self.transfer_and_switch(partition, &to).await {
                 Ok(true) => {
                     tracing::info!(partition = name, %dir, "moved a replica to another directory");
                     return self.leftovers.note(partition.id, from);
@@ -112,74 +113,74 @@ impl Relocator {
                     error.to_string()
                 }
                 Ok(false) | Err(_) => {
-                    drives.note_copied(partition.id, to.id, None);
+                    drives.note_progress(partition.id, to.id, None);
                     return;
                 }
             },
         };
         tracing::error!(partition = name, %dir, failure, "cancelled the move of a replica");
-        drives.end_move(partition.id, to.id);
+        drives.end_relocation(partition.id, to.id);
     }
 
-    /// Returns false if the move was interrupted.
-    async fn copy_and_switch(
+    /// Returns false if the relocation was interrupted.
+    async fn transfer_and_switch(
         &self,
         partition: &Rc<Partition>,
         to: &Arc<Drive>,
     ) -> Result<bool, LogError> {
-        let mut copy = Relocation::begin(partition.log.clone(), &to.path).await?;
-        let moved = self.copy_until_switched(partition, to, &mut copy).await;
-        match moved {
+        let mut relocation = Relocation::begin(partition.log.clone(), &to.path).await?;
+        let switched = self.transfer_until_switched(partition, to, &mut relocation).await;
+        match switched {
             Ok(true) => {}
-            _ if copy.copied_bytes() > 0 && self.leftovers.may_be_lost(partition.id) => {
-                copy.keep().await?
+            _ if relocation.copied_bytes() > 0 && self.leftovers.may_be_lost(partition.id) => {
+                relocation.keep().await?
             }
-            _ => copy.abort().await,
+            _ => relocation.abort().await,
         }
-        moved
+        switched
     }
 
-    async fn copy_until_switched(
+    async fn transfer_until_switched(
         &self,
         partition: &Rc<Partition>,
         to: &Arc<Drive>,
-        copy: &mut Relocation,
+        relocation: &mut Relocation,
     ) -> Result<bool, LogError> {
         let failures = self.spills.failures();
-        let continues = |copy: &Relocation| {
+        let continues = |relocation: &Relocation| {
             self.partitions.still_has(partition)
                 && self.spills.failures() == failures
                 && to.is_online()
                 && !to.is_full()
-                && self.shard.node.drives.note_copied(
+                && self.shard.node.drives.note_progress(
                     partition.id,
                     to.id,
-                    Some(copy.copied_bytes()),
+                    Some(relocation.copied_bytes()),
                 )
         };
         loop {
-            let is_short = copy.begin_pass().await? <= LAST_PASS_BYTES_MAX;
+            let is_short = relocation.begin_pass().await? <= LAST_PASS_BYTES_MAX;
             let mut bucket = TokenBucket::default();
             self.throttle_time(&mut bucket);
-            while let Some(bytes) = copy.step().await? {
+            while let Some(bytes) = relocation.step().await? {
                 bucket.take(bytes as f64);
                 // In slices, so that a cancellation or a higher limit takes effect soon.
                 while let Some(left) = self.throttle_time(&mut bucket) {
                     sleep(left.min(POLL_INTERVAL)).await;
-                    if !continues(copy) {
+                    if !continues(relocation) {
                         return Ok(false);
                     }
                 }
-                if !continues(copy) {
+                if !continues(relocation) {
                     return Ok(false);
                 }
             }
             if is_short {
                 let lock = self.maintenance.acquire(1).await;
-                if !continues(copy) {
+                if !continues(relocation) {
                     return Ok(false);
                 }
-                if copy.finish(LAST_PASS_BYTES_MAX).await? {
+                if relocation.finish(LAST_PASS_BYTES_MAX).await? {
                     self.shard.node.drives.note_switched(partition.id, partition.drive().id, to.id);
                     partition.assign_drive(DriveLease::new(to.clone()));
                     return Ok(true);
@@ -194,7 +195,7 @@ impl Relocator {
     /// limit.
     fn throttle_time(&self, bucket: &mut TokenBucket) -> Option<Duration> {
         let limit = self.images.settings().drives.move_bytes_per_second;
-        let rate = limit as f64 / self.shard.node.drives.moves_in_progress().max(1) as f64;
+        let rate = limit as f64 / self.shard.node.drives.relocations_in_progress().max(1) as f64;
         bucket.refill(rate, 0.0, Instant::now().since_origin());
         Some(bucket.time_until(0.0, rate)).filter(|left| !left.is_zero() && limit < i64::MAX as u64)
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::{
-    CopyRecord, CopyWriter, FormatVersion, LeaderEpoch, MetadataRecord, Offset, PartitionId,
+    FormatVersion, LeaderEpoch, MetadataRecord, MirrorWriter, Offset, OriginRecord, PartitionId,
 };
 use record::{BatchBuilder, EndTxnMarker, ProducerFields};
 
@@ -15,13 +15,14 @@ use crate::{AppendError, Read, ReadLimits, ReadPart};
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 
 async fn begin(bench: &Bench) {
-    let begin = CopyRecord::Begin { topic: TOPIC, writer: CopyWriter::Client, source: "s".into() };
+    let begin =
+        OriginRecord::Begin { topic: TOPIC, writer: MirrorWriter::Client, source: "s".into() };
     let finalize = MetadataRecord::FinalizeFormat { version: FormatVersion::V5 };
-    bench.change(&[finalize, MetadataRecord::Copy(begin)]).await;
+    bench.change(&[finalize, MetadataRecord::Origin(begin)]).await;
 }
 
 async fn promote(bench: &Bench) {
-    bench.change(&[MetadataRecord::Copy(CopyRecord::Promote { topic: TOPIC })]).await;
+    bench.change(&[MetadataRecord::Origin(OriginRecord::Promote { topic: TOPIC })]).await;
 }
 
 /// Two records of producer 7, with sequences 0 and 1.

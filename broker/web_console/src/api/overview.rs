@@ -27,7 +27,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
             .into_iter()
             .for_each(|it| *led.entry(it).or_default() += 1);
     }
-    let is_alone = image.nodes.values().all(|node| node.link.is_none());
+    let is_alone = image.nodes.values().all(|node| node.peering.is_none());
     let controller = if is_alone { Some(image.node) } else { image.controller };
     let nodes = image.nodes.iter().map(|(id, node)| {
         let (address, load) = (node.endpoint(call.console.broker.listener()), recent.nodes.get(id));

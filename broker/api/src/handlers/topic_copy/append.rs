@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use metadata::{CopyWriter, PartitionId};
+use metadata::{MirrorWriter, PartitionId};
 use protocol::ErrorCode;
 use protocol::copy::CopyHeader;
 use protocol::produce::{
@@ -67,7 +67,7 @@ fn check(
     let topic =
         view.find_topic(Operation::Write, topic.name.is_empty(), topic.name, topic.topic_id);
     let topic = topic.map_err(|error| rejected(error.code()))?;
-    if topic.copy.as_ref().is_some_and(|copy| copy.writer != CopyWriter::Client) {
+    if topic.origin.as_ref().is_some_and(|origin| origin.writer != MirrorWriter::Client) {
         return Err(ApiError::new(ErrorCode::PolicyViolation, "The topic belongs to a link."));
     }
     let located = topic.partition(partition.index);

@@ -1,7 +1,7 @@
 //! Creates, describes and promotes copies, through CreateTopics and a config resource.
 
 use cluster::Change;
-use metadata::{CopyRecord, CopyWriter, FormatVersion, INTERNAL_TOPICS, Image, MetadataRecord};
+use metadata::{FormatVersion, INTERNAL_TOPICS, Image, MetadataRecord, MirrorWriter, OriginRecord};
 use protocol::ErrorCode;
 use protocol::copy::{PROMOTE_KEY, READ_ONLY_KEY, RESOURCE_TYPE, SOURCE_BYTES_MAX, SOURCE_KEY};
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -62,9 +62,9 @@ pub fn describe(ctx: &RequestContext, request: &DescribeConfigsRequest) -> Descr
             .with_error_message(None);
         match view.topic(Operation::Describe, &resource.resource_name) {
             Ok(topic) => {
-                let entries = topic.copy.iter().flat_map(|copy| {
-                    let is_read_only = copy.is_read_only.to_string();
-                    [entry(SOURCE_KEY, &copy.source), entry(READ_ONLY_KEY, &is_read_only)]
+                let entries = topic.origin.iter().flat_map(|origin| {
+                    let is_read_only = origin.is_read_only.to_string();
+                    [entry(SOURCE_KEY, &origin.source), entry(READ_ONLY_KEY, &is_read_only)]
                 });
                 result.with_configs(entries.collect())
             }
@@ -113,9 +113,9 @@ fn decide(image: &Image, resources: &[AlterConfigsResource]) -> Outcome<Vec<Meta
         let unknown =
             || ApiError::new(ErrorCode::UnknownTopicOrPartition, "A topic does not exist.");
         let topic = image.topic(&resource.resource_name).ok_or_else(unknown)?;
-        match topic.copy.as_deref().filter(|copy| copy.writer == CopyWriter::Client) {
-            Some(copy) if copy.is_read_only => {
-                records.push(MetadataRecord::Copy(CopyRecord::Promote { topic: topic.id }));
+        match topic.origin.as_deref().filter(|origin| origin.writer == MirrorWriter::Client) {
+            Some(origin) if origin.is_read_only => {
+                records.push(MetadataRecord::Origin(OriginRecord::Promote { topic: topic.id }));
             }
             Some(_) => {}
             None => return Err(invalid(format!("Topic {} was not imported.", topic.name))),

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::Change;
 use config::{ConfigEntry, ConfigSource, NodeConfig, TopicConfig, TopicOverrides};
 use metadata::{
-    CopyRecord, CopyWriter, INTERNAL_TOPICS, Image, MetadataRecord, PartitionRecord, PartitionRoom,
-    Placer, ProtectedTopicError, SCHEMAS_TOPIC, TopicId,
+    INTERNAL_TOPICS, Image, MetadataRecord, MirrorWriter, OriginRecord, PartitionRecord,
+    PartitionRoom, Placer, ProtectedTopicError, SCHEMAS_TOPIC, TopicId,
 };
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -116,8 +116,8 @@ pub(crate) fn decide(
                     let (id, source) = (plan.id, plan.copy_source.clone());
                     records.push(plan.into_record(&topic.name));
                     records.extend(source.map(|source| {
-                        let writer = CopyWriter::Client;
-                        MetadataRecord::Copy(CopyRecord::Begin { topic: id, writer, source })
+                        let writer = MirrorWriter::Client;
+                        MetadataRecord::Origin(OriginRecord::Begin { topic: id, writer, source })
                     }));
                 }
             }

@@ -1,9 +1,9 @@
-//! Prepares directories for use, and keeps the catalog on all drives; on shard 0.
+//! Prepares directories for use, and keeps the manifest on all drives; on shard 0.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use context::drives::{Catalog, CatalogEntry, Drive, DriveState};
+use context::drives::{Drive, DriveState, Manifest, ManifestEntry};
 use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
 use metadata::TopicId;
 use runtime::fs;
@@ -14,7 +14,7 @@ use crate::node::{stream_count, takeover};
 /// The drives of a node that has several.
 pub(in crate::node) struct DriveSet {
     pub(super) node: Arc<NodeContext>,
-    pub(super) catalog: Catalog,
+    pub(super) manifest: Manifest,
 }
 
 pub(super) fn log_failure(dir: &Path, cause: &str) {
@@ -26,11 +26,11 @@ pub(super) fn log_failure(dir: &Path, cause: &str) {
 }
 
 impl DriveSet {
-    /// Makes `dir` ready for use and enters it in the catalog, which the caller then stores. A
+    /// Makes `dir` ready for use and enters it in the manifest, which the caller then stores. A
     /// directory without a `known` id becomes a new drive.
     ///
     /// Copies of streams are removed unless they are current. A stale one must not outlast the old
-    /// catalog of its drive, which is all that shows it to be stale when other drives are missing.
+    /// manifest of its drive, which is all that shows it to be stale when other drives are missing.
     pub(super) async fn admit(
         &mut self,
         dir: &Path,
@@ -41,14 +41,14 @@ impl DriveSet {
         let prepared = self.prepare(dir, id, known.is_none(), is_current).await;
         prepared.map_err(|error| format!("cannot prepare it: {error}"))?;
         let is_mount_point = fs::is_mount_point(dir).await.unwrap_or(false);
-        let was_retired = self.catalog.entry(id).is_some_and(|entry| entry.is_retired);
-        let (path, failures) = (dir.display().to_string(), self.catalog.failures(id));
-        let entry = CatalogEntry { id, path, failures, is_retired: false, is_mount_point };
+        let was_retired = self.manifest.entry(id).is_some_and(|entry| entry.is_retired);
+        let (path, failures) = (dir.display().to_string(), self.manifest.failures(id));
+        let entry = ManifestEntry { id, path, failures, is_retired: false, is_mount_point };
         match known {
-            Some(_) => self.catalog.update(id, |it| *it = entry),
+            Some(_) => self.manifest.update(id, |it| *it = entry),
             None => {
                 tracing::info!(dir = entry.path, %id, "added a log directory");
-                self.catalog.drives.push(entry);
+                self.manifest.drives.push(entry);
             }
         }
         Ok(Drive::new(id, dir.to_owned(), DriveState::Online, was_retired))
@@ -67,7 +67,7 @@ impl DriveSet {
         let identity = Identity { cluster_id, node_id: identity.node_id, directory };
         let stored = data_dir::read_identity(dir, identity.node_id, Formation::Agreed).await?;
         let stored = stored.map(|(stored, _)| stored);
-        if is_new && stored.as_ref().is_some_and(|it| self.catalog.entry(it.directory).is_some()) {
+        if is_new && stored.as_ref().is_some_and(|it| self.manifest.entry(it.directory).is_some()) {
             return Err("another entry of log.dirs names the same directory".into());
         }
         data_dir::create_private_dir(dir).await?;
@@ -90,22 +90,22 @@ impl DriveSet {
         Ok(takeover::begin(dir).await?)
     }
 
-    /// Makes a release without catalogs miss a WAL here, instead of taking the drive for a new node.
+    /// Makes a release without manifests miss a WAL here, instead of taking the drive for a new node.
     pub(super) async fn bar_earlier_releases(dir: &Path) {
         if let Err(error) = stream_count::store(dir, usize::from(u16::MAX)).await {
             tracing::debug!(%error, "failed to write the stream count");
         }
     }
 
-    /// Writes the catalog to the online drives and to one that is `joining`.
+    /// Writes the manifest to the online drives and to one that is `joining`.
     ///
     /// # Errors
     /// If no drive has taken it, or the joining one has not.
     pub(super) async fn store(&mut self, joining: Option<&Arc<Drive>>) -> Result<(), DataDirError> {
-        self.catalog.sequence += 1;
-        let (bytes, mut is_stored, mut failure) = (self.catalog.encode(), false, None);
+        self.manifest.sequence += 1;
+        let (bytes, mut is_stored, mut failure) = (self.manifest.encode(), false, None);
         for drive in self.node.drives.online().iter().chain(joining) {
-            let path = Catalog::path(&drive.path);
+            let path = Manifest::path(&drive.path);
             match fs::write_atomic(&path, &bytes).await {
                 Ok(()) => is_stored = true,
                 Err(source) => {
@@ -124,13 +124,13 @@ impl DriveSet {
     pub async fn require_streams(&mut self, mut streams: Vec<u16>) -> Result<(), DataDirError> {
         streams.sort_unstable();
         streams.dedup();
-        if self.catalog.streams == streams {
+        if self.manifest.streams == streams {
             return Ok(());
         }
-        let before = std::mem::replace(&mut self.catalog.streams, streams);
+        let before = std::mem::replace(&mut self.manifest.streams, streams);
         self.store(None).await?;
         for drive in self.node.drives.online() {
-            for stream in before.iter().filter(|it| !self.catalog.streams.contains(it)) {
+            for stream in before.iter().filter(|it| !self.manifest.streams.contains(it)) {
                 // The next start removes what is left.
                 let _ = fs::remove_copy(&stream_dir(&drive.path, *stream)).await;
             }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cluster::Change;
 use context::DataDirError;
-use context::drives::Catalog;
+use context::drives::Manifest;
 use metadata::{DriveRecord, FormatVersion, Image, MetadataRecord, TopicId};
 use runtime::task::{self, Class};
 use runtime::time::sleep;
@@ -21,10 +21,10 @@ use crate::node::shard::Shard;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Fails if `image` has a failure of one of this node's drives that its catalog lacks.
+/// Fails if `image` has a failure of one of this node's drives that its manifest lacks.
 pub(in crate::node) fn check_history(set: &DriveSet, image: &Image) -> Result<(), DataDirError> {
     let known = |id: &TopicId| image.drive_failures.get(id).copied().unwrap_or(0);
-    match set.catalog.drives.iter().find(|entry| entry.failures < known(&entry.id)) {
+    match set.manifest.drives.iter().find(|entry| entry.failures < known(&entry.id)) {
         Some(stale) if !set.node.is_recovering_alone.load(Ordering::Relaxed) => {
             Err(DataDirError::StaleDrive { dir: stale.path.clone() })
         }
@@ -44,9 +44,9 @@ impl FailureReporter {
         FailureReporter(counts)
     }
 
-    /// `catalog` must be durable, or the next start would take itself for stale.
-    pub fn report(&self, catalog: &Catalog) {
-        self.0.replace(catalog.drives.iter().map(|entry| (entry.id, entry.failures)).collect());
+    /// `manifest` must be durable, or the next start would take itself for stale.
+    pub fn report(&self, manifest: &Manifest) {
+        self.0.replace(manifest.drives.iter().map(|entry| (entry.id, entry.failures)).collect());
     }
 }
 

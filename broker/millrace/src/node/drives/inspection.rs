@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use context::drives::Catalog;
+use context::drives::Manifest;
 use context::{Formation, Identity, data_dir, private_dir};
 use metadata::TopicId;
 use runtime::fs::{self, File, OpenOptions};
@@ -17,7 +17,7 @@ pub(super) enum Content {
     Empty,
     Identified {
         identity: Identity,
-        catalog: Option<Catalog>,
+        manifest: Option<Manifest>,
         /// It has partitions or WALs.
         has_data: bool,
     },
@@ -49,19 +49,19 @@ pub(super) async fn inspect(dir: &Path, node_id: i32) -> Content {
         Ok(None) => return Content::Unusable("it has partitions but no meta.properties".into()),
         Err(error) => return Content::Unusable(error.to_string()),
     };
-    let catalog = match fs::read(Catalog::path(dir)).await {
-        // The catalog of another drive replaces a corrupt one.
-        Ok(bytes) => Catalog::decode(&bytes).ok(),
+    let manifest = match fs::read(Manifest::path(dir)).await {
+        // The manifest of another drive replaces a corrupt one.
+        Ok(bytes) => Manifest::decode(&bytes).ok(),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => return Content::Unusable(format!("cannot read its catalog: {error}")),
     };
     let has_streams = data_dir::streams(dir).await.is_ok_and(|streams| !streams.is_empty());
-    Content::Identified { identity, catalog, has_data: has_partitions || has_streams }
+    Content::Identified { identity, manifest, has_data: has_partitions || has_streams }
 }
 
 impl Content {
-    /// Compares the directory at `dir` with the node's `current` catalog.
-    pub async fn classify(&self, dir: &Path, current: &Catalog) -> Candidate {
+    /// Compares the directory at `dir` with the node's `current` manifest.
+    pub async fn classify(&self, dir: &Path, current: &Manifest) -> Candidate {
         let mut previous = current.drives.iter().filter(|it| !it.is_retired && dir == &it.path);
         match (self, previous.next()) {
             (Content::Unusable(reason), _) => Candidate::Unusable(reason.clone()),
@@ -72,8 +72,8 @@ impl Content {
                 Candidate::Unusable("no drive is mounted there".to_owned())
             }
             (Content::Missing | Content::Empty, _) => Candidate::Blank,
-            (Content::Identified { identity, catalog, has_data }, _) => {
-                let is_older = catalog.as_ref().is_none_or(|own| current.covers(own));
+            (Content::Identified { identity, manifest, has_data }, _) => {
+                let is_older = manifest.as_ref().is_none_or(|own| current.covers(own));
                 match current.entry(identity.directory) {
                     Some(entry) if is_older => Candidate::Known(entry.id),
                     None if !has_data => Candidate::Blank,

@@ -8,10 +8,10 @@
 //! | file | job |
 //! |---|---|
 //! | `inspection.rs` | what a directory holds, and whether it can be written |
-//! | `survey.rs` | the newest catalog and the newest copy of each WAL; writes nothing |
+//! | `survey.rs` | the newest manifest and the newest copy of each WAL; writes nothing |
 //! | `copy_choice.rs` | compares the copies of a WAL before any is overwritten; writes nothing |
 //! | `opening.rs` | opens the directories at startup |
-//! | `drive_set.rs` | admits and fails drives, and stores the catalog |
+//! | `drive_set.rs` | admits and fails drives, and stores the manifest |
 //! | `streams.rs` | keeps the copies of a shard's WAL |
 //! | `monitor.rs` | finds failed, returned and replaced drives |
 //! | `history.rs` | has the cluster remember failures, to reject a start from a stale drive |

@@ -40,7 +40,7 @@ struct Monitor {
     found: Vec<(Candidate, u32)>,
     /// When each drive was last found to have writes that the node lacks.
     forked_at: BTreeMap<TopicId, Instant>,
-    /// The catalog has changes that no drive has taken.
+    /// The manifest has changes that no drive has taken.
     is_unsaved: bool,
     reporter: FailureReporter,
 }
@@ -49,7 +49,7 @@ struct Monitor {
 pub(in crate::node) fn start_monitor(shard: &Rc<Shard>, set: DriveSet) {
     let found = vec![(Candidate::Blank, 0); shard.node.drives.listed().len()];
     let reporter = FailureReporter::start(shard);
-    reporter.report(&set.catalog);
+    reporter.report(&set.manifest);
     let (shard, forked_at) = (shard.clone(), BTreeMap::new());
     let monitor = Monitor { shard, set, found, forked_at, is_unsaved: false, reporter };
     task::spawn(Class::Latency, monitor.run_loop()).detach();
@@ -67,10 +67,10 @@ impl Monitor {
                     self.fail(drive, &cause).await;
                 }
             }
-            self.follow_moves();
+            self.follow_relocations();
             if self.is_unsaved && self.set.store(None).await.is_ok() {
                 self.is_unsaved = false;
-                self.reporter.report(&self.set.catalog);
+                self.reporter.report(&self.set.manifest);
             }
             let online = self.shard.node.drives.online().len();
             self.shard.metrics.log_dirs_offline.set((listed.len() - online) as u64);
@@ -102,7 +102,7 @@ impl Monitor {
         log_failure(&drive.path, cause);
         self.shard.node.drives.set_state(drive, DriveState::Failed);
         self.detach_wals(drive).await;
-        self.set.catalog.update(drive.id, |entry| entry.failures += 1);
+        self.set.manifest.update(drive.id, |entry| entry.failures += 1);
         self.is_unsaved = true;
     }
 
@@ -118,7 +118,7 @@ impl Monitor {
         let candidate = match inspect(&failed.path, node.config.node_id).await {
             // Only a start creates a directory.
             Content::Missing => Candidate::Unusable(String::new()),
-            content => content.classify(&failed.path, &self.set.catalog).await,
+            content => content.classify(&failed.path, &self.set.manifest).await,
         };
         let (last, count) = &mut self.found[position];
         *count = if *last == candidate { count.saturating_add(1) } else { 1 };
@@ -136,15 +136,15 @@ impl Monitor {
         {
             return;
         }
-        let before = self.set.catalog.clone();
+        let before = self.set.manifest.clone();
         match self.admit(failed, known).await {
             Ok(drive) if drive.id == failed.id => node.drives.set_state(failed, DriveState::Online),
             Ok(drive) => node.drives.replace(position, drive),
             Err(cause) => {
                 // The entry of a new drive stays, because other drives may have stored it.
-                let added = self.set.catalog.drives.split_off(before.drives.len());
-                self.set.catalog.drives = before.drives;
-                self.set.catalog.drives.extend(added.into_iter().map(|mut entry| {
+                let added = self.set.manifest.drives.split_off(before.drives.len());
+                self.set.manifest.drives = before.drives;
+                self.set.manifest.drives.extend(added.into_iter().map(|mut entry| {
                     entry.is_retired = true;
                     entry
                 }));
@@ -190,7 +190,7 @@ impl Monitor {
     ) -> Result<Arc<Drive>, String> {
         let drive = self.set.admit(&failed.path, known, |_| false).await?;
         if drive.id != failed.id {
-            self.set.catalog.update(failed.id, |entry| entry.is_retired = true);
+            self.set.manifest.update(failed.id, |entry| entry.is_retired = true);
         }
         self.set.store(Some(&drive)).await.map_err(|error| error.to_string())?;
         DriveSet::bar_earlier_releases(&drive.path).await;
@@ -202,21 +202,21 @@ impl Monitor {
         Ok(drive)
     }
 
-    /// Copies the requested moves into the catalog, so that they survive a restart.
-    fn follow_moves(&mut self) {
+    /// Copies the requested relocations into the manifest, so that they survive a restart.
+    fn follow_relocations(&mut self) {
         let (drives, image) = (&self.shard.node.drives, self.shard.image());
-        let (mut moves, mut of_replicas) = (Vec::new(), 0);
-        for (id, requested) in drives.moves() {
+        let (mut relocations, mut of_replicas) = (Vec::new(), 0);
+        for (id, requested) in drives.relocations() {
             match image.group_of(id) {
                 Some(group) => {
                     of_replicas += u64::from(image.voters(group).contains(&image.node));
-                    moves.push((id, requested.to));
+                    relocations.push((id, requested.to));
                 }
-                None => drives.end_move(id, requested.to),
+                None => drives.end_relocation(id, requested.to),
             }
         }
         self.shard.metrics.log_dir_moves.set(of_replicas);
-        self.is_unsaved |= moves != self.set.catalog.moves;
-        self.set.catalog.moves = moves;
+        self.is_unsaved |= relocations != self.set.manifest.relocations;
+        self.set.manifest.relocations = relocations;
     }
 }

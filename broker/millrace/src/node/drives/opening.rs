@@ -1,6 +1,6 @@
 //! Opens the directories of `log.dirs` at startup; on shard 0.
 //!
-//! A node with one directory has no catalog. When it first starts with several, its directory is
+//! A node with one directory has no manifest. When it first starts with several, its directory is
 //! opened as before and gets one; the other directories then join as new drives.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use context::drives::{Catalog, CatalogEntry, Drive, DriveState};
+use context::drives::{Drive, DriveState, Manifest, ManifestEntry};
 use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
 use metadata::TopicId;
 use replica::StreamError;
@@ -42,7 +42,7 @@ pub(in crate::node) async fn open(
     };
     let (set, copies) = open_several(node, survey).await?;
     finish(node).await?;
-    Ok((Streams::mirrored(copies, set.catalog.sequence), Some(set)))
+    Ok((Streams::mirrored(copies, set.manifest.sequence), Some(set)))
 }
 
 async fn open_single(node: &NodeContext) -> Result<(Identity, Vec<u16>), BootError> {
@@ -75,7 +75,7 @@ async fn finish(node: &NodeContext) -> Result<(), BootError> {
     Ok(())
 }
 
-/// Gives the node's only directory a catalog, if further directories are to be used.
+/// Gives the node's only directory a manifest, if further directories are to be used.
 async fn convert(
     node: &NodeContext,
     identity: &Identity,
@@ -94,19 +94,19 @@ async fn convert(
         );
         return Ok(None);
     }
-    let entry = CatalogEntry {
+    let entry = ManifestEntry {
         id: identity.directory,
         path: dir.display().to_string(),
         failures: 0,
         is_retired: false,
         is_mount_point: false,
     };
-    let catalog = Catalog {
+    let manifest = Manifest {
         node_directory: identity.directory,
         sequence: 0,
         streams: streams.to_vec(),
         drives: vec![entry],
-        moves: Vec::new(),
+        relocations: Vec::new(),
     };
     let written = async {
         // An identity from Kafka's format tool may lack the directory id.
@@ -114,10 +114,10 @@ async fn convert(
         for stream in streams {
             fs::mark_as_copy(&stream_dir(dir, *stream), 0).await?;
         }
-        fs::write_atomic(Catalog::path(dir), &catalog.encode()).await
+        fs::write_atomic(Manifest::path(dir), &manifest.encode()).await
     };
     let written = written.await;
-    // The catalog may exist even after an error, and then the next start would use it.
+    // The manifest may exist even after an error, and then the next start would use it.
     let survey = Survey::take(config).await?;
     if let (Err(error), None) = (written, &survey) {
         tracing::error!(dir = %dir.display(), %error, "using one directory until the next start");
@@ -146,15 +146,15 @@ async fn open_several(
             return Err(survey.stream_missing(*stream).into());
         }
     }
-    let Survey { catalog, cluster_id, dirs, .. } = survey;
-    let (node_id, directory) = (node.config.node_id, catalog.node_directory);
+    let Survey { manifest, cluster_id, dirs, .. } = survey;
+    let (node_id, directory) = (node.config.node_id, manifest.node_directory);
     if cluster_id.is_empty() && !node.config.quorum.is_clustered() {
         let path = node.config.data_dir.join(data_dir::META_PROPERTIES);
         return Err(DataDirError::Corrupt { path, reason: "no cluster.id".to_owned() }.into());
     }
     let _ = node.identity.set(Identity { cluster_id, node_id, directory });
-    let mut set = DriveSet { node: node.clone(), catalog };
-    let before = set.catalog.clone();
+    let mut set = DriveSet { node: node.clone(), manifest };
+    let before = set.manifest.clone();
     let mut listed = Vec::new();
     for (dir, candidate) in &dirs {
         let is_current = |stream| copies.get(&stream).is_some_and(|it| it.drives.contains(dir));
@@ -164,7 +164,7 @@ async fn open_several(
             Candidate::Unusable(reason) => Err(reason.clone()),
         });
     }
-    let (listed, retired) = account_for_absent(&mut set.catalog, &dirs, listed);
+    let (listed, retired) = account_for_absent(&mut set.manifest, &dirs, listed);
     node.drives.use_several(listed, retired, directory);
     for (stream, copies) in &mut copies {
         copies.drives.retain(|dir| node.drives.holding(dir).is_some_and(|it| it.is_online()));
@@ -173,11 +173,11 @@ async fn open_several(
             return Err(DataDirError::StreamMissing { path }.into());
         }
     }
-    for (id, to) in &set.catalog.moves {
-        node.drives.request_move(*id, *to);
+    for (id, to) in &set.manifest.relocations {
+        node.drives.request_relocation(*id, *to);
     }
     // Full drives must not prevent a start that changes nothing.
-    let is_changed = set.catalog != before;
+    let is_changed = set.manifest != before;
     set.store(None).await.or_else(|error| if is_changed { Err(error) } else { Ok(()) })?;
     for drive in node.drives.online() {
         DriveSet::bar_earlier_releases(&drive.path).await;
@@ -190,20 +190,24 @@ async fn check_writable(dir: &Path) -> std::io::Result<()> {
     probe_write(dir).await
 }
 
-/// Counts a failure for each drive of the catalog that was not admitted. It stands for an unusable
+/// Counts a failure for each drive of the manifest that was not admitted. It stands for an unusable
 /// directory if there is one where a drive used to be, and is retired otherwise. Returns the drives
 /// of `log.dirs` and the retired ones.
 fn account_for_absent(
-    catalog: &mut Catalog,
+    manifest: &mut Manifest,
     dirs: &[(std::path::PathBuf, Candidate)],
     admitted: Vec<Result<Arc<Drive>, String>>,
 ) -> (Vec<Arc<Drive>>, Vec<Arc<Drive>>) {
     let is_admitted = |id| admitted.iter().flatten().any(|drive| drive.id == id);
-    let mut absent: Vec<CatalogEntry> =
-        catalog.drives.iter().filter(|it| !it.is_retired && !is_admitted(it.id)).cloned().collect();
-    absent.iter().for_each(|entry| catalog.update(entry.id, |it| it.failures += 1));
-    let is_listed = |entry: &CatalogEntry| dirs.iter().any(|(dir, _)| *dir == entry.path);
-    let is_failed = |entry: &CatalogEntry| {
+    let mut absent: Vec<ManifestEntry> = manifest
+        .drives
+        .iter()
+        .filter(|it| !it.is_retired && !is_admitted(it.id))
+        .cloned()
+        .collect();
+    absent.iter().for_each(|entry| manifest.update(entry.id, |it| it.failures += 1));
+    let is_listed = |entry: &ManifestEntry| dirs.iter().any(|(dir, _)| *dir == entry.path);
+    let is_failed = |entry: &ManifestEntry| {
         dirs.iter().zip(&admitted).any(|((dir, _), it)| *dir == entry.path && it.is_err())
     };
     let mut listed = Vec::new();
@@ -214,15 +218,15 @@ fn account_for_absent(
             let displaced = || absent.iter().position(|it| is_listed(it) && !is_failed(it));
             let at = absent.iter().position(|entry| *dir == entry.path).or_else(displaced);
             let id = at.map_or_else(TopicId::random, |at| absent.remove(at).id);
-            catalog.update(id, |entry| entry.path = dir.display().to_string());
+            manifest.update(id, |entry| entry.path = dir.display().to_string());
             Drive::new(id, dir.clone(), DriveState::Failed, false)
         }));
     }
     for entry in absent {
         tracing::warn!(dir = entry.path, id = %entry.id, "a drive was replaced or removed from log.dirs");
-        catalog.update(entry.id, |it| it.is_retired = true);
+        manifest.update(entry.id, |it| it.is_retired = true);
     }
-    let retired = catalog.drives.iter().filter(|entry| entry.is_retired);
+    let retired = manifest.drives.iter().filter(|entry| entry.is_retired);
     let retired =
         retired.map(|it| Drive::new(it.id, (&it.path).into(), DriveState::Retired, false));
     (listed, retired.collect())

@@ -1,11 +1,11 @@
-//! Finds the newest catalog among the directories, and the newest copies of each WAL stream. Writes
+//! Finds the newest manifest among the directories, and the newest copies of each WAL stream. Writes
 //! nothing, so `check` and `recover` use it too.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use config::NodeConfig;
-use context::drives::Catalog;
+use context::drives::Manifest;
 use context::{DataDirError, Formation, data_dir, stream_dir};
 use runtime::fs::{self, File, OpenOptions};
 
@@ -20,9 +20,9 @@ pub(in crate::node) struct StreamCopies {
     pub drives: Vec<PathBuf>,
 }
 
-/// The directories of a node that has a catalog.
+/// The directories of a node that has a manifest.
 pub(in crate::node) struct Survey {
-    pub(super) catalog: Catalog,
+    pub(super) manifest: Manifest,
     /// Empty until a new cluster has agreed on its id.
     pub(super) cluster_id: String,
     /// Each directory of `log.dirs`.
@@ -32,13 +32,13 @@ pub(in crate::node) struct Survey {
 }
 
 impl Survey {
-    /// `None` if no directory has a catalog.
+    /// `None` if no directory has a manifest.
     ///
     /// # Errors
     /// [`DataDirError::Forked`] if the node has continued on each of two drives without the other.
     pub async fn take(config: &NodeConfig) -> Result<Option<Survey>, DataDirError> {
         let mut unreadable = None;
-        for path in config.drives.dirs.iter().map(|dir| Catalog::path(dir)) {
+        for path in config.drives.dirs.iter().map(|dir| Manifest::path(dir)) {
             if File::open(&path, &OpenOptions::READ).await.is_ok() {
                 unreadable = Some(path);
             }
@@ -48,22 +48,22 @@ impl Survey {
         for dir in &config.drives.dirs {
             contents.push((dir, inspect(dir, config.node_id).await));
         }
-        let catalogs = contents.iter().filter_map(|(dir, content)| match content {
-            Content::Identified { catalog, .. } => Some((*dir, catalog.as_ref()?)),
+        let manifests = contents.iter().filter_map(|(dir, content)| match content {
+            Content::Identified { manifest, .. } => Some((*dir, manifest.as_ref()?)),
             _ => None,
         });
-        // Of the catalogs of unrelated directories the first listed one wins.
-        let newest = catalogs
+        // Of the manifests of unrelated directories the first listed one wins.
+        let newest = manifests
             .clone()
             .reduce(|best, next| if next.1.supersedes(best.1) { next } else { best });
         if let Some((one, newest)) = newest
-            && let Some((other, _)) = catalogs
+            && let Some((other, _)) = manifests
                 .clone()
                 .find(|(_, it)| it.node_directory == newest.node_directory && !newest.covers(it))
         {
             return Err(DataDirError::Forked { one: one.clone(), other: other.clone() });
         }
-        let Some(catalog) = newest.map(|(_, catalog)| catalog.clone()) else {
+        let Some(manifest) = newest.map(|(_, manifest)| manifest.clone()) else {
             // An identity of another node has the better message.
             data_dir::read_identity(&config.data_dir, config.node_id, Formation::Agreed).await?;
             let reason = "no directory has a valid catalog and identity".to_owned();
@@ -71,20 +71,20 @@ impl Survey {
         };
         let (mut dirs, mut stale, mut cluster_id) = (Vec::new(), Vec::new(), String::new());
         for (dir, content) in contents {
-            let mut candidate = content.classify(dir, &catalog).await;
-            if let (Candidate::Known(id), Content::Identified { identity, catalog: own, .. }) =
+            let mut candidate = content.classify(dir, &manifest).await;
+            if let (Candidate::Known(id), Content::Identified { identity, manifest: own, .. }) =
                 (candidate.clone(), content)
             {
                 if dirs.iter().any(|(_, earlier)| *earlier == candidate) {
                     candidate = Candidate::Unusable(format!("another directory has its id {id}"));
-                } else if own.is_some_and(|own| own.failures(id) < catalog.failures(id)) {
+                } else if own.is_some_and(|own| own.failures(id) < manifest.failures(id)) {
                     stale.push(dir.clone());
                 }
                 cluster_id = cluster_id.max(identity.cluster_id);
             }
             dirs.push((dir.clone(), candidate));
         }
-        Ok(Some(Survey { catalog, cluster_id, dirs, stale }))
+        Ok(Some(Survey { manifest, cluster_id, dirs, stale }))
     }
 
     /// The newest copies of every stream. A drive that cannot be listed becomes unusable.
@@ -94,7 +94,7 @@ impl Survey {
     /// and the errors of [`check_superseded`] for the older copies, which the start then deletes.
     pub async fn newest_copies(&mut self) -> Result<BTreeMap<u16, StreamCopies>, DataDirError> {
         let mut newest: BTreeMap<u16, StreamCopies> =
-            self.catalog.streams.iter().map(|stream| (*stream, StreamCopies::default())).collect();
+            self.manifest.streams.iter().map(|stream| (*stream, StreamCopies::default())).collect();
         for (dir, candidate) in &mut self.dirs {
             for (stream, copies) in &mut newest {
                 let Candidate::Known(_) = candidate else { break };
@@ -109,7 +109,7 @@ impl Survey {
             }
         }
         let is_present = |id| self.dirs.iter().any(|(_, it)| *it == Candidate::Known(id));
-        let has_all = self.catalog.drives.iter().all(|it| it.is_retired || is_present(it.id));
+        let has_all = self.manifest.drives.iter().all(|it| it.is_retired || is_present(it.id));
         for (stream, copies) in &newest {
             // A newer copy than that of a stale drive may be on a drive that is missing.
             if !copies.drives.iter().any(|dir| has_all || !self.stale.contains(dir)) {
@@ -131,7 +131,7 @@ impl Survey {
 
     pub(super) fn stream_missing(&self, stream: u16) -> DataDirError {
         let is_present = |id| self.dirs.iter().any(|(_, it)| *it == Candidate::Known(id));
-        let absent = self.catalog.drives.iter().filter(|it| !it.is_retired && !is_present(it.id));
+        let absent = self.manifest.drives.iter().filter(|it| !it.is_retired && !is_present(it.id));
         let absent: Vec<&str> = absent.map(|entry| entry.path.as_str()).collect();
         match absent.is_empty() {
             true => DataDirError::StreamMissing { path: stream_dir(&self.dirs[0].0, stream) },

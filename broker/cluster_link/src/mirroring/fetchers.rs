@@ -24,6 +24,8 @@ use crate::shard::Buffers;
 use crate::source::{Source, SourceTopics};
 use crate::sync::fail_mirrors;
 
+/// The name under which these log lines were released.
+const LOG_TARGET: &str = "cluster_link::copy::copier";
 /// Finds a new leader while its deposed predecessor still responds without an error.
 const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -32,7 +34,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 const WARN_AFTER: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(crate) struct Copier {
+pub(crate) struct Fetchers {
     name: String,
     cluster: Rc<ClusterShard>,
     pub(super) replicas: Rc<ReplicaShard>,
@@ -48,14 +50,14 @@ pub(crate) struct Copier {
     pub(crate) copied_bytes: Cell<u64>,
 }
 
-impl Copier {
+impl Fetchers {
     pub(crate) fn new(
         cluster: &Rc<ClusterShard>,
         name: &str,
         source: Source,
         buffers: Buffers,
-    ) -> Rc<Copier> {
-        Rc::new(Copier {
+    ) -> Rc<Fetchers> {
+        Rc::new(Fetchers {
             name: name.to_owned(),
             cluster: cluster.clone(),
             replicas: cluster.replicas.clone(),
@@ -78,7 +80,7 @@ impl Copier {
         self.cursors.borrow().values().cloned().collect()
     }
 
-    /// Sets the partitions to copy, which are sorted.
+    /// Sets the partitions to mirror, which are sorted.
     pub(crate) fn set_partitions(&self, led: Vec<(PartitionId, Arc<Mirror>)>) {
         let mut cursors = self.cursors.borrow_mut();
         if cursors.keys().eq(led.iter().map(|(id, _)| id)) {
@@ -114,11 +116,14 @@ impl Copier {
     /// Stops fetching a partition until the source's metadata has been read again.
     pub(super) fn unassign(&self, cursor: &Cursor, error: &str) {
         let (link, topic, partition) = (&self.name, &cursor.mirror.source_name, cursor.id.index);
-        tracing::debug!(link, topic, partition, error, "mirroring interrupted");
+        tracing::debug!(target: LOG_TARGET, link, topic, partition, error, "mirroring interrupted");
         let is_lasting = cursor.error.replace(Some(error.to_owned())).is_some()
             && cursor.caught_up_at.get().elapsed() >= WARN_AFTER;
         if is_lasting && self.warning.is_due(WARNING_INTERVAL) {
-            tracing::warn!(link, topic, partition, error, "mirroring interrupted; will retry");
+            tracing::warn!(
+                target: LOG_TARGET, link, topic, partition, error,
+                "mirroring interrupted; will retry"
+            );
         }
         cursor.is_verified.set(false);
         cursor.loading_since.set(None);
@@ -134,13 +139,13 @@ impl Copier {
         }
     }
 
-    pub(super) fn copied(&self, cursor: &Cursor, bytes: usize) {
+    pub(super) fn note_mirrored(&self, cursor: &Cursor, bytes: usize) {
         self.copied_bytes.set(self.copied_bytes.get() + bytes as u64);
         self.recovered(cursor);
     }
 
     /// Runs until the task is dropped, which also ends the fetchers.
-    pub(crate) async fn run_copier_loop(self: Rc<Self>) {
+    pub(crate) async fn run_assignment_loop(self: Rc<Self>) {
         let mut fetchers = BTreeMap::<i32, Task<()>>::new();
         let mut backoff = BACKOFF_MIN;
         loop {

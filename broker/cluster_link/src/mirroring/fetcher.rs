@@ -18,7 +18,7 @@ use runtime::sync::Permit;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
-use super::copier::Copier;
+use super::fetchers::Fetchers;
 use super::lost_markers::Gap;
 use super::position::{Append, Unusable};
 use super::session::{Member, Session, TOPIC_IDS_FROM};
@@ -41,33 +41,40 @@ struct Fetched {
 }
 
 struct Fetcher<'a> {
-    copier: &'a Copier,
+    fetchers: &'a Fetchers,
     broker: i32,
     connection: Connection,
     session: Session,
-    /// The copier's version of the assignments that the session has; `None` if some are missing.
+    /// The version of the assignments that the session has; `None` if some are missing.
     version: Option<u64>,
     checked_at: Instant,
 }
 
 /// Runs until the task is dropped.
-pub(super) async fn run_fetcher_loop(copier: Rc<Copier>, broker: i32) {
+pub(super) async fn run_fetcher_loop(fetchers: Rc<Fetchers>, broker: i32) {
     loop {
-        while copier.assigned_to(broker).next().is_none() {
-            copier.assignments_changed.notified().await;
+        while fetchers.assigned_to(broker).next().is_none() {
+            fetchers.assignments_changed.notified().await;
         }
-        let outcome = match copier.source.connect_to(broker).await {
+        let outcome = match fetchers.source.connect_to(broker).await {
             Ok(connection) => {
                 let (session, checked_at) = (Session::default(), Instant::now());
-                Fetcher { copier: &copier, broker, connection, session, version: None, checked_at }
-                    .run()
-                    .await
+                Fetcher {
+                    fetchers: &fetchers,
+                    broker,
+                    connection,
+                    session,
+                    version: None,
+                    checked_at,
+                }
+                .run()
+                .await
             }
             Err(error) => Err(error),
         };
         if let Err(error) = outcome {
             let error = error.to_string();
-            copier.assigned_to(broker).for_each(|cursor| copier.unassign(&cursor, &error));
+            fetchers.assigned_to(broker).for_each(|cursor| fetchers.unassign(&cursor, &error));
         }
     }
 }
@@ -77,20 +84,21 @@ impl Fetcher<'_> {
     async fn run(mut self) -> Result<(), SourceError> {
         let mut fetched = None;
         while !self.connection.is_expiring() {
-            let is_outdated = self.version != Some(self.copier.version());
+            let is_outdated = self.version != Some(self.fetchers.version());
             if is_outdated || self.checked_at.elapsed() >= WAIT {
                 self.append(fetched.take()).await;
                 self.check_members().await;
                 self.update_members().await;
             }
             if self.session.members.is_empty() {
-                let _ = timeout(SHORT_WAIT, self.copier.assignments_changed.notified()).await;
+                let _ = timeout(SHORT_WAIT, self.fetchers.assignments_changed.notified()).await;
                 continue;
             }
             let limit = if self.session.has_topic_ids() { i16::MAX } else { TOPIC_IDS_FROM - 1 };
             let version = self.connection.version(ApiKey::Fetch, limit)?;
             let wait = if self.version.is_some() { WAIT } else { SHORT_WAIT };
-            let bytes_max = (self.copier.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
+            let bytes_max =
+                (self.fetchers.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
             let request = self.session.request(version, bytes_max, wait.as_millis() as i32);
             self.connection.send(&request, version).await?;
             self.append(fetched.take()).await;
@@ -103,8 +111,8 @@ impl Fetcher<'_> {
     async fn receive(&mut self, version: i16) -> Result<Fetched, SourceError> {
         // An idle long poll holds no memory. Until there is some, the response waits in the socket.
         let bytes = self.connection.receive_size().await?;
-        let permit = self.copier.buffers.permits.acquire(bytes).await;
-        let reservation = self.copier.replicas.node.memory.reserve(MemoryShare::Links, bytes);
+        let permit = self.fetchers.buffers.permits.acquire(bytes).await;
+        let reservation = self.fetchers.replicas.node.memory.reserve(MemoryShare::Links, bytes);
         let response: FetchResponse = self.connection.receive_body(bytes, version).await?;
         self.session.responded(&response);
         let session_errors =
@@ -149,7 +157,7 @@ impl Fetcher<'_> {
     ) -> Result<Option<Bytes>, SourceError> {
         let (member, records) =
             (&self.session.members[at], data.records.clone().unwrap_or_default());
-        let Some(mut gap) = Gap::in_response(&self.copier.replicas, member, &records) else {
+        let Some(mut gap) = Gap::in_response(&self.fetchers.replicas, member, &records) else {
             return Ok(Some(records));
         };
         let searched =
@@ -163,7 +171,7 @@ impl Fetcher<'_> {
             }
             Err(error) => error.to_string(),
         };
-        self.copier.unassign(&member.cursor, &error);
+        self.fetchers.unassign(&member.cursor, &error);
         Ok(None)
     }
 
@@ -177,7 +185,7 @@ impl Fetcher<'_> {
             return None;
         }
         if let Err(error) = SourceError::check(data.error_code, || "Fetch".to_owned()) {
-            self.copier.unassign(&member.cursor, &error.to_string());
+            self.fetchers.unassign(&member.cursor, &error.to_string());
             return Some(Vec::new());
         }
         let Member { cursor, position, .. } = member;
@@ -186,7 +194,7 @@ impl Fetcher<'_> {
             if let Unusable::Diverged(divergence) = error {
                 cursor.diverged(divergence);
             }
-            self.copier.unassign(cursor, &error.to_string());
+            self.fetchers.unassign(cursor, &error.to_string());
             Vec::new()
         });
         if cursor.assignment.get().is_none() {
@@ -199,7 +207,7 @@ impl Fetcher<'_> {
             cursor.fetched(position.end, data.high_watermark);
         }
         if appends.is_empty() {
-            self.copier.recovered(cursor);
+            self.fetchers.recovered(cursor);
         }
         if position.fetch_offset != before {
             self.session.moved.push(at);
@@ -235,7 +243,7 @@ impl Fetcher<'_> {
                 }
                 Err(error) => error.to_string(),
             };
-            self.copier.unassign(&member.cursor, &error);
+            self.fetchers.unassign(&member.cursor, &error);
         }
         Ok(())
     }
@@ -249,11 +257,11 @@ impl Fetcher<'_> {
             }
             let (partition, bytes) = (member.cursor.id, batches.len());
             let append = MirroredAppend { partition, expected_end, batches, log_start, end: 0 };
-            match self.copier.replicas.mirrored.place(append).await {
-                Ok(_) => self.copier.copied(&member.cursor, bytes),
+            match self.fetchers.replicas.mirrored.place(append).await {
+                Ok(_) => self.fetchers.note_mirrored(&member.cursor, bytes),
                 Err(error) if member.is_current() => {
                     let error = format!("cannot append to the mirror: {error}");
-                    self.copier.unassign(&member.cursor, &error);
+                    self.fetchers.unassign(&member.cursor, &error);
                 }
                 Err(_) => {}
             }
@@ -274,7 +282,7 @@ impl Fetcher<'_> {
             if !member.is_current() {
                 continue;
             }
-            match self.copier.replicas.mirrored.position(cursor.id) {
+            match self.fetchers.replicas.mirrored.position(cursor.id) {
                 Ok(log) if log.log_end == position.end => {
                     if let Some(source_end) =
                         cursor.source_end.get().filter(|_| cursor.is_verified.get())
@@ -282,22 +290,22 @@ impl Fetcher<'_> {
                         cursor.fetched(position.end, source_end);
                     }
                 }
-                _ => self.copier.unassign(cursor, "the mirror's leader changed"),
+                _ => self.fetchers.unassign(cursor, "the mirror's leader changed"),
             }
         }
     }
 
     /// Makes the session's members those that are assigned to this broker now.
     async fn update_members(&mut self) {
-        if self.version == Some(self.copier.version()) {
+        if self.version == Some(self.fetchers.version()) {
             return;
         }
-        self.version = Some(self.copier.version());
+        self.version = Some(self.fetchers.version());
         let current =
             std::mem::take(&mut self.session.members).into_iter().filter(Member::is_current);
         let mut kept: BTreeMap<_, _> = current.map(|member| (member.cursor.id, member)).collect();
         let mut members = Vec::with_capacity(kept.len());
-        for cursor in self.copier.assigned_to(self.broker) {
+        for cursor in self.fetchers.assigned_to(self.broker) {
             yield_if_slice_used().await;
             if let Some(member) = kept.remove(&cursor.id) {
                 members.push(member);
@@ -307,13 +315,13 @@ impl Fetcher<'_> {
             let Some(assignment) = assignment.filter(|it| it.0.broker == self.broker) else {
                 continue;
             };
-            match cursor.read_position(&self.copier.replicas).await {
+            match cursor.read_position(&self.fetchers.replicas).await {
                 Ok(Some(position)) => {
                     cursor.is_verified.set(false);
                     members.push(Member { cursor, assignment, position });
                 }
                 Ok(None) => self.version = None,
-                Err(error) => self.copier.unassign(&cursor, &error),
+                Err(error) => self.fetchers.unassign(&cursor, &error),
             }
         }
         self.session.replace_members(members);

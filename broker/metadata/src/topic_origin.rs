@@ -14,7 +14,7 @@ use crate::topics::Topics;
 
 /// The part of the system that fills a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CopyWriter {
+pub enum MirrorWriter {
     /// A client, such as `millrace import`.
     Client,
     /// A cluster link.
@@ -23,25 +23,25 @@ pub enum CopyWriter {
 
 /// The origin and state of a copied topic. It remains after promotion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicCopy {
+pub struct TopicOrigin {
     /// Who appends to it.
-    pub writer: CopyWriter,
+    pub writer: MirrorWriter,
     /// Identifies the original, in a form that the writer chooses.
     pub source: String,
     /// It has not been promoted yet.
     pub is_read_only: bool,
 }
 
-/// A change of a [`TopicCopy`].
+/// A change of a [`TopicOrigin`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CopyRecord {
+pub enum OriginRecord {
     /// Makes a topic a read-only copy; follows its `CreateTopic` in the same entry.
     Begin {
         /// The new topic.
         topic: TopicId,
-        /// See [`TopicCopy::writer`].
-        writer: CopyWriter,
-        /// See [`TopicCopy::source`].
+        /// See [`TopicOrigin::writer`].
+        writer: MirrorWriter,
+        /// See [`TopicOrigin::source`].
         source: String,
     },
     /// Ends the copying and opens the topic to producers. Has no effect on a writable topic.
@@ -51,21 +51,21 @@ pub enum CopyRecord {
     },
 }
 
-impl CopyRecord {
+impl OriginRecord {
     pub(crate) fn apply_to(&self, topics: &mut Topics) -> Result<(), String> {
-        let (CopyRecord::Begin { topic: id, .. } | CopyRecord::Promote { topic: id }) = self;
+        let (OriginRecord::Begin { topic: id, .. } | OriginRecord::Promote { topic: id }) = self;
         let topic = topics.by_id(*id).ok_or_else(|| format!("topic {id} does not exist"))?;
-        let copy = match (self, topic.copy.as_deref()) {
-            (CopyRecord::Begin { writer, source, .. }, None) => {
-                TopicCopy { writer: *writer, source: source.clone(), is_read_only: true }
+        let origin = match (self, topic.origin.as_deref()) {
+            (OriginRecord::Begin { writer, source, .. }, None) => {
+                TopicOrigin { writer: *writer, source: source.clone(), is_read_only: true }
             }
-            (CopyRecord::Begin { .. }, Some(_)) => return Err(format!("topic {id} is a copy")),
-            (CopyRecord::Promote { .. }, Some(copy)) if copy.is_read_only => {
-                TopicCopy { is_read_only: false, ..copy.clone() }
+            (OriginRecord::Begin { .. }, Some(_)) => return Err(format!("topic {id} is a copy")),
+            (OriginRecord::Promote { .. }, Some(origin)) if origin.is_read_only => {
+                TopicOrigin { is_read_only: false, ..origin.clone() }
             }
-            (CopyRecord::Promote { .. }, _) => return Ok(()),
+            (OriginRecord::Promote { .. }, _) => return Ok(()),
         };
-        let topic = Topic { copy: Some(Arc::new(copy)), ..(**topic).clone() };
+        let topic = Topic { origin: Some(Arc::new(origin)), ..(**topic).clone() };
         topics.insert(topic);
         Ok(())
     }
@@ -74,17 +74,17 @@ impl CopyRecord {
 impl Topic {
     /// Whether the topic is a copy that has not been promoted.
     pub fn is_read_only(&self) -> bool {
-        self.copy.as_ref().is_some_and(|copy| copy.is_read_only)
+        self.origin.as_ref().is_some_and(|origin| origin.is_read_only)
     }
 }
 
-impl TopicCopy {
+impl TopicOrigin {
     /// The records that recreate this state of `topic` in a snapshot.
     pub(crate) fn to_records(&self, topic: TopicId) -> impl Iterator<Item = MetadataRecord> {
-        let TopicCopy { writer, source, is_read_only } = self;
-        let begin = CopyRecord::Begin { topic, writer: *writer, source: source.clone() };
-        let promotion = (!is_read_only).then_some(CopyRecord::Promote { topic });
-        [begin].into_iter().chain(promotion).map(MetadataRecord::Copy)
+        let TopicOrigin { writer, source, is_read_only } = self;
+        let begin = OriginRecord::Begin { topic, writer: *writer, source: source.clone() };
+        let promotion = (!is_read_only).then_some(OriginRecord::Promote { topic });
+        [begin].into_iter().chain(promotion).map(MetadataRecord::Origin)
     }
 }
 
@@ -96,8 +96,8 @@ mod tests {
     const TOPIC: TopicId = TopicId([b'T'; 16]);
 
     fn begin() -> MetadataRecord {
-        let (writer, source) = (CopyWriter::Link, "s".to_owned());
-        MetadataRecord::Copy(CopyRecord::Begin { topic: TOPIC, writer, source })
+        let (writer, source) = (MirrorWriter::Link, "s".to_owned());
+        MetadataRecord::Origin(OriginRecord::Begin { topic: TOPIC, writer, source })
     }
 
     fn image_of(records: &[MetadataRecord]) -> Image {
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn the_records_keep_their_bytes() {
         assert_eq!(encode_records(&[begin()]), b"\x05\x01\x16\x00TTTTTTTTTTTTTTTT\x01\x01s");
-        let promote = MetadataRecord::Copy(CopyRecord::Promote { topic: TOPIC });
+        let promote = MetadataRecord::Origin(OriginRecord::Promote { topic: TOPIC });
         assert_eq!(encode_records(&[promote]), b"\x05\x01\x16\x01TTTTTTTTTTTTTTTT");
     }
 
@@ -121,7 +121,7 @@ mod tests {
             MetadataRecord::FinalizeFormat { version: FormatVersion::V5 },
             MetadataRecord::CreateTopic { topic: TOPIC, name, partitions, configs },
         ];
-        let promote = MetadataRecord::Copy(CopyRecord::Promote { topic: TOPIC });
+        let promote = MetadataRecord::Origin(OriginRecord::Promote { topic: TOPIC });
         for (record, is_read_only) in [(begin(), true), (promote, false)] {
             records.push(record);
             let snapshot = SnapshotEncoder::default().encode(&image_of(&records));
@@ -131,7 +131,7 @@ mod tests {
                 (topic.is_read_only(), topic.config.read_only),
                 (is_read_only, is_read_only)
             );
-            assert_eq!(topic.copy.as_ref().unwrap().source, "s");
+            assert_eq!(topic.origin.as_ref().unwrap().source, "s");
         }
     }
 }

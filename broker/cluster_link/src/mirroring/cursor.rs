@@ -117,7 +117,9 @@ impl Cursor {
                     return Ok(None);
                 }
                 if read.is_loading {
+                    // The target is the name under which the line was released.
                     tracing::warn!(
+                        target: "cluster_link::copy::cursor",
                         topic = self.mirror.source_name,
                         partition = self.id.index,
                         "the object store did not return the mirror's last batch; continuing \

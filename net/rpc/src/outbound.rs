@@ -1,6 +1,6 @@
 //! This shard's outbound connection to a peer shard, established on demand.
 //!
-//! Each link has one task, which connects only when there is something to send. A lost connection
+//! Each connection has one task, which connects only when there is something to send. A lost connection
 //! drops everything queued: messages silently, calls with an error. During the backoff after a
 //! failure, messages are rejected immediately and calls wait for the next attempt. An idle
 //! connection is closed without errors or backoff.
@@ -25,7 +25,7 @@ use crate::{CallError, CallFailure, CloseReason, FrameError, Options, PeerId, Se
 
 pub(crate) type Response = Result<Bytes, CallError>;
 
-pub(crate) struct Link {
+pub(crate) struct Outbound {
     pub peer: PeerId,
     pub outbox: Outbox,
     /// Calls awaiting a response.
@@ -42,9 +42,9 @@ pub(crate) struct Link {
     pub dropped: Cell<u64>,
 }
 
-impl Link {
-    pub fn new(peer: PeerId, options: &Options) -> Link {
-        Link {
+impl Outbound {
+    pub fn new(peer: PeerId, options: &Options) -> Outbound {
+        Outbound {
             peer,
             outbox: Outbox::new(options.queue_bytes_max),
             calls: RefCell::default(),
@@ -107,8 +107,8 @@ impl Link {
         Ok(())
     }
 
-    /// The link's task; runs until it is dropped.
-    pub async fn run(self: Rc<Link>, shared: Rc<Shared>) {
+    /// The connection's task; runs until it is dropped.
+    pub async fn run(self: Rc<Outbound>, shared: Rc<Shared>) {
         loop {
             self.outbox.filled().await;
             if let Some(resume_at) = self.resume_at.get() {
@@ -220,7 +220,11 @@ impl Link {
         if ended.is_misbehaviour() {
             shared.rejections.note(&node.address.to_string(), ended);
         } else {
-            tracing::debug!(peer = %self.peer, address = %node.address, "connection ended: {ended}");
+            // The target is the name under which the line was released.
+            tracing::debug!(
+                target: "rpc::link", peer = %self.peer, address = %node.address,
+                "connection ended: {ended}"
+            );
         }
     }
 
