@@ -97,7 +97,14 @@ pub fn run(command: Command) -> Result<()> {
                 return json(&entries.iter().map(as_json).collect());
             }
             let row = |it: &ConfigEntry| vec![it.name.clone(), it.source.to_owned(), shown(it)];
-            table(&["key", "source", "value"], entries.iter().map(row))
+            let (advanced, others): (Vec<_>, Vec<_>) =
+                entries.iter().partition(|it| is_advanced(it));
+            table(&["key", "source", "value"], others.into_iter().map(row))?;
+            if advanced.is_empty() {
+                return Ok(());
+            }
+            lines([""])?;
+            table(&["advanced key", "source", "value"], advanced.into_iter().map(row))
         }
         Command::Get { key, scope } => {
             let entry = scope.read()?.into_iter().find(|entry| entry.name == key);
@@ -133,6 +140,10 @@ fn is_broker_key(key: &str) -> bool {
     key.starts_with("listener.name.") || config::broker_key(key).is_some()
 }
 
+fn is_advanced(entry: &ConfigEntry) -> bool {
+    config::broker_key(&entry.name).is_some_and(|key| key.advanced)
+}
+
 fn shown(entry: &ConfigEntry) -> String {
     let missing = if entry.is_sensitive { REDACTED } else { "-" };
     entry.value.clone().unwrap_or(missing.to_owned())
@@ -145,5 +156,6 @@ fn as_json(entry: &ConfigEntry) -> Value {
         "source": entry.source,
         "sensitive": entry.is_sensitive,
         "read_only": entry.is_read_only,
+        "advanced": is_advanced(entry),
     })
 }

@@ -77,6 +77,8 @@ pub struct Key {
     pub dynamic: bool,
     /// Shown by `DescribeConfigs` only where it is set.
     pub internal: bool,
+    /// The memory budget decides the default, so few operators set it. Listed apart.
+    pub advanced: bool,
     /// Added by Kafka 4.4.
     pub since_kafka_4_4: bool,
     pub meaning: Meaning,
@@ -97,6 +99,7 @@ impl Key {
             importance: Importance::Medium,
             dynamic: false,
             internal: false,
+            advanced: false,
             since_kafka_4_4: false,
             meaning: Meaning::Applied,
             doc: "",
@@ -135,6 +138,11 @@ impl Key {
 
     pub const fn internal(mut self) -> Key {
         self.internal = true;
+        self
+    }
+
+    pub const fn advanced(mut self) -> Key {
+        self.advanced = true;
         self
     }
 

@@ -309,6 +309,8 @@ impl NodeConfig {
         let v = Reader(&self.values);
         self.limits = limits(&v);
         self.tail_cache_bytes = v.size("millrace.tail.cache.bytes");
+        self.allocator_cache_bytes = v.size("millrace.allocator.cache.bytes");
+        self.remote.cache_bytes = v.size("millrace.remote.cache.bytes");
         self.replica_lag_bytes_max = v.size("millrace.replica.lag.max.bytes");
         self.node_partitions_max = v.0.integer("millrace.node.partitions.max").map(|n| n as usize);
     }

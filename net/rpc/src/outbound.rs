@@ -1,6 +1,6 @@
 //! This shard's outbound connection to a peer shard, established on demand.
 //!
-//! Each connection has one task, which connects only when there is something to send. A lost connection
+//! It has one task, which connects only when there is something to send. A lost connection
 //! drops everything queued: messages silently, calls with an error. During the backoff after a
 //! failure, messages are rejected immediately and calls wait for the next attempt. An idle
 //! connection is closed without errors or backoff.

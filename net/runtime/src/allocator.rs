@@ -33,10 +33,9 @@ thread_local! {
 /// The allocator for `#[global_allocator]`. A thread has no cache until it calls [`enable_cache`].
 pub struct CachingAllocator;
 
-/// Lets this thread keep up to `bytes_max` of free blocks; none with a small footprint.
+/// Lets this thread keep up to `bytes_max` of free blocks.
 pub fn enable_cache(bytes_max: usize) {
     AT_EXIT.with(|_| ());
-    let bytes_max = if crate::memory::has_small_footprint() { 0 } else { bytes_max };
     CACHE.with(|cache| cache.resize(bytes_max));
 }
 

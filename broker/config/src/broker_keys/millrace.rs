@@ -45,13 +45,13 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Size from which the pending batches of a partition are written only once, to their segment, with a reference in the WAL; 0 writes every batch to the WAL first. Applies to partitions with one replica and disk durability on a node with one log directory."),
     long("millrace.memory.bytes", V1).valid(AtLeast(MEMORY_BYTES_MIN)).high()
         .applied("Memory budget of the node, for caches, requests, responses and partitions; clients are slowed down to stay within it. Unset: 70% of the cgroup's memory limit, or half of the RAM where there is none."),
-    int("millrace.node.partitions.max", V5).valid(AtLeast(1)).dynamic()
+    int("millrace.node.partitions.max", V5).valid(AtLeast(1)).dynamic().advanced()
         .applied("Maximum partition replicas on a node; requests that would add more fail with POLICY_VIOLATION. Unset: one per 25 KiB of the memory budget."),
-    long("millrace.tail.cache.bytes", V1).default("134217728").valid(AtLeast(1 << 20))
+    long("millrace.tail.cache.bytes", V1).default("134217728").valid(AtLeast(1 << 20)).advanced()
         .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments. A small memory budget lowers the default."),
-    int("millrace.allocator.cache.bytes", V1).default("4194304").valid(Between(0, 1 << 26))
-        .applied("Bytes of small freed memory blocks that each shard keeps for reuse. 0 turns this cache off, as heap profilers need; so does a memory budget below 512 MiB per shard."),
-    long("millrace.replica.lag.max.bytes", V1).default("16777216").valid(Between(1 << 10, 1 << 32))
+    int("millrace.allocator.cache.bytes", V1).default("4194304").valid(Between(0, 1 << 26)).advanced()
+        .applied("Bytes of small freed memory blocks that each shard keeps for reuse. 0 turns this cache off, as heap profilers need. With a memory budget below 512 MiB per shard, the default is 0."),
+    long("millrace.replica.lag.max.bytes", V1).default("16777216").valid(Between(1 << 10, 1 << 32)).advanced()
         .applied("Committed bytes of one Raft group by which an in-sync replica may lag before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
     long("millrace.checkpoint.interval.ms", V1).default("10000").valid(AtLeast(100))
         .applied("How often each shard syncs its segments and releases WAL files."),
@@ -101,17 +101,17 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Whether a client connection moves to the shard that owns most of the partitions that it writes and reads, which saves each request a hop between cores. Clients do not notice a move."),
     list("millrace.shard.direct.listeners", V1).default("")
         .applied("Names of the listeners on which each shard is advertised as a broker of its own, so that clients connect to the core that owns a partition. Shard N listens on the listener's port plus N, and has the broker id node.id plus N times 1,000,000."),
-    long("millrace.connection.unsent.bytes", V1).default("16777216").valid(AtLeast(65_536))
+    long("millrace.connection.unsent.bytes", V1).default("16777216").valid(AtLeast(65_536)).advanced()
         .applied("Maximum unsent response bytes per connection; above it the connection's requests are not read."),
-    long("millrace.request.memory.bytes", V1).default("268435456").valid(AtLeast(1 << 20)).high()
+    long("millrace.request.memory.bytes", V1).default("268435456").valid(AtLeast(1 << 20)).high().advanced()
         .applied("Memory per shard for requests in flight; above it sockets are not read. A small memory budget lowers the default."),
-    int("millrace.request.partitions.max", V1).default("200000").valid(AtLeast(1))
+    int("millrace.request.partitions.max", V1).default("200000").valid(AtLeast(1)).advanced()
         .applied("Maximum partitions in one Produce or Fetch request; a request with more closes its connection. The default is far above what clients need, although a consumer's first request lists every partition that it reads from a node."),
-    int("millrace.producer.ids.max", V1).default("250000").valid(AtLeast(1))
+    int("millrace.producer.ids.max", V1).default("250000").valid(AtLeast(1)).advanced()
         .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error. The epochs of idle transactional producers take the room that is left, and at least a quarter of this number."),
     long("millrace.producer.retry.window.ms", V1).default("600000").valid(AtLeast(1))
         .applied("How long after its last batch a producer's state is safe from eviction. Keep it above the delivery.timeout.ms of all clients."),
-    int("millrace.telemetry.series.max", V1).default("10000").valid(AtLeast(0))
+    int("millrace.telemetry.series.max", V1).default("10000").valid(AtLeast(0)).advanced()
         .applied("Maximum series of client telemetry that a node exports on its metrics port."),
     int("millrace.stop.timeout.ms", V1).default("10000").valid(AtLeast(0))
         .applied("How long a shutdown waits for accepted requests to complete."),

@@ -86,8 +86,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Further settings of the object_store library, as KEY=VALUE pairs separated by commas, such as aws_server_side_encryption=aws:kms."),
     long("millrace.remote.request.timeout.ms", V1).default("30000").valid(Between(1, 86_400_000))
         .applied("How long a request to the object store may go without progress, including its retries. Uploads are divided into requests that fit this time, and get longer if the smallest does not."),
-    long("millrace.remote.cache.bytes", V1).default("67108864").valid(AtLeast(1 << 20))
-        .applied("Maximum memory per shard for remote segments that are being read; the node's memory budget may allow less."),
+    long("millrace.remote.cache.bytes", V1).default("67108864").valid(AtLeast(1 << 20)).advanced()
+        .applied("Maximum memory per shard for remote segments that are being read. A small memory budget lowers the default."),
     long("millrace.remote.catalog.interval.ms", V1).default("5000").valid(AtLeast(100))
         .applied("How often changed topics, configs, end offsets and group offsets are written to the object store for millrace restore; at most remote.log.manager.task.interval.ms."),
 ];

@@ -22,6 +22,8 @@ const SLAB_SHARD_BYTES_MIN: usize = 512 * MIB;
 pub const PARTITION_BYTES: usize = 4 * KIB;
 /// The memory of one producer's state in one partition.
 pub const PRODUCER_STATE_BYTES: usize = 256;
+/// The most memory of one series of client telemetry, with its name and labels.
+const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
 /// The memory of an idle connection.
 pub const CONNECTION_BYTES: usize = 2 * KIB;
 /// The same with a TLS session that holds most of a record.
@@ -46,7 +48,7 @@ impl MemoryBudget {
         config.lower_defaults(&limits);
     }
 
-    fn key_limits(&self, config: &NodeConfig) -> [(&'static str, usize); 9] {
+    fn key_limits(&self, config: &NodeConfig) -> [(&'static str, usize); 12] {
         let share = |share| self.shard_bytes(share);
         let producers = share(MemoryShare::ClientState) / PRODUCER_STATE_BYTES;
         let named_partitions =
@@ -56,6 +58,7 @@ impl MemoryBudget {
         let has_tls = protocols.any(|protocol| protocol.tls);
         let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
         let connections = self.bytes(MemoryShare::Connections) / connection_bytes;
+        let series = self.bytes(MemoryShare::ClientState) / 2 / TELEMETRY_SERIES_BYTES;
         [
             // Unflushed batches take up to this much, and flushed ones half as much again.
             ("millrace.tail.cache.bytes", (share(MemoryShare::TailCache) / 2).max(MIB)),
@@ -69,6 +72,10 @@ impl MemoryBudget {
             ("millrace.producer.ids.max", producers.max(10_000)),
             ("max.connections", connections.max(1_000)),
             ("millrace.node.partitions.max", self.partitions_max()),
+            ("millrace.telemetry.series.max", series.max(1_000)),
+            // Unless the key is set, uploads take their part of the share first.
+            ("millrace.remote.cache.bytes", share(MemoryShare::Remote).max(MIB)),
+            ("millrace.allocator.cache.bytes", if self.is_tight() { 0 } else { usize::MAX }),
         ]
     }
 
@@ -172,6 +179,8 @@ impl MemoryBudget {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::memory::HostMemory;
 
@@ -213,6 +222,43 @@ mod tests {
         };
         assert_eq!(connections_max("PLAINTEXT://:9092"), 5_242);
         assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 1_000);
+    }
+
+    fn advanced_keys() -> impl Iterator<Item = &'static config::Key> {
+        config::broker_keys().filter(|key| key.advanced)
+    }
+
+    #[test]
+    fn the_advanced_keys_are_the_own_keys_that_the_budget_decides() {
+        let (budget, config) = fitted("", 2);
+        let decided = budget.key_limits(&config).map(|(name, _)| name);
+        let own = decided.into_iter().filter(|name| name.starts_with("millrace."));
+        let advanced: BTreeSet<_> = advanced_keys().map(|key| key.name).collect();
+        assert_eq!(advanced, own.collect());
+    }
+
+    #[test]
+    fn every_advanced_default_follows_the_budget() {
+        let (large, small) = (fitted("", 2).1, fitted("millrace.memory.bytes=134217728", 2).1);
+        for key in advanced_keys() {
+            let of = |config: &NodeConfig| config.values.get(key.name).unwrap().parse::<u64>();
+            assert!(of(&small).unwrap() < of(&large).unwrap(), "{}", key.name);
+            assert!(key.default.is_none() || key.default == large.values.get(key.name));
+        }
+        assert_eq!((small.allocator_cache_bytes, large.allocator_cache_bytes), (0, 4 * MIB));
+        assert_eq!((small.remote.cache_bytes / MIB, large.remote.cache_bytes / MIB), (3, 64));
+        assert_eq!(config::TelemetryConfig::of(&small.values).series_max, 2_621);
+    }
+
+    #[test]
+    fn every_advanced_key_that_is_set_wins_with_a_warning() {
+        let set: String = advanced_keys().map(|key| [key.name, "=33554432\n"].concat()).collect();
+        let (budget, config) = fitted(&format!("{set}millrace.memory.bytes=134217728"), 2);
+        assert!(advanced_keys().all(|key| config.values.get(key.name) == Some("33554432")));
+        let typed =
+            [config.tail_cache_bytes, config.allocator_cache_bytes, config.remote.cache_bytes];
+        assert_eq!(typed, [32 * MIB; 3]);
+        assert_eq!(budget.warnings(&config).len(), advanced_keys().count());
     }
 
     #[test]

@@ -86,6 +86,7 @@ fn the_cluster_config_is_changed_for_all_nodes_or_one() {
         "millrace cluster config list => message.max.bytes cluster 6000",
         "millrace cluster config set message.max.bytes=many !> message.max.bytes",
         "millrace cluster config set retention.ms=1 !> is a topic key",
+        "millrace cluster config list --all => advanced key source value",
         "millrace cluster config list --node 9 !> no live node has that id",
         "millrace cluster config set --node 1 --loggers root=ERROR => the loggers of node 1",
         "millrace cluster config get root --node 1 --loggers == ERROR",

@@ -10,7 +10,11 @@ use super::cell;
 fn the_configuration_page_is_current() {
     let is_own = |key: &&Key| key.name.starts_with("millrace.");
     let page = [
-        section("Millrace's broker keys", config::broker_keys().filter(is_own)),
+        section(
+            "Millrace's broker keys",
+            config::broker_keys().filter(|key| is_own(key) && !key.advanced),
+        ),
+        section("Advanced broker keys", config::broker_keys().filter(|key| key.advanced)),
         section("Kafka's broker keys", config::broker_keys().filter(|key| !is_own(key))),
         section("Topic keys", config::topic_keys()),
         section("Group keys", config::group_keys()),

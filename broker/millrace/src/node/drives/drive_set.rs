@@ -90,7 +90,7 @@ impl DriveSet {
         Ok(takeover::begin(dir).await?)
     }
 
-    /// Makes a release without manifests miss a WAL here, instead of taking the drive for a new node.
+    /// Makes a release without manifests miss a WAL here, and not take the drive for a new node.
     pub(super) async fn bar_earlier_releases(dir: &Path) {
         if let Err(error) = stream_count::store(dir, usize::from(u16::MAX)).await {
             tracing::debug!(%error, "failed to write the stream count");

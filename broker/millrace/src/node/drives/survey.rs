@@ -1,5 +1,5 @@
-//! Finds the newest manifest among the directories, and the newest copies of each WAL stream. Writes
-//! nothing, so `check` and `recover` use it too.
+//! Finds the newest manifest among the directories, and the newest copies of each WAL stream.
+//! Writes nothing, so `check` and `recover` use it too.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
