@@ -33,7 +33,7 @@ pub use data_dir::{
 pub use descriptors::Descriptors;
 pub use images::{ImageSubscriber, Images};
 pub use log_fields::{excerpt, partition_names};
-pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER};
+pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER, with_aliases};
 pub use log_rate_limiter::LogRateLimiter;
 pub use memory::{MemoryBudget, MemoryReservation, MemoryShare};
 pub use metrics::{Counter, Latency, Metric, NodeMetrics, ShardMetrics};

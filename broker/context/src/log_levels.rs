@@ -2,6 +2,7 @@
 //!
 //! A logger is a crate or a module. Without a level of its own it inherits that of the nearest
 //! enclosing logger, or of `root`. Changes last until the process exits, as in Kafka.
+//! Code that has left a released logger still follows it, unless its new logger has a level.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +15,7 @@ pub const ROOT_LOGGER: &str = "root";
 pub const LOG_LEVELS: [&str; 7] = ["DEBUG", "ERROR", "FATAL", "INFO", "OFF", "TRACE", "WARN"];
 
 /// The loggers that exist even if the configured filter does not name them.
-const LOGGERS: [&str; 25] = [
+const LOGGERS: [&str; 31] = [
     ROOT_LOGGER,
     "api",
     "api::rejections",
@@ -27,12 +28,15 @@ const LOGGERS: [&str; 25] = [
     "context",
     "coordinator_runtime",
     "coordinator_runtime::group_log",
+    "groups",
     "http_server",
+    "local_store",
     "metadata",
     "millrace",
     "monitoring",
     "raft",
     "raft_group",
+    "recovery",
     "registry",
     "replica",
     "rpc",
@@ -40,9 +44,56 @@ const LOGGERS: [&str; 25] = [
     "server",
     "share",
     "storage",
+    "tiering",
+    "transactions",
+    "upkeep",
+];
+
+/// Released loggers, each with a module that now holds some of its code. A module comes before
+/// those inside it.
+const ALIASES: [(&str, &str); 14] = [
+    ("storage", "local_store"),
+    ("replica", "upkeep"),
+    ("replica::drives", "recovery::drives"),
+    ("replica::offline", "recovery::offline"),
+    ("replica::remote", "tiering"),
+    ("remote_catalog", "tiering::catalog"),
+    ("cluster::catch_up", "recovery::catch_up"),
+    ("cluster::corrupt_source", "recovery::copy"),
+    ("cluster::reassignment", "recovery::reassignment"),
+    ("cluster::repair", "recovery::repair"),
+    ("cluster::leaders", "cluster::leadership_transfers"),
+    ("cluster::link", "cluster::raft_transport"),
+    ("coordinator_runtime", "groups"),
+    ("coordinator_runtime::transactions", "transactions"),
 ];
 
 type Levels = BTreeMap<String, &'static str>;
+
+/// `levels`, and the levels that moved code takes from its released loggers.
+pub fn with_aliases(levels: &Levels) -> Levels {
+    // As in a `tracing` filter, the longest name that is a prefix of the target decides.
+    let effective = |levels: &Levels, target: &str| {
+        let enclosing = levels.iter().rfind(|(name, _)| target.starts_with(*name));
+        enclosing.map(|(_, level)| level).or(levels.get(ROOT_LOGGER)).map_or("OFF", |level| *level)
+    };
+    let mut all = levels.clone();
+    for (released, current) in ALIASES {
+        if levels.keys().any(|name| current.starts_with(name) && !released.starts_with(name)) {
+            continue;
+        }
+        let level = effective(levels, released);
+        if level != effective(&all, current) {
+            all.insert(current.to_owned(), level);
+        }
+        for (name, level) in levels {
+            if let Some(module) = name.strip_prefix(released).filter(|it| it.starts_with("::")) {
+                all.entry(format!("{current}{module}")).or_insert(*level);
+            }
+        }
+    }
+    all
+}
 
 /// The levels that are set, and the way to put them into effect.
 pub struct LogLevels {
@@ -66,7 +117,7 @@ impl LogLevels {
 
     /// Every logger with its effective level.
     pub fn describe(&self) -> Levels {
-        let levels = self.lock();
+        let levels = with_aliases(&self.lock());
         let effective = |logger: &str| {
             let enclosing = successors(Some(logger), |name| Some(name.rsplit_once("::")?.0));
             enclosing
@@ -128,5 +179,15 @@ mod tests {
             ["DEBUG", "INFO", "INFO"]
         );
         assert!(levels.has("rpc::link") && !levels.has("kafka.server"));
+    }
+
+    #[test]
+    fn a_new_logger_is_described_with_the_level_of_its_released_one() {
+        let levels = LogLevels::new([(ROOT_LOGGER.to_owned(), "INFO")].into(), |_| {});
+        levels.alter(&[("replica", Some("DEBUG")), ("tiering", Some("WARN"))]);
+        let all = levels.describe();
+        assert_eq!([all["upkeep"], all["tiering"], all["local_store"]], ["DEBUG", "WARN", "INFO"]);
+        levels.alter(&[("replica", None)]);
+        assert_eq!(levels.describe()["upkeep"], "INFO");
     }
 }

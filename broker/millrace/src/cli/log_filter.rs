@@ -51,6 +51,15 @@ pub(super) fn levels(filter: &str) -> BTreeMap<String, &'static str> {
     filter.split(',').map(str::trim).filter(|it| !it.is_empty()).map(level).collect()
 }
 
+/// Adds to a parsed filter the directives that apply released logger names to moved code.
+pub(super) fn with_aliases(filter: &str) -> String {
+    let set = levels(filter);
+    let mut added = context::with_aliases(&set);
+    // `levels` does not keep the spans and fields of a directive intact.
+    added.retain(|logger, _| !set.contains_key(logger) && !logger.contains('['));
+    added.iter().fold(filter.to_owned(), |all, (logger, level)| format!("{all},{logger}={level}"))
+}
+
 /// Expands each directive for `broker` or `broker::MODULE` to the crates that hold that code.
 fn with_layers(filter: &str) -> String {
     let expand = |directive: &str| {
@@ -68,6 +77,9 @@ fn with_layers(filter: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
     use super::*;
 
     #[test]
@@ -85,5 +97,37 @@ mod tests {
             levels,
             ["coordinator_runtime=DEBUG", "root=WARN", "rpc::link=OFF", "server=TRACE"]
         );
+    }
+
+    #[test]
+    fn released_names_control_the_code_that_left_them() {
+        for (filter, target, is_enabled) in [
+            ("storage=debug", "local_store::wal::reader", true),
+            ("storage::wal=debug", "local_store::wal::reader", true),
+            ("storage::wal=debug", "local_store::log::removal", false),
+            ("storage=debug,local_store=warn", "local_store::wal::reader", false),
+            ("debug,replica=warn", "upkeep::retention", false),
+            ("replica=debug", "recovery::offline::rebuild", true),
+            ("replica=debug", "recovery::repair", false),
+            ("replica=debug", "tiering::upload", true),
+            ("replica=debug", "tiering::catalog::writer", false),
+            ("remote_catalog=debug", "tiering::catalog::writer", true),
+            ("tiering=debug", "tiering::catalog::writer", true),
+            ("cluster=debug", "recovery::catch_up::groups", true),
+            ("cluster::reassignment=debug", "recovery::reassignment::sealing", true),
+            ("cluster=warn,cluster::link=debug", "cluster::raft_transport", true),
+            ("coordinator_runtime::group_log=debug", "groups::group_log", true),
+            ("coordinator_runtime=debug", "transactions::markers", true),
+            ("broker=debug", "upkeep::scrubber", true),
+            ("broker::groups=debug", "groups::group_log", true),
+        ] {
+            let targets: Targets = with_aliases(&parse(filter).unwrap()).parse().unwrap();
+            assert_eq!(
+                targets.would_enable(target, &Level::DEBUG),
+                is_enabled,
+                "{filter} {target}"
+            );
+        }
+        assert_eq!(with_aliases("info,api=debug"), "info,api=debug");
     }
 }

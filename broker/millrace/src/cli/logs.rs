@@ -83,6 +83,7 @@ fn filter_of(directives: &str) -> EnvFilter {
     // Where errors are disabled, the runtime prints the reason of a fail-stop as plain text.
     let fail_stop =
         if is_json() { ",runtime::linux::launch=error,runtime::shards=error" } else { "" };
+    let directives = log_filter::with_aliases(directives);
     EnvFilter::builder().parse_lossy(format!("{directives}{fail_stop}"))
 }
 
