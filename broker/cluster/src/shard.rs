@@ -1,12 +1,8 @@
 //! The cluster layer of one shard.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::{NodeContext, Router, ShardMetrics, Sharded};
-use metadata::Image;
 use replica::ReplicaShard;
-use runtime::shards::ShardId;
 
 use crate::balancing::{Balancer, LoadMeter};
 use crate::entry_admission::EntryAdmission;
@@ -26,20 +22,13 @@ use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
 use crate::reassignment::ReassignmentDriver;
 use crate::registration::Registration;
+use crate::replica_events::ReplicaEvents;
 use crate::startup::Startup;
 use crate::upgrade::FormatUpgrades;
 use crate::voters::Voters;
 
-/// A shard's access to the metadata log and to other nodes.
+/// Owns the cluster parts of one shard. Constructors and the wiring pick from it what they use.
 pub struct ClusterShard {
-    /// This shard's number.
-    pub id: ShardId,
-    /// The number of shards of the node.
-    pub count: usize,
-    /// Read-only state shared by all shards of the node.
-    pub node: Arc<NodeContext>,
-    /// This shard's metrics.
-    pub metrics: Arc<ShardMetrics>,
     /// The layer below.
     pub replicas: Rc<ReplicaShard>,
     /// Calls the shards of all nodes.
@@ -70,6 +59,8 @@ pub struct ClusterShard {
     pub upgrades: Rc<FormatUpgrades>,
     /// Collects the problems of the nodes.
     pub health: Rc<Health>,
+    /// Handles the events of the layer below, once the wiring connects it.
+    pub events: Rc<ReplicaEvents>,
     pub(crate) liveness: Rc<Liveness>,
     pub(crate) driver: Rc<ReassignmentDriver>,
     pub(crate) isr: Rc<IsrTracker>,
@@ -103,21 +94,21 @@ impl ClusterShard {
             &registration,
         );
         let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
-        replicas.router().register(ClusterShard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+        let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
+        let events =
+            ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
+        Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
             producer_ids: ProducerIds::new(&writer),
             balancer: Balancer::new(shard, images, &peers, &writer, &meter),
             raft_receiver: RaftReceiver::new(shard, images, raft, leadership, &admission, &quorum),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
-            liveness: Liveness::new(shard, raft, &peers, &writer, &voters),
             health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer),
+            events,
+            liveness,
             upgrades,
             formation,
             voters,
@@ -129,16 +120,5 @@ impl ClusterShard {
             leaders,
             quorum,
         })
-    }
-
-    /// The image currently installed on this shard.
-    pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
-    }
-}
-
-impl Sharded for ClusterShard {
-    fn router(&self) -> &Router {
-        self.replicas.router()
     }
 }

@@ -20,6 +20,7 @@ use runtime::Mutant;
 
 use crate::acknowledgement::Acknowledger;
 use crate::backlog::Backlog;
+use crate::cold_logs::ColdLogs;
 use crate::disk_state::DiskState;
 use crate::entry::{self, Item, ItemKind};
 use crate::events::ClusterEvents;
@@ -31,7 +32,7 @@ use crate::partition_table::Partitions;
 use crate::producer_bound::ProducerLimiter;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::Partition;
-use crate::shard_moves::ShardMoves;
+use crate::shard_moves::HandoverStages;
 use crate::tail_bytes::TailBytes;
 
 /// Batches below this size are copied out of their frames.
@@ -53,12 +54,13 @@ pub struct Applier {
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) disk: Rc<DiskState>,
     pub(crate) observers: Observers,
+    pub(crate) cold_logs: Hook<dyn ColdLogs>,
     pub(crate) events: Hook<dyn ClusterEvents>,
     pub(crate) acknowledger: Rc<Acknowledger>,
     pub(crate) producers: Rc<ProducerLimiter>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) leadership: Rc<LeaderTracker>,
-    pub(crate) moves: Rc<ShardMoves>,
+    pub(crate) handovers: Rc<HandoverStages>,
     pub(crate) state: ApplyState,
 }
 
@@ -158,9 +160,12 @@ impl Applier {
                 }
                 news
             }
-            ItemKind::Remote => {
+            ItemKind::ColdLog => {
                 drop(state);
-                self.observers.notify(|it| it.remote_change_committed(partition, &item.body));
+                let owner = self.cold_logs.get().expect(
+                    "the partition has a cold log, and this build has no feature that keeps one",
+                );
+                owner.apply(partition, &item.body);
                 false
             }
             ItemKind::LogStart => {
@@ -229,7 +234,7 @@ impl Applier {
 
     fn lacks(&self, committed: &Committed) -> Option<u64> {
         let awaits_extents = committed.kind == EntryKind::ExtentRef && self.loading_extents() > 0;
-        if self.moves.blocks(committed) || awaits_extents {
+        if self.handovers.blocks(committed) || awaits_extents {
             // No later image is needed: the arrival or the replay applies the deferred events.
             return Some(0);
         }

@@ -130,7 +130,7 @@ impl OffsetLookup {
                 self.segment_errors.report(&partition, &error);
                 LookupError::Storage
             })?;
-            if partition.state.borrow().remote_end().is_some()
+            if partition.state.borrow().cold_end().is_some()
                 && let Some(cold) = self.cold_reader.get()
             {
                 found = cold.find_timestamp(&partition, timestamp, found).await?;
@@ -214,10 +214,10 @@ fn special(state: &PartitionState, timestamp: i64, limit: i64) -> Option<FoundOf
         timestamp::EARLIEST => Some(stored(state.earliest_offset())),
         timestamp::EARLIEST_LOCAL => Some(stored(state.log_start_offset())),
         timestamp::LATEST_TIERED => {
-            Some(state.remote_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
+            Some(state.cold_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
         }
-        timestamp::EARLIEST_PENDING_UPLOAD if state.config().tiering.is_enabled => {
-            Some(stored(state.remote_end().unwrap_or(state.log_start_offset())))
+        timestamp::EARLIEST_PENDING_UPLOAD if state.config().wants_cold_log() => {
+            Some(stored(state.cold_end().unwrap_or(state.log_start_offset())))
         }
         timestamp::EARLIEST_PENDING_UPLOAD => Some(FoundOffset::NONE),
         _ => None,
@@ -243,12 +243,12 @@ mod tests {
                 bench.shard.lookups.list_offset(PARTITION, timestamp::MAX, LeaderEpoch::NONE, false)
             };
             bench.write(0, 1_000).await;
-            bench.shard.flusher().flush_throttled().await.unwrap();
+            bench.shard.flusher.flush_throttled().await.unwrap();
             bench.write(0, 2_000).await;
             let mut search = Box::pin(newest());
             let first = poll_fn(|cx| Poll::Ready(search.as_mut().poll(cx))).await;
             assert_eq!(first, Poll::Pending, "it opens a file");
-            bench.shard.flusher().flush_throttled().await.unwrap();
+            bench.shard.flusher.flush_throttled().await.unwrap();
             assert_eq!(search.await.unwrap().offset, Offset(1));
         });
     }
@@ -267,15 +267,15 @@ mod tests {
                 MetadataRecord::FinishReassignment { topic, index, partition },
             ];
             bench.change(&records).await;
-            let moved = shard.image().index;
+            let moved = shard.images.current().index;
             bench.run_until(|| bench.leads(0)).await;
-            let deletion = shard.log_start().delete_records(
+            let deletion = shard.log_start.delete_records(
                 PARTITION,
                 Offset(1),
                 std::time::Duration::from_secs(60),
             );
             assert_eq!(bench.run_with(deletion).await, Ok(Offset(1)));
-            assert_eq!(shard.leadership().bound_metadata(group), moved);
+            assert_eq!(shard.leadership.bound_metadata(group), moved);
         });
     }
 

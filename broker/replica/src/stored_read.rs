@@ -14,7 +14,7 @@ use local_store::log::{ReadBatches, ReadRequest};
 const SKIP_BYTES_MIN: usize = 64 << 10;
 
 /// The batches collected for one partition of a fetch.
-pub(crate) struct StoredRead {
+pub struct StoredRead {
     /// The consumer's limits; `offset` advances with the batches that were accepted or skipped.
     request: ReadRequest,
     records: Vec<Bytes>,
@@ -24,6 +24,7 @@ pub(crate) struct StoredRead {
 }
 
 impl StoredRead {
+    /// A read that has no batches yet.
     pub fn new(request: ReadRequest) -> StoredRead {
         StoredRead { request, records: Vec::new(), bytes: 0, last_empty: None, is_done: false }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::Sharded;
-use coordinator_runtime::verify_partitions;
 use futures_util::future::join_all;
+use groups::TransactionVerifier;
 use metadata::{FormatVersion, PartitionId};
 use replica::{AppendPart, AppendResponse, Origin, TxnProducer, VerifyError};
 
@@ -70,14 +70,15 @@ impl Transaction {
         partitions: Vec<PartitionId>,
     ) -> Vec<Result<(), VerifyError>> {
         let (image, TxnProducer { id, epoch, bumps_epoch }) =
-            (shard.replicas.image(), self.producer);
+            (shard.replicas.images.current(), self.producer);
         if image.format_version() < FormatVersion::V3 {
             return vec![
                 Err(VerifyError::NotInTransaction { is_abortable: false });
                 partitions.len()
             ];
         }
-        let checks_only_epoch = !bumps_epoch && !shard.replicas.settings().verifies_transactions;
+        let checks_only_epoch =
+            !bumps_epoch && !shard.replicas.images.settings().verifies_transactions;
         let writer = &shard.replicas.transactions;
         if checks_only_epoch && !partitions.iter().any(|it| writer.lacks_fences(*it)) {
             return vec![Ok(()); partitions.len()];
@@ -87,7 +88,8 @@ impl Transaction {
         let Some(names) = partitions.iter().map(name).collect::<Option<Vec<_>>>() else {
             return vec![Err(VerifyError::Unavailable); partitions.len()];
         };
-        let results = verify_partitions(&shard.cluster, &self.id, (id, epoch), names, bumps_epoch);
+        let verifier = &shard.transactions.verifier;
+        let results = verifier.verify_partitions(&self.id, (id, epoch), names, bumps_epoch);
         let for_client = |error| match error {
             VerifyError::NotInTransaction { .. } if checks_only_epoch => Ok(()),
             VerifyError::NotInTransaction { .. } => {

@@ -59,16 +59,9 @@ pub(super) async fn run_fetcher_loop(fetchers: Rc<Fetchers>, broker: i32) {
         let outcome = match fetchers.source.connect_to(broker).await {
             Ok(connection) => {
                 let (session, checked_at) = (Session::default(), Instant::now());
-                Fetcher {
-                    fetchers: &fetchers,
-                    broker,
-                    connection,
-                    session,
-                    version: None,
-                    checked_at,
-                }
-                .run()
-                .await
+                Fetcher { fetchers: &fetchers, broker, connection, session, version: None, checked_at }
+                    .run()
+                    .await
             }
             Err(error) => Err(error),
         };
@@ -97,8 +90,7 @@ impl Fetcher<'_> {
             let limit = if self.session.has_topic_ids() { i16::MAX } else { TOPIC_IDS_FROM - 1 };
             let version = self.connection.version(ApiKey::Fetch, limit)?;
             let wait = if self.version.is_some() { WAIT } else { SHORT_WAIT };
-            let bytes_max =
-                (self.fetchers.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
+            let bytes_max = (self.fetchers.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
             let request = self.session.request(version, bytes_max, wait.as_millis() as i32);
             self.connection.send(&request, version).await?;
             self.append(fetched.take()).await;
@@ -112,7 +104,7 @@ impl Fetcher<'_> {
         // An idle long poll holds no memory. Until there is some, the response waits in the socket.
         let bytes = self.connection.receive_size().await?;
         let permit = self.fetchers.buffers.permits.acquire(bytes).await;
-        let reservation = self.fetchers.replicas.node.memory.reserve(MemoryShare::Links, bytes);
+        let reservation = self.fetchers.context.node.memory.reserve(MemoryShare::Links, bytes);
         let response: FetchResponse = self.connection.receive_body(bytes, version).await?;
         self.session.responded(&response);
         let session_errors =
@@ -157,7 +149,7 @@ impl Fetcher<'_> {
     ) -> Result<Option<Bytes>, SourceError> {
         let (member, records) =
             (&self.session.members[at], data.records.clone().unwrap_or_default());
-        let Some(mut gap) = Gap::in_response(&self.fetchers.replicas, member, &records) else {
+        let Some(mut gap) = Gap::in_response(&self.fetchers.partitions, member, &records) else {
             return Ok(Some(records));
         };
         let searched =
@@ -257,7 +249,7 @@ impl Fetcher<'_> {
             }
             let (partition, bytes) = (member.cursor.id, batches.len());
             let append = MirroredAppend { partition, expected_end, batches, log_start, end: 0 };
-            match self.fetchers.replicas.mirrored.place(append).await {
+            match self.fetchers.mirrored.place(append).await {
                 Ok(_) => self.fetchers.note_mirrored(&member.cursor, bytes),
                 Err(error) if member.is_current() => {
                     let error = format!("cannot append to the mirror: {error}");
@@ -282,7 +274,7 @@ impl Fetcher<'_> {
             if !member.is_current() {
                 continue;
             }
-            match self.fetchers.replicas.mirrored.position(cursor.id) {
+            match self.fetchers.mirrored.position(cursor.id) {
                 Ok(log) if log.log_end == position.end => {
                     if let Some(source_end) =
                         cursor.source_end.get().filter(|_| cursor.is_verified.get())
@@ -315,7 +307,7 @@ impl Fetcher<'_> {
             let Some(assignment) = assignment.filter(|it| it.0.broker == self.broker) else {
                 continue;
             };
-            match cursor.read_position(&self.fetchers.replicas).await {
+            match cursor.read_position(&self.fetchers.mirrored, &self.fetchers.reader).await {
                 Ok(Some(position)) => {
                     cursor.is_verified.set(false);
                     members.push(Member { cursor, assignment, position });

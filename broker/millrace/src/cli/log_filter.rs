@@ -117,7 +117,7 @@ mod tests {
             ("cluster::reassignment=debug", "recovery::reassignment::sealing", true),
             ("cluster=warn,cluster::link=debug", "cluster::raft_transport", true),
             ("coordinator_runtime::group_log=debug", "groups::group_log", true),
-            ("coordinator_runtime=debug", "transactions::markers", true),
+            ("coordinator_runtime=debug", "transactions::marker_sender", true),
             ("broker=debug", "upkeep::scrubber", true),
             ("broker::groups=debug", "groups::group_log", true),
         ] {

@@ -30,13 +30,14 @@ use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::{
     FormatVersion, Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord,
-    RaftGroupId, ReassignmentState, RedundancyRecord,
+    RaftGroupId, ReassignmentState, RedundancyRecord, node_of,
 };
 use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
-use replica::{RecoveredLog, newest_logs, node_of, recovery};
+use replica::{RecoveredLog, newest_logs, recovery};
 use runtime::{Mutant, fs};
 
 use super::BootError;
+use crate::node::shard::DECODE_COLD_LOG;
 use crate::node::shard::Shard;
 
 /// The marker file, next to the WAL streams.
@@ -150,7 +151,7 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for (stream, dir) in super::drives::locate_streams(config).await? {
-        let stream = recovery::read_stream(&dir, stream, config).await?;
+        let stream = recovery::read_stream(&dir, stream, config, DECODE_COLD_LOG).await?;
         if let Some(stored) = stream.metadata
             && stored.index > writer.applied_index()
         {
@@ -231,7 +232,7 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     let copied = join_all(shard.shards().map(|to| {
         shard.on(
             to,
-            |there| async move { there.replicas.reassigned().started_adding_replicas().await },
+            |there| async move { there.replicas.reassigned.started_adding_replicas().await },
         )
     }))
     .await;
@@ -251,7 +252,7 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
         result?;
     }
     let stored = shard.shards().map(|to| {
-        shard.on(to, |there| async move { there.replicas.checkpointer().checkpoint_now().await })
+        shard.on(to, |there| async move { there.replicas.checkpointer.checkpoint_now().await })
     });
     for result in join_all(stored).await {
         result?;

@@ -134,9 +134,9 @@ async fn release(shard: &Rc<Shard>, is_short: bool, has_traffic: bool) {
         }
         // Under load the flush task is at work already, and may wait for a slow disk.
         if !is_short {
-            there.replicas.flusher().flush_after_burst().await;
+            there.replicas.flusher.flush_after_burst().await;
         }
-        there.replicas.flusher().release_caches();
+        there.replicas.flusher.release_caches();
         runtime::allocator::release_cache();
         match has_traffic && !is_short {
             true => there.spawn(Class::Background, |_| release_free_slabs_slowly()),
@@ -158,7 +158,7 @@ async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
         metrics.partitions.get() as usize * PARTITION_BYTES,
         metrics.producer_states.get() as usize * PRODUCER_STATE_BYTES
             + shard.groups.memory_bytes()
-            + shard.transactions.memory_bytes()
+            + shard.transactions.coordinators.memory_bytes()
             + shard.api.session_bytes(),
         connections as usize * CONNECTION_BYTES,
     ]

@@ -8,21 +8,26 @@ use api::ApiShard;
 use cluster::ClusterShard;
 use cluster::PeerTransport;
 use context::{NodeContext, Router, ShardMetrics, Sharded};
-use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
+use groups::{GroupService, GroupShard};
 use local_store::wal::Wal;
 use metadata::Image;
 use monitoring::MonitorShard;
+use partition::DecodeColdLog;
 use recovery::Recovery;
-use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
+use tiering::TieringShard;
+use transactions::Transactions;
 use upkeep::Upkeep;
 
 use super::connection_limits::resolve_connection_overrides;
 use super::security;
+
+/// Reads the features' fields of a checkpoint, before a shard exists.
+pub const DECODE_COLD_LOG: DecodeColdLog = tiering::decode_remote_log;
 
 /// The services of one core. It owns them; they reach the layers above through weak references.
 pub struct Shard {
@@ -36,10 +41,10 @@ pub struct Shard {
     pub upkeep: Upkeep,
     pub recovery: Recovery,
     pub groups: Rc<GroupShard>,
-    pub transactions: Rc<TransactionShard>,
+    pub transactions: Transactions,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
-    pub catalog: Rc<CatalogWriter>,
+    pub tiering: TieringShard,
     pub schemas: Rc<SchemaValidator>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
@@ -52,22 +57,23 @@ impl Shard {
         let cluster = ClusterShard::new(&replicas);
         let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
-        let groups = GroupShard::new(&cluster);
-        let transactions = start_transactions(&cluster);
-        let api = ApiShard::new(&groups, &recovery);
+        let groups = GroupService::runtime(&cluster);
+        let transactions = Transactions::new(&cluster, &groups);
+        let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
+        let api = ApiShard::new(&cluster, &groups, &transactions, &recovery);
         let shard = router.register(Shard {
-            id: replicas.id,
-            count: replicas.count,
-            node: replicas.node.clone(),
-            metrics: replicas.metrics.clone(),
+            id: replicas.shard.id,
+            count: replicas.shard.count,
+            node: replicas.shard.node.clone(),
+            metrics: replicas.shard.metrics.clone(),
             router: router.clone(),
             schemas: SchemaValidator::new(&cluster),
+            monitor: MonitorShard::new(&cluster, &groups),
             replicas,
             cluster,
             upkeep,
             recovery,
-            monitor: MonitorShard::new(&groups),
-            catalog: CatalogWriter::new(&groups),
+            tiering,
             groups,
             transactions,
             api,
@@ -76,20 +82,25 @@ impl Shard {
         if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
             shard.cluster.peers.set_security(peers);
         }
-        shard.replicas.connect(&shard.cluster);
+        shard.replicas.events.set(Rc::downgrade(&shard.cluster.events) as _);
         shard.replicas.append_check.set(Rc::downgrade(&shard.schemas) as _);
         // The log names a change before its effects.
-        shard.replicas.subscribe(&shard.monitor);
+        shard.replicas.images.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
-        shard.replicas.subscribe(&shard.cluster.peers);
-        shard.replicas.subscribe(&shard.groups);
-        shard.replicas.subscribe(&shard.transactions);
-        shard.replicas.subscribe(&shard.api.share.coordinators);
-        shard.replicas.subscribe(&shard.api.links);
-        shard.replicas.subscribe(&shard.api);
-        shard.replicas.subscribe(&shard.catalog);
-        shard.replicas.subscribe(&shard);
+        shard.replicas.images.subscribe(&shard.cluster.peers);
+        shard.replicas.images.subscribe(&shard.groups);
+        shard.replicas.images.subscribe(&shard.transactions.coordinators);
+        shard.replicas.images.subscribe(&shard.api.share.coordinators);
+        shard.replicas.images.subscribe(&shard.api.links);
+        shard.replicas.images.subscribe(&shard.api);
+        shard.replicas.images.subscribe(&shard.tiering.catalog);
+        shard.replicas.images.subscribe(&shard);
         shard
+    }
+
+    /// Lets the features of all shards save their state; the first step of a graceful shutdown.
+    pub async fn flush_features(&self) {
+        self.tiering.catalog.flush_all_shards().await;
     }
 
     /// Starts the tasks that live as long as the shard. The first keeps every service alive.
@@ -98,13 +109,13 @@ impl Shard {
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
         self.upkeep.start();
-        self.replicas.start_pending_features();
-        self.catalog.start();
+        self.replicas.transactions.run_gauges();
+        self.tiering.catalog.start();
         resolve_connection_overrides(self);
     }
 
     pub fn image(&self) -> Arc<Image> {
-        self.replicas.image()
+        self.replicas.images.current()
     }
 }
 
