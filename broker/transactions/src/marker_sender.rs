@@ -128,7 +128,9 @@ fn placement_of(image: &Image, (topic, index): &TopicPartition) -> Option<Partit
 
 #[cfg(test)]
 mod tests {
-    use metadata::{OriginRecord, MirrorWriter, MetadataRecord, NodeId, PartitionRecord, RaftGroupId};
+    use metadata::{
+        MetadataRecord, MirrorWriter, NodeId, OriginRecord, PartitionRecord, RaftGroupId,
+    };
 
     use super::*;
 

@@ -59,9 +59,16 @@ pub(super) async fn run_fetcher_loop(fetchers: Rc<Fetchers>, broker: i32) {
         let outcome = match fetchers.source.connect_to(broker).await {
             Ok(connection) => {
                 let (session, checked_at) = (Session::default(), Instant::now());
-                Fetcher { fetchers: &fetchers, broker, connection, session, version: None, checked_at }
-                    .run()
-                    .await
+                Fetcher {
+                    fetchers: &fetchers,
+                    broker,
+                    connection,
+                    session,
+                    version: None,
+                    checked_at,
+                }
+                .run()
+                .await
             }
             Err(error) => Err(error),
         };
@@ -90,7 +97,8 @@ impl Fetcher<'_> {
             let limit = if self.session.has_topic_ids() { i16::MAX } else { TOPIC_IDS_FROM - 1 };
             let version = self.connection.version(ApiKey::Fetch, limit)?;
             let wait = if self.version.is_some() { WAIT } else { SHORT_WAIT };
-            let bytes_max = (self.fetchers.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
+            let bytes_max =
+                (self.fetchers.buffers.bytes / 2).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX);
             let request = self.session.request(version, bytes_max, wait.as_millis() as i32);
             self.connection.send(&request, version).await?;
             self.append(fetched.take()).await;
