@@ -24,7 +24,7 @@ pub(crate) struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// Uploads get up to a third of the shard's share of memory, and by default the caches the rest.
+    /// Uploads get up to a third of the shard's share of memory; the caches default to the rest.
     pub fn of(node: &NodeContext) -> MemoryPlan {
         let share = node.memory.shard_bytes(MemoryShare::Remote);
         let blocks = share / 3 / BLOCK_BYTES;
