@@ -24,18 +24,17 @@ pub(crate) struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// Uploads get up to a third of the shard's share of memory, and the caches the rest.
+    /// Uploads get up to a third of the shard's share of memory; the caches default to the rest.
     pub fn of(node: &NodeContext) -> MemoryPlan {
         let share = node.memory.shard_bytes(MemoryShare::Remote);
         let blocks = share / 3 / BLOCK_BYTES;
         let parts = blocks.clamp(1, PARTS_MAX);
         let part_bytes = (blocks / parts).clamp(1, PART_BLOCKS_MAX) * BLOCK_BYTES;
-        let cache_bytes = share.saturating_sub(parts * part_bytes);
-        MemoryPlan {
-            parts,
-            part_bytes,
-            cache_bytes: cache_bytes.min(node.config.remote.cache_bytes),
+        let mut cache_bytes = node.config.remote.cache_bytes;
+        if node.config.values.set_value("millrace.remote.cache.bytes").is_none() {
+            cache_bytes = cache_bytes.min(share.saturating_sub(parts * part_bytes));
         }
+        MemoryPlan { parts, part_bytes, cache_bytes }
     }
 }
 
