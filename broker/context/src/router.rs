@@ -51,6 +51,7 @@ pub struct Router {
     /// The number of shards of the node.
     pub count: usize,
     mailbox: Mailbox<Message>,
+    /// Sorted by type.
     services: RefCell<Vec<(TypeId, Weak<dyn Any>)>>,
     next_call: Cell<u64>,
     open: RefCell<HashMap<u64, oneshot::Sender<Box<dyn Any + Send>>>>,
@@ -78,9 +79,10 @@ impl Router {
     /// receives calls, and keeps them alive for as long as it does.
     pub fn register<S: Sharded>(&self, service: S) -> Rc<S> {
         let (service, mut services) = (Rc::new(service), self.services.borrow_mut());
-        let is_new = services.iter().all(|(id, _)| *id != TypeId::of::<S>());
-        assert!(is_new, "{} is registered twice", std::any::type_name::<S>());
-        services.push((TypeId::of::<S>(), Rc::downgrade(&service) as Weak<dyn Any>));
+        let Err(at) = services.binary_search_by_key(&TypeId::of::<S>(), |(id, _)| *id) else {
+            panic!("{} is registered twice", std::any::type_name::<S>());
+        };
+        services.insert(at, (TypeId::of::<S>(), Rc::downgrade(&service) as Weak<dyn Any>));
         service
     }
 
@@ -90,8 +92,8 @@ impl Router {
     /// If it is not registered.
     pub fn service<S: Sharded>(&self) -> Rc<S> {
         let services = self.services.borrow();
-        let found = services.iter().find(|(id, _)| *id == TypeId::of::<S>());
-        let service = found.and_then(|(_, service)| service.upgrade()?.downcast().ok());
+        let found = services.binary_search_by_key(&TypeId::of::<S>(), |(id, _)| *id).ok();
+        let service = found.and_then(|at| services[at].1.upgrade()?.downcast().ok());
         service.unwrap_or_else(|| panic!("{} is not registered", std::any::type_name::<S>()))
     }
 

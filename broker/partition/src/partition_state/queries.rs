@@ -70,6 +70,7 @@ impl PartitionState {
     }
 
     /// Whether this replica serves as leader.
+    #[inline]
     pub fn leads(&self) -> bool {
         matches!(self.lifecycle, Leader { .. } | SealedLeader { .. })
     }
@@ -103,6 +104,7 @@ impl PartitionState {
     }
 
     /// Whether this replica currently accepts batches.
+    #[inline]
     pub fn accepts_batches(&self) -> bool {
         match self.lifecycle {
             Leader { .. } => true,
@@ -132,6 +134,7 @@ impl PartitionState {
     }
 
     /// The last stable offset, which equals the high watermark while no transaction is open.
+    #[inline]
     pub fn last_stable_offset(&self) -> i64 {
         let unstable = self.transactions.open().first_unstable_offset();
         let unstable = unstable.filter(|_| !Mutant::OpenTransactionIsStable.is_on());
@@ -166,6 +169,7 @@ impl PartitionState {
 
     /// Whether a batch proposed in this generation and ending at `last_offset` is known to be
     /// committed.
+    #[inline]
     pub fn has_committed(&self, leadership_generation: u64, last_offset: i64) -> bool {
         let (current_generation, lost_at) = self.lost;
         match current_generation - leadership_generation {
@@ -176,6 +180,7 @@ impl PartitionState {
     }
 
     /// The newest epoch that this shard knows of.
+    #[inline]
     pub fn known_epoch(&self) -> i32 {
         self.known_epoch.max(self.leader_epoch)
     }
@@ -214,11 +219,13 @@ impl PartitionState {
     }
 
     /// The records before the local log; `None` unless a feature has ever kept some.
+    #[inline]
     pub fn cold_log(&self) -> Option<&dyn ColdLog> {
         self.cold_log.as_deref()
     }
 
     /// The log start offset that clients see: the first offset of the cold or the local log.
+    #[inline]
     pub fn earliest_offset(&self) -> i64 {
         let cold = self.cold_log().and_then(ColdLog::offsets);
         // A replica that is catching up may know a start beyond its own end.
@@ -226,12 +233,14 @@ impl PartitionState {
     }
 
     /// The offset after the last record of the cold log, if it has any.
+    #[inline]
     pub fn cold_end(&self) -> Option<i64> {
         Some(self.cold_log()?.offsets()?.end)
     }
 
     /// Whether the cold log has records or may get some. The log start offset then moves only
     /// through the Raft log, even on a sole replica.
+    #[inline]
     pub fn may_have_cold_log(&self) -> bool {
         self.config.wants_cold_log() || self.cold_end().is_some()
     }
