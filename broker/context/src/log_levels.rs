@@ -51,11 +51,13 @@ const LOGGERS: [&str; 31] = [
 
 /// Released loggers, each with a module that now holds some of its code. A module comes before
 /// those inside it.
-const ALIASES: [(&str, &str); 14] = [
+const ALIASES: [(&str, &str); 16] = [
     ("storage", "local_store"),
     ("replica", "upkeep"),
     ("replica::drives", "recovery::drives"),
+    ("replica::drives::space", "upkeep::free_space"),
     ("replica::offline", "recovery::offline"),
+    ("replica::offline", "replica::spill"),
     ("replica::remote", "tiering"),
     ("remote_catalog", "tiering::catalog"),
     ("cluster::catch_up", "recovery::catch_up"),

@@ -108,6 +108,8 @@ mod tests {
             ("storage=debug,local_store=warn", "local_store::wal::reader", false),
             ("debug,replica=warn", "upkeep::retention", false),
             ("replica=debug", "recovery::offline::rebuild", true),
+            ("warn,replica::offline=debug", "replica::spill::spills", true),
+            ("warn,replica::drives=debug", "upkeep::free_space", true),
             ("replica=debug", "recovery::repair", false),
             ("replica=debug", "tiering::upload", true),
             ("replica=debug", "tiering::catalog::writer", false),
