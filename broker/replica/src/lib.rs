@@ -93,7 +93,7 @@ pub use producers::retries::{RetryTracker, Unplaced};
 pub use read::aborted::AbortLookup;
 pub use read::budget::ReadBudget;
 pub use read::cold_reader::ColdReader;
-pub use read::fallback::ReadFallback;
+pub use read::fallback::{OtherSources, ReadFallback};
 pub use read::found_offset::{FoundOffset, LookupError};
 pub use read::lookups::{OffsetLookup, timestamp};
 pub use read::part::{AbortQuery, Read, ReadError, ReadLimits, ReadPart, ReadResult};

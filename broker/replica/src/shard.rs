@@ -54,7 +54,7 @@ use crate::producers::limiter::ProducerLimiter;
 use crate::producers::retries::RetryTracker;
 use crate::read::aborted::AbortLookup;
 use crate::read::cold_reader::ColdReader;
-use crate::read::fallback::ReadFallback;
+use crate::read::fallback::OtherSources;
 use crate::read::lookups::OffsetLookup;
 use crate::read::reader::PartitionReader;
 use crate::read::segment_errors::SegmentErrors;
@@ -123,7 +123,7 @@ pub struct ReplicaShard {
     /// The features that follow the replicas.
     pub observers: Observers,
     /// Serves the reads that fail on this replica.
-    pub read_fallback: Hook<dyn ReadFallback>,
+    pub read_fallback: OtherSources,
     /// Whether the disks of this node and of others have space.
     pub disk: Rc<DiskState>,
     /// The cluster layer; wired before the commit loop starts.
@@ -192,7 +192,7 @@ impl ReplicaShard {
         let watcher = Watcher::new(&partitions, &raft);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
-        let read_fallback = Hook::<dyn ReadFallback>::default();
+        let read_fallback = OtherSources::default();
         let spills = Spills::new(
             &shard,
             &membership,

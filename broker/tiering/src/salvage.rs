@@ -11,7 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::Outcomes;
-use replica::{Hook, Partition, PartitionReader, ReadError, ReadFallback};
+use replica::{OtherSources, Partition, PartitionReader, ReadError};
 use runtime::task;
 
 use crate::limits::BLOCK_BYTES;
@@ -30,7 +30,7 @@ pub(crate) enum Salvaged {
 /// Reads local records, here or on other replicas.
 pub(crate) struct Salvage {
     pub reader: Rc<PartitionReader>,
-    pub read_fallback: Hook<dyn ReadFallback>,
+    pub read_fallback: OtherSources,
 }
 
 impl Salvage {

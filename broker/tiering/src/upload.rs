@@ -20,7 +20,7 @@ use remote_log::{
     Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
     encode_object,
 };
-use replica::{AbortLookup, AbortQuery, Hook, Partition, ReadError, ReadFallback};
+use replica::{AbortLookup, AbortQuery, OtherSources, Partition, ReadError};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class, Task};
@@ -71,7 +71,7 @@ pub(crate) struct Uploader {
     pub shard: ShardContext,
     pub images: Images,
     pub aborts: Rc<AbortLookup>,
-    pub read_fallback: Hook<dyn ReadFallback>,
+    pub read_fallback: OtherSources,
     pub store: Rc<Store>,
     pub changes: Rc<Changes>,
     pub salvage: Rc<Salvage>,

@@ -11,6 +11,7 @@ mod drives;
 mod foreign_data;
 mod lost_majority;
 mod memory_monitor;
+mod resharding;
 mod security;
 mod serving;
 mod shard;

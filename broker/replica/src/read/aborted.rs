@@ -13,11 +13,10 @@ use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use record::BatchHeader;
 
-use crate::hooks::hook::Hook;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::partitions::tail_bytes::TailBytes;
-use crate::read::fallback::ReadFallback;
+use crate::read::fallback::OtherSources;
 use crate::read::part::{AbortQuery, Read, ReadError};
 use crate::read::segment_errors::SegmentErrors;
 
@@ -26,7 +25,7 @@ pub struct AbortLookup {
     pub(crate) partitions: Partitions,
     pub(crate) tail: TailBytes,
     pub(crate) segment_errors: Rc<SegmentErrors>,
-    pub(crate) read_fallback: Hook<dyn ReadFallback>,
+    pub(crate) read_fallback: OtherSources,
 }
 
 impl AbortLookup {

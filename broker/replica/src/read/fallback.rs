@@ -1,5 +1,7 @@
 //! The hook for reads that fail on this replica.
 
+use std::rc::Weak;
+
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
 use metadata::PartitionId;
@@ -34,8 +36,16 @@ pub trait ReadFallback {
     ) -> LocalBoxFuture<'_, Result<Vec<ResumePoint>, ReadError>>;
 }
 
-/// Without an implementation there is no other source.
-impl Hook<dyn ReadFallback> {
+/// The wired [`ReadFallback`]. Without one there is no other source. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct OtherSources(Hook<dyn ReadFallback>);
+
+impl OtherSources {
+    /// Wires the implementation, once.
+    pub fn set(&self, fallback: Weak<dyn ReadFallback>) {
+        self.0.set(fallback);
+    }
+
     /// Calls [`ReadFallback::read`].
     pub async fn read(
         &self,
@@ -43,7 +53,7 @@ impl Hook<dyn ReadFallback> {
         request: ReadRequest,
         failed: ReadError,
     ) -> Result<ReadBatches, ReadError> {
-        let Some(fallback) = self.get() else { return Err(failed) };
+        let Some(fallback) = self.0.get() else { return Err(failed) };
         fallback.read(id, request, failed).await
     }
 
@@ -54,7 +64,7 @@ impl Hook<dyn ReadFallback> {
         query: AbortQuery,
         failed: ReadError,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let Some(fallback) = self.get() else { return Err(failed) };
+        let Some(fallback) = self.0.get() else { return Err(failed) };
         fallback.aborted(id, query, failed).await
     }
 
@@ -64,7 +74,7 @@ impl Hook<dyn ReadFallback> {
         id: PartitionId,
         offset: i64,
     ) -> Result<Vec<ResumePoint>, ReadError> {
-        let Some(fallback) = self.get() else { return Ok(Vec::new()) };
+        let Some(fallback) = self.0.get() else { return Ok(Vec::new()) };
         fallback.resume_points(id, offset).await
     }
 }

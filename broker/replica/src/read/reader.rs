@@ -32,7 +32,7 @@ use crate::partitions::tail_bytes::TailBytes;
 use crate::read::aborted::AbortLookup;
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
-use crate::read::fallback::ReadFallback;
+use crate::read::fallback::OtherSources;
 use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::stored_read::StoredRead;
@@ -47,7 +47,7 @@ pub struct PartitionReader {
     pub(crate) tail: TailBytes,
     pub(crate) aborts: Rc<AbortLookup>,
     pub(crate) segment_errors: Rc<SegmentErrors>,
-    pub(crate) read_fallback: Hook<dyn ReadFallback>,
+    pub(crate) read_fallback: OtherSources,
     pub(crate) cold_reader: Hook<dyn ColdReader>,
 }
 

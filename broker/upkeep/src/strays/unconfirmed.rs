@@ -28,7 +28,7 @@ use local_store::log::{
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
-use replica::{Hook, Membership, PartitionReader, Partitions, ReadError, ReadFallback, is_deleted};
+use replica::{Membership, OtherSources, PartitionReader, Partitions, ReadError, is_deleted};
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
@@ -73,7 +73,7 @@ pub(crate) struct UnconfirmedStrays {
     pub membership: Membership,
     pub log_store: Rc<LogStore>,
     pub reader: Rc<PartitionReader>,
-    pub read_fallback: Hook<dyn ReadFallback>,
+    pub read_fallback: OtherSources,
     pub peers: Rc<Peers>,
     pub listing: Listing,
 }
