@@ -82,7 +82,8 @@ pub fn run(seed: u64) -> Verdict {
 
 /// Runs a seed with the given features.
 pub fn run_with(seed: u64, features: Features) -> Verdict {
-    let (cluster, elections) = form(seed, features);
+    let world = World::with_seed(seed);
+    let (cluster, elections) = form(&world, features);
     let finished = {
         let _print_plan = PrintPlanOnPanic(&cluster);
         cluster.world.run(live(cluster.clone()))
@@ -95,9 +96,8 @@ pub fn run_with(seed: u64, features: Features) -> Verdict {
 
 /// Builds a seed's cluster without starting it, and installs the Raft observer. Also returns the
 /// counter of elections.
-fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
-    let world = World::with_seed(seed);
-    let plan = Plan::draw(&world, features);
+fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
+    let plan = Plan::draw(world, features);
     world.set_network(plan.network());
     let nodes = (0..plan.nodes).map(|i| world.add_node(&format!("node{i}"), plan.disk()));
     let nodes: Vec<NodeHandle> = nodes.collect();

@@ -7,6 +7,7 @@ use crate::cluster::plan::Topic;
 use crate::cluster::produce::{Producer, repeat_last};
 use crate::cluster::{Cluster, Features, reassign, voters};
 use protocol::messages::{BrokerId, MetadataRequest};
+use runtime::sim::World;
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -15,7 +16,8 @@ use std::time::Duration;
 #[test]
 fn a_node_that_waits_for_a_majority_stops_on_request() {
     for seed in 1..6 {
-        let (cluster, _) = form(seed, Features::default());
+        let world = World::with_seed(seed);
+        let (cluster, _) = form(&world, Features::default());
         let alone = cluster.clone();
         cluster.world.run(async move {
             alone.start(0);
@@ -87,7 +89,8 @@ async fn slow_down_a_leader(cluster: Rc<Cluster>) {
 /// Asserts that a scenario ends within a minute for several seeds.
 fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
     for seed in 1..6 {
-        let (cluster, _) = form(seed, Features::default());
+        let world = World::with_seed(seed);
+        let (cluster, _) = form(&world, Features::default());
         let run = cluster.clone();
         let ended = cluster
             .world
@@ -141,7 +144,8 @@ async fn reassign_to(client: &mut Client, at: &(String, i32), node: usize) {
 fn a_retry_is_stored_once_after_a_copy_between_nodes_that_started_with_different_clocks() {
     const TWO_DAYS_MS: i64 = 2 * 86_400_000;
     for offsets_ms in [[-TWO_DAYS_MS, 0], [0, TWO_DAYS_MS]] {
-        let (cluster, _) = form(1, Features::default());
+        let world = World::with_seed(1);
+        let (cluster, _) = form(&world, Features::default());
         let scenario = retry_after_a_copy(cluster.clone(), offsets_ms);
         let ended = cluster.world.run(async { timeout(Duration::from_secs(900), scenario).await });
         raft_group::observer::observe(None);
