@@ -17,6 +17,7 @@ pub mod memory;
 mod metrics;
 mod node_context;
 pub mod node_stats;
+mod part;
 mod problems;
 mod router;
 mod shard_context;

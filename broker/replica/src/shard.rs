@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use context::{Images, NodeContext, Router, ShardContext, Sharded};
+use context::{Images, NodeContext, Router, ShardContext, Sharded, part};
 use local_store::checkpoint::ChangeList;
 use local_store::log::LogStore;
 use local_store::wal::Wal;
@@ -66,13 +66,6 @@ use crate::transactions::writer::TransactionWriter;
 
 /// The most bytes that one batch may decompress to during validation.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
-
-/// Builds a part from clones of the variables that have the names of its fields, and its own state.
-macro_rules! part {
-    ($part:ident: $($used:ident),+ $(; $state:expr)?) => {
-        $part { $($used: $used.clone(),)+ $(state: $state)? }
-    };
-}
 
 /// The handles, hooks and parts of one shard, from which the layers above pick what they use.
 pub struct ReplicaShard {
@@ -218,23 +211,24 @@ impl ReplicaShard {
         });
         let disk = DiskState::new(&shard, &images, &wal, &observers);
         let extent_queues = Rc::new(part! { ExtentQueues:
-            shard, images, partitions, raft, disk; extents
+            shard, images, partitions, raft, disk; state: extents
         });
         let flusher = Rc::new(part! { Flusher:
-            shard, tail, log_store, maintenance, backlog, spills, extent_queues; Default::default()
+            shard, tail, log_store, maintenance, backlog, spills, extent_queues;
+            state: Default::default()
         });
         let recovered = Rc::new(RecoveredLogs::default());
         let changes = Rc::new(ChangeList::default());
         let checkpointer = router.register(part! { Checkpointer:
             shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills,
-            events, extent_queues, flusher, recovered, changes; Default::default()
+            events, extent_queues, flusher, recovered, changes; state: Default::default()
         });
         let flush_task = Rc::new(part! { FlushTask:
             shard, wal, maintenance, backlog, disk, flusher, checkpointer
         });
         let leadership = Rc::new(part! { LeaderTracker:
             shard, images, partitions, membership, raft, backlog, events, acknowledger, retries,
-            extent_queues; Default::default()
+            extent_queues; state: Default::default()
         });
         let log_start = Rc::new(part! { LogStartProposer:
             partitions, membership, raft, lookups, leadership
@@ -253,14 +247,14 @@ impl ReplicaShard {
         let handovers = Rc::new(HandoverStages::default());
         let applier = Rc::new(part! { Applier:
             shard, images, partitions, tail, backlog, disk, observers, cold_logs, events,
-            acknowledger, producers, extent_queues, leadership, handovers; Default::default()
+            acknowledger, producers, extent_queues, leadership, handovers; state: Default::default()
         });
         let extent_replay = Rc::new(part! { ExtentReplay:
-            partitions, maintenance, extent_queues, flusher, applier; Default::default()
+            partitions, maintenance, extent_queues, flusher, applier; state: Default::default()
         });
         let logs = Rc::new(part! { LogOpener:
             shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills,
-            producers, extent_queues, extent_replay, recovered, changes; Default::default()
+            producers, extent_queues, extent_replay, recovered, changes; state: Default::default()
         });
         let reassigned = router.register(part! { ReassignedReplicas:
             shard, images, partitions, membership, log_store, maintenance, spills, checkpointer,
@@ -275,7 +269,7 @@ impl ReplicaShard {
         });
         let group_host = Rc::new(part! { GroupHost:
             shard, membership, raft, extent_queues, recovered, checkpointer, leadership, applier,
-            extent_replay; Default::default()
+            extent_replay; state: Default::default()
         });
         let installer = Rc::new(part! { ImageInstaller:
             shard, images, partitions, membership, traffic, observers, retries, flush_task, applier,

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cluster::ClusterShard;
-use context::LogRateLimiter;
+use context::{LogRateLimiter, part};
 use groups::GroupShard;
 use recovery::RemoteLogSource;
 use replica::{Hook, ReplicaShard};
@@ -26,13 +26,6 @@ use crate::scheduler::Scheduler;
 use crate::store::Store;
 use crate::upload::Uploader;
 use crate::window::Window;
-
-/// Builds a part from clones of the variables that have the names of its fields, and other fields.
-macro_rules! part {
-    ($part:ident: $($used:ident),+ $(; $($field:ident: $value:expr),+)?) => {
-        $part { $($used: $used.clone(),)+ $($($field: $value,)+)? }
-    };
-}
 
 /// Tiered storage on one shard. It keeps alive the parts that the layers below refer to weakly.
 pub struct TieringShard {

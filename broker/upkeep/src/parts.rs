@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use cluster::ClusterShard;
+use context::part;
 use metadata::METADATA_SHARD;
 use replica::ReplicaShard;
 
@@ -15,13 +16,6 @@ use crate::log_start_peers::LogStartPeers;
 use crate::retention::Retention;
 use crate::scrubber::Scrubber;
 use crate::strays::{StrayCounter, StrayDirs, UnconfirmedStrays};
-
-/// Builds a part from what it uses; the fields after the semicolon are its own state.
-macro_rules! part {
-    ($part:ident: $($used:ident),+ $(; $($state:ident),+)?) => {
-        $part { $($used: $used.clone(),)+ $($($state: Default::default(),)+)? }
-    };
-}
 
 /// The upkeep parts of one shard.
 pub struct Upkeep {
@@ -50,8 +44,10 @@ impl Upkeep {
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
         let retention = Rc::new(part!(Retention:
             shard, images, partitions, tail, wal, maintenance, backlog, disk, observers,
-            checkpointer, log_start, producers, segment_errors, log_start_peers; queue));
-        let buffer = router.register(part!(CleanerBuffer: shard, images; grants));
+            checkpointer, log_start, producers, segment_errors, log_start_peers;
+            queue: Default::default()));
+        let buffer = router.register(part!(CleanerBuffer:
+            shard, images; grants: Default::default()));
         let compaction_peers = CompactionPeers::new(partitions, peers);
         let compactor = Rc::new(part!(Compactor:
             shard, images, partitions, membership, tail, backlog, observers, flusher, checkpointer,
@@ -60,12 +56,13 @@ impl Upkeep {
             Scrubber::new(shard, partitions, membership, backlog, observers, checkpointer);
         let reports = router.register(part!(DiskReports: shard, images, disk, peers));
         let disk_monitor = router.register(part!(DiskMonitor:
-            shard, membership, disk, log_store, backlog, retention, reports; signals));
+            shard, membership, disk, log_store, backlog, retention, reports;
+            signals: Default::default()));
         let strays = router.register(part!(StrayDirs:
             shard, images, partitions, membership, log_store, checkpointer, logs, reassigned));
         let unconfirmed = router.register(part!(UnconfirmedStrays:
             shard, images, partitions, membership, log_store, reader, read_fallback, peers;
-            listing));
+            listing: Default::default()));
         let stray_counter = router.register(part!(StrayCounter: shard, log_store, unconfirmed));
 
         observers.add(&retention);
