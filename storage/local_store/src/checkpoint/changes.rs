@@ -125,11 +125,6 @@ impl<T> Tracked<T> {
         self.value.borrow_mut()
     }
 
-    /// Borrows the value mutably, for a change to a part that no checkpoint records.
-    pub fn borrow_mut_untracked(&self) -> RefMut<'_, T> {
-        self.value.borrow_mut()
-    }
-
     /// Sets the mark, for a change to checkpointed state outside the cell.
     #[inline]
     pub fn mark_changed(&self) {
@@ -161,7 +156,6 @@ mod tests {
             cell
         });
         assert_eq!(indexes(&list), [0, 1]);
-        *cells[0].borrow_mut_untracked() += 1;
         *cells[1].borrow_mut() += *cells[0].borrow();
         *cells[1].borrow_mut() += 1;
         assert_eq!(indexes(&list), [1]);
