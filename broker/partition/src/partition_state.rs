@@ -374,7 +374,7 @@ impl PartitionState {
 
     /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
     pub fn change_group(&mut self, group: RaftGroupId) -> Wake {
-        let wake = if self.leads() { self.become_follower().0 } else { Wake::Nobody };
+        let wake = if self.leads() { self.become_follower().0 } else { Wake::None };
         (self.group, self.lifecycle) = (group, Lifecycle::Follower);
         wake
     }
@@ -393,7 +393,7 @@ impl PartitionState {
     /// fetches, which may have to go to another node.
     pub fn observe_epoch(&mut self, leader_epoch: i32) -> Wake {
         if leader_epoch <= self.known_epoch {
-            return Wake::Nobody;
+            return Wake::None;
         }
         self.known_epoch = leader_epoch;
         Wake::Fetches

@@ -5,7 +5,7 @@
 #[must_use = "requests wait until they time out unless they are woken"]
 pub enum Wake {
     /// None of them.
-    Nobody,
+    None,
     /// Fetches, because state that they report has changed.
     Fetches,
     /// Fetches, and the appends that end below this high watermark.

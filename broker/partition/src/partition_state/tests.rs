@@ -72,7 +72,7 @@ fn a_leader_that_becomes_a_follower_forgets_its_uncommitted_batches() {
         "
         propose  | rejected     | Follower | 0 0 0 0
         epoch 1  | Fetches      | Follower | 0 0 0 0
-        epoch 1  | Nobody       | Follower | 0 0 0 0
+        epoch 1  | None         | Follower | 0 0 0 0
         lead 1   |              | Leader   | 0 0 0 0
         propose  |              | Leader   | 0 0 0 1
         propose  |              | Leader   | 0 0 0 2
@@ -115,7 +115,7 @@ fn an_adding_replica_stays_one_through_a_reset_until_its_group_changes() {
         ",
     );
     assert_eq!(state.added_by(), Some(300));
-    assert_eq!(state.change_group(RaftGroupId(2)), Wake::Nobody);
+    assert_eq!(state.change_group(RaftGroupId(2)), Wake::None);
     assert_eq!((state.is_adding(), state.added_by()), (false, None));
 }
 
@@ -126,7 +126,7 @@ fn a_reset_keeps_the_seal_and_the_known_epoch_but_not_the_leadership() {
         lead 3  |        | Leader         | 0 0 0 0
         seal    |        | SealedLeader   | 0 0 0 0
         reset 5 |        | SealedFollower | 5 5 5 5
-        epoch 3 | Nobody | SealedFollower | 5 5 5 5
+        epoch 3 | None   | SealedFollower | 5 5 5 5
         ",
     );
 }

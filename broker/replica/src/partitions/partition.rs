@@ -118,7 +118,7 @@ impl Partition {
     pub fn wake(&self, wake: Wake) {
         let mut waiters = self.waiters.borrow_mut();
         match wake {
-            Wake::Nobody => {}
+            Wake::None => {}
             Wake::Fetches => waiters.wake_fetches(),
             Wake::Committed(high_watermark) => waiters.advanced(high_watermark),
             Wake::LogStart(offset) => waiters.log_start_moved(offset),
