@@ -301,3 +301,27 @@ fn aborted_transactions_are_found_across_segments_and_restarts() {
         assert_eq!(writer.log.aborted_transactions(30, 40).await.unwrap(), expected[15..]);
     });
 }
+
+#[test]
+fn a_transaction_index_that_cannot_be_rewritten_is_not_reported_as_corruption() {
+    runtime::block_on(async {
+        let mut stopped = Stopped::new().await;
+        stopped.restart_after(|image| without(image, &[".txnindex"])).await;
+        let (log, end) = (&stopped.writer.log, stopped.state.end_offset);
+        // Lists the directory, which removes temporary files.
+        log.append(&[], &[]).await.unwrap();
+        let indexes = stopped.image.keys().filter(|name| name.ends_with(".txnindex"));
+        let obstacles: Vec<_> =
+            indexes.map(|name| runtime::fs::temp_path(log.dir().join(name))).collect();
+        for path in &obstacles {
+            runtime::fs::create_dir_all(path).await.unwrap();
+        }
+        let error = log.aborted_transactions(0, end).await.unwrap_err();
+        assert!(error.is_file_failure(), "{error}");
+
+        for path in &obstacles {
+            runtime::fs::rename(path, path.with_extension("moved")).await.unwrap();
+        }
+        stopped.check("writable again", false, |_, _| false).await;
+    });
+}
