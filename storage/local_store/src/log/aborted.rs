@@ -43,6 +43,11 @@ impl Log {
                 let start = self.log_start_offset();
                 let range = offset.max(start)..offset_end;
                 let found = reader.try_lookup(range, generation, &mut rebuilt).await;
+                // A failed rewrite ends the generation too. Repeating it would use up the
+                // rebuilds, and report intact batches as corrupt.
+                if let Err(error @ LogError::Io { operation: "write", .. }) = found {
+                    return Err(error);
+                }
                 // Segments that were replaced or deleted meanwhile make the search unreliable.
                 let was_deleted = found.is_err() && self.log_start_offset() > start;
                 if self.inner.borrow().generation == generation
