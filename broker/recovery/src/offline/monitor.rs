@@ -174,16 +174,16 @@ impl OfflineMonitor {
         let calls = requests.iter().map(|(peer, ids)| async move {
             self.peers.call_remote(*peer, CheckpointedEnds(ids.clone()), CALL_TIMEOUT).await.ok()
         });
-        let mut stored = BTreeMap::new();
+        let mut reported: BTreeMap<PartitionId, Vec<i64>> = BTreeMap::new();
         for (ids, ends) in requests.values().zip(join_all(calls).await) {
             for (id, end) in ids.iter().zip(ends.unwrap_or_default()) {
-                if let Some(end) = end {
-                    let lowest = stored.entry(*id).or_insert(end);
-                    *lowest = end.min(*lowest);
-                }
+                reported.entry(*id).or_default().extend(end);
             }
         }
-        stored
+        let stored = |(id, ends): (PartitionId, Vec<i64>)| {
+            Some((id, stored_elsewhere(&ends, image.placement_by_id(id)?.replicas.len())?))
+        };
+        reported.into_iter().filter_map(stored).collect()
     }
 }
 
@@ -201,4 +201,24 @@ impl ReplicaObserver for OfflineMonitor {
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
     let states = partitions.iter().map(|partition| partition.state.borrow());
     states.filter(|state| !state.is_adding()).map(|state| (state.id(), state.group())).collect()
+}
+
+/// The offset below which a replica may drop its batches, given the `ends` of the other replicas.
+fn stored_elsewhere(ends: &[i64], _replicas: usize) -> Option<i64> {
+    ends.iter().copied().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spill_log_keeps_the_batches_that_no_majority_has_without_it() {
+        assert_eq!(stored_elsewhere(&[9], 3), None);
+        assert_eq!(stored_elsewhere(&[9, 7], 3), Some(7));
+        assert_eq!(stored_elsewhere(&[9, 7], 5), None);
+        assert_eq!(stored_elsewhere(&[9, 7, 8], 5), Some(7));
+        assert_eq!(stored_elsewhere(&[9], 2), Some(9), "there is no other replica to wait for");
+        assert_eq!(stored_elsewhere(&[], 1), None);
+    }
 }
