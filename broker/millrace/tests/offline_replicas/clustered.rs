@@ -161,11 +161,14 @@ fn two_partitions_of_one_group_that_fail_on_different_nodes_both_stay_available(
 fn a_lagging_node_catches_up_with_its_group_from_a_leader_whose_replica_is_offline() {
     let mut cluster = start();
     cluster.kill(2);
+    write(&cluster, 0, 1..49, LARGE);
+    wait_readable(&cluster, 1, 0, 49);
+    eventually("a flush", || (cluster.metric(1, "undestaged_bytes") == 0).then_some(()));
     let broken = break_replica(&cluster, 1, 0);
-    write(&cluster, 0, 1..50, LARGE);
+    write(&cluster, 0, 49..50, LARGE);
     write(&cluster, 1, 1..2, 10);
     wait_readable(&cluster, 1, 1, 2);
-    wait_spill_trimmed(&cluster, 1);
+    eventually("a spill log", || (spilled_bytes(&data(&cluster, 1)) > 0).then_some(()));
 
     // The only complete replica of partition 0 is gone; partition 1 needs node 3 for its majority.
     cluster.kill(0);

@@ -157,7 +157,7 @@ impl OfflineMonitor {
     }
 
     /// For each partition, the offset below which every responding in-sync replica has checkpointed
-    /// its segments. Partitions without such a replica are left out.
+    /// its segments. Partitions with too few such replicas are left out.
     async fn checkpointed_by_peers(
         &self,
         partitions: &[PartitionId],
@@ -204,8 +204,11 @@ fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
 }
 
 /// The offset below which a replica may drop its batches, given the `ends` of the other replicas.
-fn stored_elsewhere(ends: &[i64], _replicas: usize) -> Option<i64> {
-    ends.iter().copied().min()
+/// It may have been part of the majority that committed them, so they must have one without it.
+/// With two replicas that is impossible, and the other one suffices.
+fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
+    let needed = (replicas / 2 + 1).min(replicas.saturating_sub(1));
+    ends.iter().copied().min().filter(|_| ends.len() >= needed)
 }
 
 #[cfg(test)]
