@@ -107,3 +107,23 @@ fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
         assert_eq!(timestamps(&bench, &partition).await, [0, 1, 2]);
     });
 }
+
+#[test]
+fn an_offline_replica_that_skips_unavailable_offsets_keeps_the_batches_it_had_spilled() {
+    on_a_shard(|bench| async move {
+        let _recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        bench.write(0, 10).await;
+        bench.shard.flusher.flush_throttled().await.unwrap();
+        replace_dir_by_file(&partition).await;
+        checkpoint(&bench).await;
+        let spilled = partition.flush_log().bytes();
+        assert!(partition.is_offline() && spilled > 0);
+
+        let _ = partition.state.borrow_mut().become_follower();
+        bench.shard.spills.skip_to(&partition, 5);
+        checkpoint(&bench).await;
+        let strays = upkeep::list_strays(&bench.shard.shard.node.config.data_dir).await.unwrap();
+        assert!(matches!(&strays[..], [kept] if kept.bytes >= spilled), "{strays:?}");
+    });
+}

@@ -105,3 +105,18 @@ fn only_compaction_explains_a_batch_that_is_missing_or_has_fewer_records() {
     }
     assert_eq!(compare(&thinned, Some(&kept), true), Redundant);
 }
+
+#[test]
+fn a_former_spill_log_is_compared_with_its_partition() {
+    on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+        let stray = stray_after_a_record(&bench, &[11]).await;
+        let name = format!("spill-{TOPIC}-0-{:016x}.0123{UNCONFIRMED_DIR_SUFFIX}", 7);
+        let dir = stray.with_file_name(name);
+        fs::rename(&stray, &dir).await.unwrap();
+        assert!(!is_resolved(&upkeep, &dir).await);
+        bench.write(0, 11).await;
+        assert!(is_resolved(&upkeep, &dir).await);
+        assert_eq!(strays(&bench).await, [] as [String; 0]);
+    });
+}
