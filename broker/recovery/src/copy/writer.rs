@@ -111,6 +111,10 @@ impl CopyWriter {
         if partition.state.borrow().tail().is_dirty() {
             self.flusher.flush_to_segments(Pace::Throttled).await?;
         }
+        if partition.is_offline() {
+            // The skip sets the spill log aside, and no checkpoint syncs it after that.
+            partition.flush_log().sync().await?;
+        }
         if partition.state.borrow().high_watermark() != gap.base_offset {
             return Ok(false);
         }

@@ -234,7 +234,7 @@ impl ReassignedReplicas {
             return Ok(partition.clone());
         }
         if partition.is_offline() {
-            self.spills.skip_to(partition, start);
+            self.spills.skip_expired(partition, start);
             partition.state.borrow_mut().advance_log_start(start);
             partition.log.delete_before(start);
             return Ok(partition.clone());

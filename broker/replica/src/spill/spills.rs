@@ -25,13 +25,15 @@ use crate::partitions::table::Partitions;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::spill::directory::open_spill;
 
+const REDUNDANT: RenameReason = RenameReason::Deletion(Proof::Redundant);
+
 /// Directs the flushes of partitions to spill logs, and back to their segments.
 pub struct Spills {
     ids: RefCell<BTreeSet<PartitionId>>,
     /// How often a partition has begun to spill.
     failures: Cell<u64>,
     /// Spill logs that are no longer used but that the last checkpoint may still refer to.
-    retired: RefCell<Vec<Rc<Log>>>,
+    retired: RefCell<Vec<(Rc<Log>, RenameReason)>>,
     pub(super) shard: ShardContext,
     pub(super) membership: Membership,
     pub(super) raft: Rc<Raft>,
@@ -85,7 +87,8 @@ impl Spills {
     /// The directories of the spill logs that are in use, or that the last checkpoint may name.
     pub fn dirs(&self) -> Vec<PathBuf> {
         let active = self.partitions().into_iter().map(|partition| partition.flush_log());
-        active.chain(self.retired.borrow().clone()).map(|log| log.dir().to_path_buf()).collect()
+        let retired = self.retired.borrow().clone().into_iter().map(|(log, _)| log);
+        active.chain(retired).map(|log| log.dir().to_path_buf()).collect()
     }
 
     /// Reports a failed write or sync of [`Partition::flush_log`]. Returns the error if it concerns
@@ -160,7 +163,7 @@ impl Spills {
     /// longer owns.
     pub fn detach(&self, partition: &Partition) {
         if let Some(spill) = self.take(partition) {
-            self.retire(spill);
+            self.retire(spill, REDUNDANT);
         }
     }
 
@@ -175,9 +178,13 @@ impl Spills {
     /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
     /// stored on another replica. The caller holds the maintenance lock.
     pub fn restart(&self, partition: &Partition, offset: i64) {
+        self.replace(partition, offset, REDUNDANT);
+    }
+
+    fn replace(&self, partition: &Partition, offset: i64, reason: RenameReason) {
         if let Some(old) = partition.files.spill() {
             partition.files.replace_spill(Some(self.create(partition, offset)));
-            self.retire(old);
+            self.retire(old, reason);
         }
     }
 
@@ -191,16 +198,30 @@ impl Spills {
 
     /// Moves a follower that spills forward to `offset` without the batches in between; those that
     /// still exist must be copied before it ends spilling. The caller holds the maintenance lock.
+    ///
+    /// Replicas that cannot supply the skipped batches may lack the spilled ones too, so those
+    /// become an unconfirmed stray. The caller has synced them.
     pub fn skip_to(&self, partition: &Partition, offset: i64) {
+        let is_empty = partition.flush_log().bytes() == 0;
+        let reason = if is_empty { REDUNDANT } else { RenameReason::UnconfirmedStray };
+        self.skip(partition, offset, reason);
+    }
+
+    /// Like [`Spills::skip_to`], if everything before `offset` has been deleted.
+    pub(crate) fn skip_expired(&self, partition: &Partition, offset: i64) {
+        self.skip(partition, offset, RenameReason::Deletion(Proof::Expired));
+    }
+
+    fn skip(&self, partition: &Partition, offset: i64, reason: RenameReason) {
         let skipped = partition.state.borrow_mut().skip_to(offset);
         if let Some(freed) = skipped {
             self.tail.shrank(freed);
-            self.restart(partition, offset);
+            self.replace(partition, offset, reason);
         }
     }
 
-    fn retire(&self, spill: Spill) {
-        self.retired.borrow_mut().push(spill.log);
+    fn retire(&self, spill: Spill, reason: RenameReason) {
+        self.retired.borrow_mut().push((spill.log, reason));
         self.backlog.schedule_checkpoint();
     }
 
@@ -209,13 +230,15 @@ impl Spills {
         self.retired.borrow().len()
     }
 
-    /// Deletes the `count` oldest retired spill logs, after a checkpoint that omits them.
+    /// Deletes or sets aside the `count` oldest retired spill logs, after a checkpoint that omits
+    /// them.
     pub(crate) async fn delete_retired(&self, count: usize) {
-        let logs: Vec<_> = self.retired.borrow_mut().drain(..count).collect();
-        if let Err(error) =
-            self.log_store.remove_logs(&logs, RenameReason::Deletion(Proof::Redundant)).await
-        {
-            tracing::warn!(%error, "failed to delete a spill log; will retry at the next start");
+        let retired: Vec<_> = self.retired.borrow_mut().drain(..count).collect();
+        for alike in retired.chunk_by(|one, next| one.1 == next.1) {
+            let logs: Vec<_> = alike.iter().map(|(log, _)| log.clone()).collect();
+            if let Err(error) = self.log_store.remove_logs(&logs, alike[0].1).await {
+                tracing::warn!(%error, "failed to delete a spill log; will retry at the next start");
+            }
         }
     }
 }

@@ -28,7 +28,10 @@ use local_store::log::{
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
-use replica::{Membership, OtherSources, PartitionReader, Partitions, ReadError, is_deleted};
+use replica::{
+    Membership, OtherSources, PartitionReader, Partitions, ReadError, is_deleted,
+    partition_of_spill,
+};
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
@@ -220,9 +223,10 @@ async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     // No checksum covers the base offset, which a power loss may have zeroed.
     let last = if last.base_offset < first.base_offset { first } else { last };
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    let source = name.rsplit_once('.').and_then(|(source, _)| partition_of(source));
+    let source = name.rsplit_once('.').map_or("", |(source, _)| source);
+    let spilled = partition_of_spill(source).filter(|id| id.topic == topic).map(|id| id.index);
     // No partition has this index, so a stray that was renamed stays.
-    let index = source.map_or(-1, |(_, index)| index);
+    let index = spilled.or_else(|| partition_of(source).map(|(_, index)| index)).unwrap_or(-1);
     Ok(Some(Sample { id: PartitionId { topic, index }, first, last }))
 }
 
