@@ -53,7 +53,7 @@ impl Recovery {
                 CopySource::new(cluster, &throttle),
                 StateSource::new(cluster),
                 CatchUp::new(cluster, &offers, &partition_copier, &paged, &offline),
-                SealResponder::new(cluster, &adding, &offers),
+                SealResponder::new(cluster, &adding, &offers, &partition_copier, &repairer),
                 OfflineMonitor::new(cluster, &announcer),
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 DriveFailures::new(replicas, &offline),

@@ -48,6 +48,8 @@ struct Attempts {
 pub(crate) struct Repairer {
     /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
     corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
+    /// The partitions whose last attempt has failed.
+    failing: RefCell<BTreeSet<PartitionId>>,
     /// Notified when another corrupt segment is found.
     found: Notify,
     copier: Rc<Copier>,
@@ -64,6 +66,7 @@ impl Repairer {
         let replicas = &cluster.replicas;
         let part = Rc::new(Repairer {
             corrupt: RefCell::default(),
+            failing: RefCell::default(),
             found: Notify::new(),
             copier: copier.clone(),
             shard: replicas.shard.clone(),
@@ -96,6 +99,12 @@ impl Repairer {
         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
+    /// Whether a repair of the partition is queued or running, and its last attempt has not failed.
+    pub(crate) fn is_repairing(&self, id: PartitionId) -> bool {
+        !self.failing.borrow().contains(&id)
+            && self.corrupt.borrow().range((id, i64::MIN)..=(id, i64::MAX)).next().is_some()
+    }
+
     /// Repairs segments until the queue is empty. There is no await between removing the last one
     /// and returning.
     async fn repair_all(self: Rc<Self>) {
@@ -116,11 +125,13 @@ impl Repairer {
                 match self.repair(partition, base_offset, round, attempts).await {
                     Ok(done) => {
                         *attempts = Attempts::default();
+                        self.failing.borrow_mut().remove(&partition);
                         let mut corrupt = self.corrupt.borrow_mut();
                         corrupt.retain(|(id, base)| *id != partition || !done.contains(base));
                         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
                     }
                     Err(error) => {
+                        self.failing.borrow_mut().insert(partition);
                         let partition = self.partitions.get(partition).map(|it| it.name());
                         if !matches!(error, CopyError::Corrupt { .. }) {
                             tracing::warn!(partition, base_offset, %error, "failed to repair a segment; will retry");

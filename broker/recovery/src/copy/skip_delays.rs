@@ -6,7 +6,8 @@
 //!
 //! Catch-up skips at once: its Raft group may have no majority without this replica, and no other
 //! copy is deleted. A reassignment ends with the deletion of the old replicas, so it first gives
-//! the disk and the other replicas time to produce the batches (`SkipDelay`).
+//! the disk and the other replicas time to produce the batches (`SkipDelay`). One that only
+//! removes replicas copies nothing, and gives the same time to the repair of those that remain.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ impl SkipDelay {
     }
 }
 
-/// The adding replicas whose reassignment has run into corruption.
+/// The replicas whose reassignment has run into corruption.
 pub(crate) struct SkipDelays {
     delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
     images: Images,
@@ -66,6 +67,22 @@ impl SkipDelays {
             SkipDelay { since: now }
         });
         delay.allows_skip(is_confirmed, self.images.current().offline.affects(partition.id), now)
+    }
+
+    /// Whether a reassignment may remove the other replicas although this one is corrupt. The
+    /// delay does not run during a repair.
+    pub(crate) fn may_shrink(&self, partition: &Partition, is_repairing: bool) -> bool {
+        let now = Instant::now();
+        let mut delays = self.delays.borrow_mut();
+        let delay = delays.entry(partition.id).or_insert_with(|| {
+            tracing::warn!(
+                partition = partition.name(),
+                "reassignment waits: a replica that remains is corrupt and must be repaired first"
+            );
+            SkipDelay { since: now }
+        });
+        let restarts = is_repairing || self.images.current().offline.affects(partition.id);
+        delay.allows_skip(false, restarts, now)
     }
 
     /// Forgets the partitions that `keep` rejects.

@@ -15,8 +15,8 @@ use std::time::Duration;
 use cluster::{ClusterShard, Extended, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use metadata::PartitionId;
-use replica::{Checkpointer, DiskState, Partitions, ReassignedReplicas};
+use metadata::{Image, PartitionId};
+use replica::{Checkpointer, DiskState, Partition, Partitions, ReassignedReplicas};
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
@@ -123,7 +123,13 @@ impl AddingReplicas {
                     .is_some_and(|reassignment| reassignment.id == progress.id)
             };
             self.progress.borrow_mut().retain(|id, progress| is_current(id, progress));
-            self.copier.skip_delays.retain(|id| self.reassigned.is_adding_here(&image, id));
+            self.copier.skip_delays.retain(|id| {
+                self.reassigned.is_adding_here(&image, id)
+                    || self
+                        .partitions
+                        .get(id)
+                        .is_some_and(|it| hole_in_shrink(&image, &it).is_some())
+            });
             if image.reassignments.is_empty() || !self.checkpointer.is_settled() {
                 continue;
             }
@@ -290,6 +296,15 @@ impl AddingReplicas {
         }
         tracing::debug!(partition = ?id, %error, "reassignment copy round interrupted");
     }
+}
+
+/// A segment of `partition` that is known to be corrupt or missing, if its reassignment removes
+/// replicas and adds none. An adding replica would copy those batches from any replica.
+pub(super) fn hole_in_shrink(image: &Image, partition: &Partition) -> Option<i64> {
+    let old = image.voters(image.group_of(partition.id)?);
+    let new = image.voters(image.reassignment_of(partition.id)?.to);
+    let shrinks = new.len() < old.len() && new.iter().all(|node| old.contains(node));
+    shrinks.then(|| partition.log.corrupt_segment()).flatten()
 }
 
 /// Runs `work` on all items, a few at a time, and returns the results in order.

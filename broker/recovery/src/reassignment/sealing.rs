@@ -18,8 +18,10 @@ use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
 
-use super::copying::{AddingReplicas, concurrently};
+use super::copying::{AddingReplicas, concurrently, hole_in_shrink};
 use crate::catch_up::SnapshotOffers;
+use crate::copy::PartitionCopier;
+use crate::repair::Repairer;
 
 /// Longest wait for the metadata entry of a seal.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct SealResponder {
     adding: Rc<AddingReplicas>,
     offers: Rc<SnapshotOffers>,
+    copier: Rc<PartitionCopier>,
+    repairer: Rc<Repairer>,
     shard: ShardContext,
     images: Images,
     partitions: Partitions,
@@ -52,11 +56,15 @@ impl SealResponder {
         cluster: &ClusterShard,
         adding: &Rc<AddingReplicas>,
         offers: &Rc<SnapshotOffers>,
+        copier: &Rc<PartitionCopier>,
+        repairer: &Rc<Repairer>,
     ) -> Rc<SealResponder> {
         let replicas = &cluster.replicas;
         let part = replicas.shard.router.register(SealResponder {
             adding: adding.clone(),
             offers: offers.clone(),
+            copier: copier.clone(),
+            repairer: repairer.clone(),
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
@@ -128,7 +136,9 @@ impl SealResponder {
             if !image.is_adding_replica(id, image.node) {
                 // This node is in both groups, and must be able to reach the end of the old group's
                 // log soon.
-                return self.can_change_group(&image, id) && !self.is_far_lagging(&image, id);
+                return self.can_change_group(&image, id)
+                    && !self.is_far_lagging(&image, id)
+                    && !self.awaits_repair(id);
             }
             self.adding.is_near(id, asked.id)
         };
@@ -143,6 +153,20 @@ impl SealResponder {
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
         let is_busy = partition.log.is_under_maintenance() || self.disk.is_full();
         self.checkpointer.is_settled() && !self.handovers.is_in_progress(id) && (stays || !is_busy)
+    }
+
+    /// Whether the local replica lacks records that the reassignment might delete with the replicas
+    /// that it removes. Starts their repair.
+    fn awaits_repair(&self, id: PartitionId) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        let Some(base_offset) = hole_in_shrink(&self.images.current(), &partition) else {
+            return false;
+        };
+        let is_repairing = self.repairer.is_repairing(id);
+        if !is_repairing {
+            self.repairer.schedule_repair(id, base_offset);
+        }
+        !self.copier.skip_delays.may_shrink(&partition, is_repairing)
     }
 
     /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
@@ -178,7 +202,8 @@ impl SealResponder {
             *complete &= self
                 .partitions
                 .get(reassignment.partition())
-                .is_some_and(|it| !it.is_offline() && !self.handovers.is_in_progress(it.id));
+                .is_some_and(|it| !it.is_offline() && !self.handovers.is_in_progress(it.id))
+                && !self.awaits_repair(reassignment.partition());
         }
         complete
     }
