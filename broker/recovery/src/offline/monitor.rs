@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
-use metadata::{NodeId, OfflineSet, PartitionId, replica_of};
+use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
 use replica::{
     Backlog, Checkpointer, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver, Spills,
 };
@@ -106,8 +106,7 @@ impl OfflineMonitor {
         let mut any = false;
         for group in offline.values().copied().collect::<BTreeSet<_>>() {
             if self.leadership.leads_in_image(&image, group)
-                && let Some(to) =
-                    image.better_leader_among(group, |node| self.disk.has_space_to_lead(node))
+                && let Some(to) = successor(&image, &self.disk, group)
             {
                 any = true;
                 match self.raft.transfer_leadership(group, replica_of(to)) {
@@ -197,6 +196,11 @@ impl ReplicaObserver for OfflineMonitor {
     }
 }
 
+/// The voter that should lead `group` because it has fewer offline replicas in it.
+fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
+    image.better_leader_among(group, |node| disk.has_space_to_lead(node))
+}
+
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
     let states = partitions.iter().map(|partition| partition.state.borrow());
@@ -213,7 +217,46 @@ fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use metadata::{LeaderAnnouncement, MetadataRecord};
+    use replica::DiskReport;
+    use replica::fixture::{TOPIC, on_a_shard};
+
     use super::*;
+
+    #[test]
+    fn an_offline_leader_has_a_successor_while_all_disks_are_full() {
+        on_a_shard(|bench| async move {
+            let mut image = Image::clone(&bench.shard.images.current());
+            let (group, voters) = (RaftGroupId(2), [1, 2, 3].map(NodeId));
+            for node in voters {
+                let register = MetadataRecord::RegisterNode { node, rack: None, endpoints: vec![] };
+                image.apply(&register).unwrap();
+            }
+            image
+                .apply(&MetadataRecord::CreateRaftGroup { group, voters: voters.to_vec() })
+                .unwrap();
+            let leader = Some(NodeId(1));
+            _ = image.note_leader(LeaderAnnouncement {
+                group: group.0,
+                leader,
+                term: 1,
+                isr: None,
+            });
+            image.offline.set(NodeId(1), [(PartitionId { topic: TOPIC, index: 0 }, group)].into());
+
+            let disk = &bench.shard.disk;
+            let chosen = |is_full, [second, third]: [DiskReport; 2]| {
+                disk.set(is_full, false);
+                disk.record_report(NodeId(2), second);
+                disk.record_report(NodeId(3), third);
+                successor(&image, disk, group).map(|node| node.0)
+            };
+            assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Free]), Some(3));
+            assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Full]), Some(2));
+            assert_eq!(chosen(false, [DiskReport::Full, DiskReport::NearlyFull]), Some(3));
+            assert_eq!(chosen(false, [DiskReport::Full; 2]), None, "it would be handed back");
+        });
+    }
 
     #[test]
     fn a_spill_log_keeps_the_batches_that_no_majority_has_without_it() {
