@@ -12,7 +12,8 @@ use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
 use replica::{
-    Backlog, Checkpointer, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver, Spills,
+    Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver,
+    Spills,
 };
 use rpc::PeerId;
 use runtime::sync::Notify;
@@ -197,8 +198,14 @@ impl ReplicaObserver for OfflineMonitor {
 }
 
 /// The voter that should lead `group` because it has fewer offline replicas in it.
+///
+/// While there is one, the offline partitions have no leader (`Image::serving_leader`), not even
+/// for the deletions that would free space. So a voter without space is better than none, unless it
+/// is full and would hand the group back to this node.
 fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
-    image.better_leader_among(group, |node| disk.has_space_to_lead(node))
+    let would_keep = |node| disk.is_full() || disk.report_of(node) != Some(DiskReport::Full);
+    let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node));
+    with_space.or_else(|| image.better_leader_among(group, would_keep))
 }
 
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
@@ -218,7 +225,6 @@ fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use metadata::{LeaderAnnouncement, MetadataRecord};
-    use replica::DiskReport;
     use replica::fixture::{TOPIC, on_a_shard};
 
     use super::*;
