@@ -291,6 +291,17 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_of_an_idle_group_rejoins_only_when_it_has_responded() {
+        let mut leader = Leader::in_sync();
+        leader.is_reachable = false;
+        assert_eq!(leader.step(0, 0), Some(left(Departure::Unreachable)));
+        (leader.is_reachable, leader.responds) = (true, false);
+        assert_eq!(leader.run(0, 0), None);
+        leader.responds = true;
+        assert_eq!(leader.step(0, 0), Some(IsrChange::Joined(REPLICA)));
+    }
+
+    #[test]
     fn a_follower_that_trails_a_steady_load_slightly_joins_and_stays() {
         let mut leader = Leader::elected(50, 20, false);
         assert_eq!(leader.run(10, 10), Some((3, IsrChange::Joined(REPLICA))));
