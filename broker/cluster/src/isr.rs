@@ -4,9 +4,10 @@
 //! every [`CHECK_INTERVAL`]. Time is counted in checks, so a leader that was paused itself does not
 //! blame its followers. The ISR does not decide commits: a majority does.
 //!
-//! A follower joins when it is reachable, has everything that was committed when it left and
-//! everything that was committed a second ago, and lags by no more than the byte bound. It leaves
-//! for one of the reasons in [`Departure`]. `docs/operate/health.md` states the rule for operators.
+//! A follower joins when it is reachable and has responded since it left, has everything that was
+//! committed then and everything that was committed a second ago, and lags by no more than the byte
+//! bound. It leaves for one of the reasons in [`Departure`]. `docs/operate/health.md` states the
+//! rule for operators.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -87,6 +88,8 @@ struct Follower {
     responded_at: u64,
     /// The Raft tick of its last response, as of the previous check.
     response_tick: Option<u64>,
+    /// It has not responded since it was excluded, so `matched` may be from an earlier process.
+    is_unheard: bool,
     slow_score: u32,
 }
 
@@ -97,7 +100,7 @@ impl Follower {
             self.progressed_at = now;
         }
         if matched > self.matched || lag.responded_at > self.response_tick {
-            self.responded_at = now;
+            (self.responded_at, self.is_unheard) = (now, false);
         }
         (self.matched, self.response_tick) = (matched, lag.responded_at);
         if matched >= self.target {
@@ -134,10 +137,12 @@ impl Follower {
         self.caught_up_at.is_some_and(|at| now - at <= JOIN_CHECKS.min(bounds.checks()))
             && lag.bytes.is_some_and(|bytes| bytes <= bounds.bytes)
             && !lag.needs_snapshot
+            && !self.is_unheard
     }
 
-    /// Forgets earlier progress: to join, the follower must first reach `committed`.
+    /// Forgets earlier progress: to join, the follower must first respond, and reach `committed`.
     fn exclude(&mut self, committed: u64, now: u64) {
+        self.is_unheard = true;
         (self.in_sync, self.caught_up_at, self.slow_score) = (false, None, 0);
         (self.target, self.target_at) = (committed, now);
     }
