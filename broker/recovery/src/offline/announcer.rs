@@ -88,7 +88,7 @@ impl OfflineAnnouncer {
         let (mut pause, started) = (INTERVAL, Instant::now());
         loop {
             let is_repeated = timeout(pause, self.changed.notified()).await.is_err();
-            if !self.membership.is_registered() {
+            if !self.may_announce() {
                 continue;
             }
             let image = self.metadata_writer.latest();
@@ -114,11 +114,37 @@ impl OfflineAnnouncer {
     /// Publishes and announces the offline replicas of this shard.
     pub(crate) fn report(self: &Rc<Self>, offline: OfflineSet) {
         let from = self.shard.id;
-        self.send_to(METADATA_SHARD, move |there| {
-            there.by_shard.borrow_mut().insert(from, offline);
-            let all = there.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
-            there.metadata_writer.publish_offline(there.shard.node.node_id(), all);
-            there.changed.notify_one();
+        self.send_to(METADATA_SHARD, move |there| there.record(from, offline));
+    }
+
+    fn record(&self, from: ShardId, offline: OfflineSet) {
+        self.by_shard.borrow_mut().insert(from, offline);
+        let all = self.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
+        self.metadata_writer.publish_offline(self.shard.node.node_id(), all);
+        self.changed.notify_one();
+    }
+
+    fn may_announce(&self) -> bool {
+        self.membership.is_registered()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use replica::fixture::on_two_shards;
+
+    use super::*;
+
+    #[test]
+    fn a_node_announces_nothing_until_every_shard_has_reported() {
+        on_two_shards(|shard| async move {
+            let announcer = OfflineAnnouncer::new(&ClusterShard::new(&shard));
+            shard.membership.set_registered();
+            for id in [ShardId(0), ShardId(1)] {
+                assert!(!announcer.may_announce());
+                announcer.record(id, OfflineSet::new());
+            }
+            assert!(announcer.may_announce());
         });
     }
 }
