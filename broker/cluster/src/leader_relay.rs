@@ -98,6 +98,8 @@ pub struct LeaderRelay {
     failed_since: Cell<Option<Instant>>,
     /// A direct announcement has changed what the relay believes this node to know.
     needs_all_leaders: Cell<bool>,
+    /// Every shard has reported its offline replicas. Until then this node may have some.
+    knows_offline: Cell<bool>,
     /// The last response to each node.
     responses: RefCell<BTreeMap<NodeId, SentResponse>>,
     /// How long ago other nodes announced their groups.
@@ -118,6 +120,7 @@ impl LeaderRelay {
             writer: writer.clone(),
             failed_since: Cell::default(),
             needs_all_leaders: Cell::default(),
+            knows_offline: Cell::default(),
             responses: RefCell::default(),
             silence: RefCell::default(),
         });
@@ -188,6 +191,11 @@ impl LeaderRelay {
         self.needs_all_leaders.set(true);
         let writer = self.writer.clone();
         task::spawn(Class::Latency, async move { writer.note_leaders(announced).await }).detach();
+    }
+
+    /// The newest image has all offline replicas of this node from now on.
+    pub fn note_offline_known(&self) {
+        self.knows_offline.set(true);
     }
 
     async fn wait_for_changes(&self, from: NodeId, query: LeaderQuery) -> LeaderChanges {
@@ -273,8 +281,9 @@ impl LeaderRelay {
             follower.refreshed = (Instant::now(), image.groups.len());
             self.needs_all_leaders.set(false);
         }
-        let query =
-            LeaderQuery { serial, has_offline_replicas: image.offline.count_on(image.node) > 0 };
+        let has_offline_replicas =
+            !self.knows_offline.get() || self.writer.latest().offline.count_on(image.node) > 0;
+        let query = LeaderQuery { serial, has_offline_replicas };
         let (me, peer) = (image.node, PeerId { node: node.0, shard: METADATA_SHARD });
         drop(image);
         let mut changes = self.peers.call_remote(peer, query, CALL_TIMEOUT).await.ok()?;

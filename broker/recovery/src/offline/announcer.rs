@@ -118,14 +118,25 @@ impl OfflineAnnouncer {
     }
 
     fn record(&self, from: ShardId, offline: OfflineSet) {
-        self.by_shard.borrow_mut().insert(from, offline);
-        let all = self.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
+        let is_first = self.by_shard.borrow_mut().insert(from, offline).is_none();
+        let all: OfflineSet = self.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
+        // A healthy start is no news, and would cost a large cluster a call between any two nodes.
+        if !is_first || !all.is_empty() {
+            self.changed.notify_one();
+        }
         self.metadata_writer.publish_offline(self.shard.node.node_id(), all);
-        self.changed.notify_one();
+        if self.has_all_reports() {
+            self.relay.note_offline_known();
+        }
     }
 
+    fn has_all_reports(&self) -> bool {
+        self.by_shard.borrow().len() == self.shard.count
+    }
+
+    /// An incomplete set would tell the other nodes that the missing replicas are online again.
     fn may_announce(&self) -> bool {
-        self.membership.is_registered()
+        self.membership.is_registered() && self.has_all_reports()
     }
 }
 

@@ -70,7 +70,10 @@ impl OfflineMonitor {
     }
 
     async fn run_report_loop(self: Rc<Self>) {
-        let (mut reported, mut next_transfer) = (OfflineSet::new(), Instant::now());
+        let (mut reported, mut next_transfer) =
+            (offline_set(&self.spills.partitions()), Instant::now());
+        // Even an empty set: the announcer waits for every shard.
+        self.announcer.report(reported.clone());
         let mut trimming: Option<task::Task<()>> = None;
         loop {
             let partitions = self.spills.partitions();
