@@ -153,3 +153,21 @@ fn a_retry_is_stored_once_after_a_copy_between_nodes_that_started_with_different
         assert_eq!(cluster.violations.take(), Vec::<String>::new(), "clocks {offsets_ms:?}");
     }
 }
+
+/// Cancels a request that has been sent, and sends another one to the same node.
+async fn cancel_a_request(cluster: Rc<Cluster>) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let (mut client, request) = (Client::new(&cluster), MetadataRequest::default());
+    while client.send_request(0, &request).await.is_err() {
+        sleep(Duration::from_millis(50)).await;
+    }
+    assert!(timeout(Duration::from_nanos(1), client.send_request(0, &request)).await.is_err());
+    while client.send_request(0, &request).await.is_err() {
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[test]
+fn a_client_does_not_take_the_response_to_a_cancelled_request_for_the_next_one() {
+    assert_ends(cancel_a_request);
+}
