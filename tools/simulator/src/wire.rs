@@ -26,6 +26,8 @@ pub struct Connection {
     stream: TcpStream,
     buffer: BytesMut,
     correlation_id: i32,
+    /// The correlation id of the last response.
+    received_id: i32,
 }
 
 impl Connection {
@@ -33,7 +35,12 @@ impl Connection {
     pub async fn open(address: SocketAddr) -> Result<Connection, Lost> {
         let stream = timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| Lost)?.map_err(|_| Lost)?;
-        Ok(Connection { stream, buffer: BytesMut::new(), correlation_id: 0 })
+        Ok(Connection { stream, buffer: BytesMut::new(), correlation_id: 0, received_id: 0 })
+    }
+
+    /// Whether the last request has had its response.
+    pub fn is_idle(&self) -> bool {
+        self.received_id == self.correlation_id
     }
 
     /// Sends a request and waits for its response.
@@ -90,6 +97,7 @@ impl Connection {
         let response = timeout(REQUEST_TIMEOUT, self.read_frame()).await.map_err(|_| Lost)??;
         let id = response.first_chunk().map(|id| i32::from_be_bytes(*id));
         assert_eq!(id, Some(header.correlation_id), "responses arrive in request order");
+        self.received_id = header.correlation_id;
         Ok(response)
     }
 

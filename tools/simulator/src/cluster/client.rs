@@ -60,7 +60,9 @@ impl Client {
 
     pub async fn connection(&mut self, node: usize) -> Result<&mut Connection, Lost> {
         let port = self.ports.of(node);
-        if !self.connections.contains_key(&(node, port)) {
+        // A caller that was cancelled has left a response, or half a request, on its connection.
+        if !self.connections.get(&(node, port)).is_some_and(Connection::is_idle) {
+            self.disconnect(node);
             let address = SocketAddr::new(self.cluster.nodes[node].ip(), port);
             let opened = timeout(REQUEST_TIMEOUT, Connection::open(address)).await;
             let opened = opened.unwrap_or(Err(Lost)).inspect_err(|_| self.ports.unselect(node))?;
