@@ -88,7 +88,7 @@ impl OfflineAnnouncer {
         let (mut pause, started) = (INTERVAL, Instant::now());
         loop {
             let is_repeated = timeout(pause, self.changed.notified()).await.is_err();
-            if !self.membership.is_registered() {
+            if !self.may_announce() {
                 continue;
             }
             let image = self.metadata_writer.latest();
@@ -114,11 +114,48 @@ impl OfflineAnnouncer {
     /// Publishes and announces the offline replicas of this shard.
     pub(crate) fn report(self: &Rc<Self>, offline: OfflineSet) {
         let from = self.shard.id;
-        self.send_to(METADATA_SHARD, move |there| {
-            there.by_shard.borrow_mut().insert(from, offline);
-            let all = there.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
-            there.metadata_writer.publish_offline(there.shard.node.node_id(), all);
-            there.changed.notify_one();
+        self.send_to(METADATA_SHARD, move |there| there.record(from, offline));
+    }
+
+    fn record(&self, from: ShardId, offline: OfflineSet) {
+        let is_first = self.by_shard.borrow_mut().insert(from, offline).is_none();
+        let all: OfflineSet = self.by_shard.borrow().values().flat_map(OfflineSet::clone).collect();
+        // A healthy start is no news, and would cost a large cluster a call between any two nodes.
+        if !is_first || !all.is_empty() {
+            self.changed.notify_one();
+        }
+        self.metadata_writer.publish_offline(self.shard.node.node_id(), all);
+        if self.has_all_reports() {
+            self.relay.note_offline_known();
+        }
+    }
+
+    fn has_all_reports(&self) -> bool {
+        self.by_shard.borrow().len() == self.shard.count
+    }
+
+    /// An incomplete set would tell the other nodes that the missing replicas are online again.
+    fn may_announce(&self) -> bool {
+        self.membership.is_registered() && self.has_all_reports()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use replica::fixture::on_two_shards;
+
+    use super::*;
+
+    #[test]
+    fn a_node_announces_nothing_until_every_shard_has_reported() {
+        on_two_shards(|shard| async move {
+            let announcer = OfflineAnnouncer::new(&ClusterShard::new(&shard));
+            shard.membership.set_registered();
+            for id in [ShardId(0), ShardId(1)] {
+                assert!(!announcer.may_announce());
+                announcer.record(id, OfflineSet::new());
+            }
+            assert!(announcer.may_announce());
         });
     }
 }

@@ -10,9 +10,10 @@ use std::time::Duration;
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
-use metadata::{NodeId, OfflineSet, PartitionId, replica_of};
+use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
 use replica::{
-    Backlog, Checkpointer, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver, Spills,
+    Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver,
+    Spills,
 };
 use rpc::PeerId;
 use runtime::sync::Notify;
@@ -69,7 +70,10 @@ impl OfflineMonitor {
     }
 
     async fn run_report_loop(self: Rc<Self>) {
-        let (mut reported, mut next_transfer) = (OfflineSet::new(), Instant::now());
+        let (mut reported, mut next_transfer) =
+            (offline_set(&self.spills.partitions()), Instant::now());
+        // Even an empty set: the announcer waits for every shard.
+        self.announcer.report(reported.clone());
         let mut trimming: Option<task::Task<()>> = None;
         loop {
             let partitions = self.spills.partitions();
@@ -106,8 +110,7 @@ impl OfflineMonitor {
         let mut any = false;
         for group in offline.values().copied().collect::<BTreeSet<_>>() {
             if self.leadership.leads_in_image(&image, group)
-                && let Some(to) =
-                    image.better_leader_among(group, |node| self.disk.has_space_to_lead(node))
+                && let Some(to) = successor(&image, &self.disk, group)
             {
                 any = true;
                 match self.raft.transfer_leadership(group, replica_of(to)) {
@@ -157,7 +160,7 @@ impl OfflineMonitor {
     }
 
     /// For each partition, the offset below which every responding in-sync replica has checkpointed
-    /// its segments. Partitions without such a replica are left out.
+    /// its segments. Partitions with too few such replicas are left out.
     async fn checkpointed_by_peers(
         &self,
         partitions: &[PartitionId],
@@ -174,16 +177,16 @@ impl OfflineMonitor {
         let calls = requests.iter().map(|(peer, ids)| async move {
             self.peers.call_remote(*peer, CheckpointedEnds(ids.clone()), CALL_TIMEOUT).await.ok()
         });
-        let mut stored = BTreeMap::new();
+        let mut reported: BTreeMap<PartitionId, Vec<i64>> = BTreeMap::new();
         for (ids, ends) in requests.values().zip(join_all(calls).await) {
             for (id, end) in ids.iter().zip(ends.unwrap_or_default()) {
-                if let Some(end) = end {
-                    let lowest = stored.entry(*id).or_insert(end);
-                    *lowest = end.min(*lowest);
-                }
+                reported.entry(*id).or_default().extend(end);
             }
         }
-        stored
+        let stored = |(id, ends): (PartitionId, Vec<i64>)| {
+            Some((id, stored_elsewhere(&ends, image.placement_by_id(id)?.replicas.len())?))
+        };
+        reported.into_iter().filter_map(stored).collect()
     }
 }
 
@@ -197,8 +200,80 @@ impl ReplicaObserver for OfflineMonitor {
     }
 }
 
+/// The voter that should lead `group` because it has fewer offline replicas in it.
+///
+/// While there is one, the offline partitions have no leader (`Image::serving_leader`), not even
+/// for the deletions that would free space. So a voter without space is better than none, unless it
+/// is full and would hand the group back to this node.
+fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
+    let would_keep = |node| disk.is_full() || disk.report_of(node) != Some(DiskReport::Full);
+    let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node));
+    with_space.or_else(|| image.better_leader_among(group, would_keep))
+}
+
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
     let states = partitions.iter().map(|partition| partition.state.borrow());
     states.filter(|state| !state.is_adding()).map(|state| (state.id(), state.group())).collect()
+}
+
+/// The offset below which a replica may drop its batches, given the `ends` of the other replicas.
+/// It may have been part of the majority that committed them, so they must have one without it.
+/// With two replicas that is impossible, and the other one suffices.
+fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
+    let needed = (replicas / 2 + 1).min(replicas.saturating_sub(1));
+    ends.iter().copied().min().filter(|_| ends.len() >= needed)
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{LeaderAnnouncement, MetadataRecord};
+    use replica::fixture::{TOPIC, on_a_shard};
+
+    use super::*;
+
+    #[test]
+    fn an_offline_leader_has_a_successor_while_all_disks_are_full() {
+        on_a_shard(|bench| async move {
+            let mut image = Image::clone(&bench.shard.images.current());
+            let (group, voters) = (RaftGroupId(2), [1, 2, 3].map(NodeId));
+            for node in voters {
+                let register = MetadataRecord::RegisterNode { node, rack: None, endpoints: vec![] };
+                image.apply(&register).unwrap();
+            }
+            image
+                .apply(&MetadataRecord::CreateRaftGroup { group, voters: voters.to_vec() })
+                .unwrap();
+            let leader = Some(NodeId(1));
+            _ = image.note_leader(LeaderAnnouncement {
+                group: group.0,
+                leader,
+                term: 1,
+                isr: None,
+            });
+            image.offline.set(NodeId(1), [(PartitionId { topic: TOPIC, index: 0 }, group)].into());
+
+            let disk = &bench.shard.disk;
+            let chosen = |is_full, [second, third]: [DiskReport; 2]| {
+                disk.set(is_full, false);
+                disk.record_report(NodeId(2), second);
+                disk.record_report(NodeId(3), third);
+                successor(&image, disk, group).map(|node| node.0)
+            };
+            assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Free]), Some(3));
+            assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Full]), Some(2));
+            assert_eq!(chosen(false, [DiskReport::Full, DiskReport::NearlyFull]), Some(3));
+            assert_eq!(chosen(false, [DiskReport::Full; 2]), None, "it would be handed back");
+        });
+    }
+
+    #[test]
+    fn a_spill_log_keeps_the_batches_that_no_majority_has_without_it() {
+        assert_eq!(stored_elsewhere(&[9], 3), None);
+        assert_eq!(stored_elsewhere(&[9, 7], 3), Some(7));
+        assert_eq!(stored_elsewhere(&[9, 7], 5), None);
+        assert_eq!(stored_elsewhere(&[9, 7, 8], 5), Some(7));
+        assert_eq!(stored_elsewhere(&[9], 2), Some(9), "there is no other replica to wait for");
+        assert_eq!(stored_elsewhere(&[], 1), None);
+    }
 }

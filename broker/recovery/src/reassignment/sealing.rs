@@ -18,8 +18,10 @@ use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
 
-use super::copying::{AddingReplicas, concurrently};
+use super::copying::{AddingReplicas, concurrently, hole_in_shrink};
 use crate::catch_up::SnapshotOffers;
+use crate::copy::PartitionCopier;
+use crate::repair::Repairer;
 
 /// Longest wait for the metadata entry of a seal.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct SealResponder {
     adding: Rc<AddingReplicas>,
     offers: Rc<SnapshotOffers>,
+    copier: Rc<PartitionCopier>,
+    repairer: Rc<Repairer>,
     shard: ShardContext,
     images: Images,
     partitions: Partitions,
@@ -52,11 +56,15 @@ impl SealResponder {
         cluster: &ClusterShard,
         adding: &Rc<AddingReplicas>,
         offers: &Rc<SnapshotOffers>,
+        copier: &Rc<PartitionCopier>,
+        repairer: &Rc<Repairer>,
     ) -> Rc<SealResponder> {
         let replicas = &cluster.replicas;
         let part = replicas.shard.router.register(SealResponder {
             adding: adding.clone(),
             offers: offers.clone(),
+            copier: copier.clone(),
+            repairer: repairer.clone(),
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
@@ -128,7 +136,9 @@ impl SealResponder {
             if !image.is_adding_replica(id, image.node) {
                 // This node is in both groups, and must be able to reach the end of the old group's
                 // log soon.
-                return self.can_change_group(&image, id) && !self.is_far_lagging(&image, id);
+                return self.can_change_group(&image, id)
+                    && !self.is_far_lagging(&image, id)
+                    && !self.awaits_repair(id);
             }
             self.adding.is_near(id, asked.id)
         };
@@ -143,6 +153,20 @@ impl SealResponder {
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
         let is_busy = partition.log.is_under_maintenance() || self.disk.is_full();
         self.checkpointer.is_settled() && !self.handovers.is_in_progress(id) && (stays || !is_busy)
+    }
+
+    /// Whether the local replica lacks records that the reassignment might delete with the replicas
+    /// that it removes. Starts their repair.
+    fn awaits_repair(&self, id: PartitionId) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        let Some(base_offset) = hole_in_shrink(&self.images.current(), &partition) else {
+            return false;
+        };
+        let is_repairing = self.repairer.is_repairing(id);
+        if !is_repairing {
+            self.repairer.schedule_repair(id, base_offset);
+        }
+        !self.copier.skip_delays.may_shrink(&partition, is_repairing)
     }
 
     /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
@@ -178,7 +202,8 @@ impl SealResponder {
             *complete &= self
                 .partitions
                 .get(reassignment.partition())
-                .is_some_and(|it| !it.is_offline() && !self.handovers.is_in_progress(it.id));
+                .is_some_and(|it| !it.is_offline() && !self.handovers.is_in_progress(it.id))
+                && !self.awaits_repair(reassignment.partition());
         }
         complete
     }
@@ -268,4 +293,37 @@ fn has_same_seal(image: &Image, asked: &ReassignmentRef) -> bool {
     reassignment.is_some_and(|reassignment| {
         reassignment.id == asked.id && reassignment.sealed == Some(asked.sealed)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{MetadataRecord, NodeId, PartitionRecord, TopicId};
+    use replica::fixture::on_a_shard;
+
+    use super::*;
+    use crate::Recovery;
+
+    #[test]
+    fn a_replica_that_lacks_records_delays_a_reassignment_that_only_removes_replicas() {
+        on_a_shard(|bench| async move {
+            let (topic, from, to) = (TopicId([8; 16]), RaftGroupId(2), RaftGroupId(1));
+            let partitions = vec![PartitionRecord { group: from, epoch_base: 0 }];
+            let name = "u".to_owned();
+            let records = [
+                MetadataRecord::CreateRaftGroup { group: from, voters: vec![NodeId(1), NodeId(2)] },
+                MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
+                MetadataRecord::BeginReassignment { topic, index: 0, to, id: 0 },
+            ];
+            bench.change(&records).await;
+            bench.join_a_cluster();
+            let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+            let responder = recovery.part::<SealResponder>();
+            let asked = ReassignmentRef { topic, index: 0, id: 0, sealed: 0 };
+            assert_eq!(responder.near_copies(vec![asked]), [true]);
+
+            let partition = bench.shard.partitions.get(asked.partition()).unwrap();
+            partition.log.append_missing(0..5).await.unwrap();
+            assert_eq!(responder.near_copies(vec![asked]), [false]);
+        });
+    }
 }
