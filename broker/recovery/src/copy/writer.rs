@@ -135,3 +135,41 @@ impl CopyWriter {
         Ok(true)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster::ClusterShard;
+    use metadata::{PartitionId, RaftGroupId};
+    use raft_group::EntryKind;
+    use record::BatchBuilder;
+    use replica::entry::item_header;
+    use replica::fixture::{TOPIC, on_a_shard};
+    use replica::{ItemKind, without_records};
+
+    use super::*;
+    use crate::peer_reads::PeerReads;
+
+    #[test]
+    fn a_skip_keeps_the_batches_of_entries_that_are_not_known_to_be_committed() {
+        on_a_shard(|bench| async move {
+            let (shard, cluster) = (&bench.shard, ClusterShard::new(&bench.shard));
+            let copier = Copier::new(&cluster, &PeerReads::new(&cluster));
+            let writer = CopyWriter::new(shard, &copier, &OfflineReplicas::new(shard));
+            let ids = [0, 1].map(|index| PartitionId { topic: TOPIC, index });
+            let mut batch = BatchBuilder::new();
+            batch.push(1, None, Some(b"v"), &[]).unwrap();
+            let batch = batch.finish().unwrap();
+            let item =
+                |id| [&item_header(ItemKind::Batch, false, id, batch.len())[..], batch].concat();
+            shard.raft.propose(RaftGroupId(1), EntryKind::Inline, &ids.map(item).concat()).unwrap();
+
+            let gap = BatchHeader::parse(&without_records(0, 5, 0)).unwrap();
+            let partition = shard.partitions.get(ids[0]).unwrap();
+            assert!(writer.store_missing(&partition, &gap).await.unwrap());
+            let strays = upkeep::list_strays(&shard.shard.node.config.data_dir).await.unwrap();
+            assert_eq!(strays.len(), 1);
+            let segment = strays[0].path.join("00000000000000000000.log");
+            assert_eq!(runtime::fs::read(segment).await.unwrap(), batch);
+        });
+    }
+}
