@@ -320,6 +320,17 @@ impl<W: FrameLog> RaftShard<W> {
         log.whole_entry(index.0).map(|entry| entry.payload.clone())
     }
 
+    /// The payloads of the inline entries that this replica does not know to be committed.
+    pub fn uncommitted_payloads(&self, raft_group: RaftGroupId) -> Vec<Bytes> {
+        let state = self.state.borrow();
+        let Some(log) = state.group(raft_group).map(|group| &group.raft.raft_log) else {
+            return Vec::new();
+        };
+        let entries = (log.committed + 1..).map_while(|index| log.store.entry(index));
+        let inline = entries.filter(|entry| entry.kind == EntryKind::Inline);
+        inline.map(|entry| entry.payload.clone()).collect()
+    }
+
     /// The term of an entry that is still in memory, or of the log start.
     pub fn entry_term(&self, raft_group: RaftGroupId, index: RaftIndex) -> Option<Term> {
         self.state.borrow().group(raft_group)?.raft.raft_log.store.term_at(index.0)

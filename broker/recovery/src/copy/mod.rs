@@ -13,6 +13,7 @@
 //! | `partition.rs` | [`PartitionCopier`]: brings a replica up to the state of its source |
 //! | `writer.rs` | writes copied batches past the Raft log and the tail cache |
 //! | `skip_delays.rs` | when a copy may continue past records that no replica can supply |
+//! | `skipped_entries.rs` | keeps what the Raft log has at skipped offsets |
 //! | `state.rs` | the state of a partition, as its source describes it |
 //! | `throttle.rs` | the replication throttle |
 //! | `error.rs` | why a copy stopped |
@@ -23,6 +24,7 @@ mod destination;
 mod error;
 mod partition;
 mod skip_delays;
+mod skipped_entries;
 mod source;
 mod state;
 mod throttle;
@@ -34,6 +36,7 @@ pub(crate) use destination::Destination;
 pub use error::CopyError;
 pub(crate) use partition::PartitionCopier;
 pub use partition::RemoteLogSource;
+pub(crate) use skipped_entries::SkippedEntries;
 pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
 pub(crate) use state::PartitionCopy;
 pub use state::RemoteMark;

@@ -19,12 +19,14 @@ use runtime::time::wall_clock_ms;
 use super::buffer::CopyBuffer;
 use super::copier::Copier;
 use super::error::CopyError;
+use super::skipped_entries::SkippedEntries;
 use crate::offline::OfflineReplicas;
 
 /// Extends partitions by committed batches that bypass the Raft log.
 pub(crate) struct CopyWriter {
     copier: Rc<Copier>,
     offline: Rc<OfflineReplicas>,
+    skipped: SkippedEntries,
     shard: ShardContext,
     tail: TailBytes,
     maintenance: Semaphore,
@@ -44,6 +46,7 @@ impl CopyWriter {
         Rc::new(CopyWriter {
             copier: copier.clone(),
             offline: offline.clone(),
+            skipped: SkippedEntries::new(replicas),
             shard: replicas.shard.clone(),
             tail: replicas.tail.clone(),
             maintenance: replicas.maintenance.clone(),
@@ -111,6 +114,7 @@ impl CopyWriter {
         if partition.state.borrow().tail().is_dirty() {
             self.flusher.flush_to_segments(Pace::Throttled).await?;
         }
+        self.skipped.keep(partition, gap.next_offset()).await?;
         if partition.is_offline() {
             // The skip sets the spill log aside, and no checkpoint syncs it after that.
             partition.flush_log().sync().await?;

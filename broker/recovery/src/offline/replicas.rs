@@ -20,6 +20,8 @@ use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 
+use crate::copy::SkippedEntries;
+
 /// Partitions whose files are checked per checkpoint interval, and the shortest such interval.
 const CHECKS_PER_ROUND: usize = 256;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -28,6 +30,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 pub(crate) struct OfflineReplicas {
     /// Online replicas whose files are being probed after an error.
     probing: RefCell<BTreeSet<PartitionId>>,
+    skipped: SkippedEntries,
     shard: ShardContext,
     partitions: Partitions,
     maintenance: Semaphore,
@@ -39,6 +42,7 @@ impl OfflineReplicas {
     pub(crate) fn new(replicas: &ReplicaShard) -> Rc<OfflineReplicas> {
         let part = Rc::new(OfflineReplicas {
             probing: RefCell::default(),
+            skipped: SkippedEntries::new(replicas),
             shard: replicas.shard.clone(),
             partitions: replicas.partitions.clone(),
             maintenance: replicas.maintenance.clone(),
@@ -74,6 +78,7 @@ impl OfflineReplicas {
     ) -> Result<(), CheckpointFailure> {
         let _lock = self.maintenance.acquire(1).await;
         // Secures what this replica already has.
+        self.skipped.keep(partition, offset).await?;
         self.checkpointer.checkpoint(Pace::Urgent).await?;
         if self.partitions.still_has(partition)
             && partition.state.borrow().high_watermark() < offset

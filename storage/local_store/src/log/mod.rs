@@ -87,7 +87,7 @@ pub use retention::{Retained, Retention};
 pub use scrub::{SCRUB_STEP_BYTES, ScrubStep, SegmentScrub};
 pub use state::{ActiveState, LogState};
 pub use store::{LogStore, LogStoreOptions};
-pub use surplus::{Surplus, first_batch_in, keep_batches, last_batch_in};
+pub use surplus::{Surplus, first_batch_in, keep_batches, keep_unconfirmed_batches, last_batch_in};
 pub use sync_together::{Leave, SYNCFS_LOGS_MIN};
 pub use tiering::Backlog;
 pub use time_index::TimestampOffset;

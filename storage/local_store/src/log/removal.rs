@@ -108,8 +108,8 @@ impl LogStore {
         fs::rename(dir, &stray).await.map_err(LogError::io("rename", dir))?;
         tracing::error!(
             dir = %stray.display(),
-            "the partition has continued without these records; its WALs were put back to a backup \
-             or have lost writes"
+            "the partition has continued without these records; they were never committed, or its \
+             WALs were put back to a backup or have lost writes"
         );
         self.report_stray(&stray);
         sync_parents(std::iter::once(&*stray)).await

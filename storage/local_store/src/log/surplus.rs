@@ -269,19 +269,46 @@ pub async fn keep_batches(
     topic_id: TopicId,
     batches: &[Bytes],
 ) -> Result<(), LogError> {
-    let first = batches.first().and_then(|batch| BatchHeader::parse(batch).ok());
-    let Some(first) = first else { return Ok(()) };
     let stray = unique_path(dir, STRAY_DIR_SUFFIX);
-    store.create_log_dir(&stray).await?;
-    let path = segment_path(&stray, first.base_offset, FileKind::Log);
+    if write_stray(store, &stray, topic_id, batches).await? {
+        store.report_stray(&stray);
+    }
+    Ok(())
+}
+
+/// Like [`keep_batches`], for batches that other replicas are expected to have.
+pub async fn keep_unconfirmed_batches(
+    store: &LogStore,
+    dir: &Path,
+    topic_id: TopicId,
+    batches: &[Bytes],
+) -> Result<(), LogError> {
+    let _incomplete = store.setting_aside.clone();
+    let stray = unique_path(dir, UNCONFIRMED_DIR_SUFFIX);
+    if write_stray(store, &stray, topic_id, batches).await? {
+        store.report_unconfirmed_stray(&stray);
+    }
+    Ok(())
+}
+
+/// Returns whether there were batches to write.
+async fn write_stray(
+    store: &LogStore,
+    stray: &Path,
+    topic_id: TopicId,
+    batches: &[Bytes],
+) -> Result<bool, LogError> {
+    let first = batches.first().and_then(|batch| BatchHeader::parse(batch).ok());
+    let Some(first) = first else { return Ok(false) };
+    store.create_log_dir(stray).await?;
+    let path = segment_path(stray, first.base_offset, FileKind::Log);
     let bytes: Vec<u8> = batches.concat();
     if let Err(error) = fs::write_atomic(&path, &bytes).await {
-        let _ = fs::remove_dir_all(&stray).await;
+        let _ = fs::remove_dir_all(stray).await;
         return Err(LogError::io("write", &path)(error));
     }
-    finish_stray(&stray, &topic_id).await?;
-    store.report_stray(&stray);
-    Ok(())
+    finish_stray(stray, &topic_id).await?;
+    Ok(true)
 }
 
 /// Names the topic of a new stray, and makes the directory durable.
