@@ -78,12 +78,7 @@ impl UnusedSpills {
         let used = self.shards().map(|to| self.on(to, |there| async move { there.used_spills() }));
         let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
         for (id, spill) in spills.into_iter().filter(|(_, spill)| !used.contains(spill)) {
-            let is_obsolete = self.is_obsolete(id, &spill).await?;
-            let reason = if is_obsolete {
-                RenameReason::Deletion(Proof::Redundant)
-            } else {
-                RenameReason::Stray
-            };
+            let reason = self.disposal_of(id, &spill).await?;
             self.log_store.dispose_of(&[spill], reason).await?;
         }
         Ok(())
@@ -93,16 +88,20 @@ impl UnusedSpills {
         self.spills.dirs().into_iter().chain(self.handovers.departed_spills()).collect()
     }
 
-    async fn is_obsolete(self: &Rc<Self>, id: PartitionId, spill: &Path) -> Result<bool, LogError> {
-        let Some(last) = last_batch_in(spill).await? else { return Ok(true) };
+    async fn disposal_of(
+        self: &Rc<Self>,
+        id: PartitionId,
+        spill: &Path,
+    ) -> Result<RenameReason, LogError> {
+        let deletion = RenameReason::Deletion(Proof::Redundant);
+        let Some(last) = last_batch_in(spill).await? else { return Ok(deletion) };
         let image = self.images.current();
-        let Some(placement) = image.placement_by_id(id) else {
-            return Ok(is_deleted(&image, id.topic));
+        let is_obsolete = match image.placement_by_id(id) {
+            None => is_deleted(&image, id.topic),
+            Some(_) if self.membership.has_other_replicas(id) => !image.may_have_lost_topics(),
+            Some(it) => self.on(it.shard, move |there| there.is_in_replica(id, last)).await,
         };
-        if self.membership.has_other_replicas(id) {
-            return Ok(!image.may_have_lost_topics());
-        }
-        Ok(self.on(placement.shard, move |there| there.is_in_replica(id, last)).await)
+        Ok(if is_obsolete { deletion } else { RenameReason::Stray })
     }
 
     /// Whether the replica has this batch, or its log start offset has passed it.
@@ -132,4 +131,32 @@ pub(crate) async fn has_batch(log: &Log, batch: &BatchHeader) -> bool {
     let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
     let read = log.read(request).await;
     read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|found| found == *batch))
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{MetadataRecord, NodeId, PartitionRecord, RaftGroupId, TopicId};
+    use replica::fixture::{TOPIC, on_a_shard};
+
+    use super::*;
+
+    #[test]
+    fn a_spill_log_stays_until_the_other_replicas_are_shown_to_have_its_batches() {
+        on_a_shard(|bench| async move {
+            let (topic, group) = (TopicId([8; 16]), RaftGroupId(2));
+            let partitions = vec![PartitionRecord { group, epoch_base: 0 }];
+            let name = "u".to_owned();
+            let records = [
+                MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1), NodeId(2)] },
+                MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
+            ];
+            bench.change(&records).await;
+            bench.write(0, 10).await;
+            bench.shard.flusher.flush_throttled().await.unwrap();
+            let with_a_batch = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 });
+            let (spills, dir) = (UnusedSpills::new(&bench.shard), with_a_batch.unwrap().log.dir());
+            let disposal = spills.disposal_of(PartitionId { topic, index: 0 }, &dir).await;
+            assert_eq!(disposal.unwrap(), RenameReason::UnconfirmedStray);
+        });
+    }
 }
