@@ -1,9 +1,9 @@
 //! Disposes of the spill logs that no checkpoint names: a crash leaves them, and so does a drive
 //! that fails while it holds one.
 //!
-//! Runs on shard 0, at startup and when a drive comes back. The spill log of a partition's only
-//! replica may hold the last copy of its records. It is kept as a stray unless the replica has
-//! them.
+//! Runs on shard 0, at startup and when a drive comes back. Such a log may hold the last copy of
+//! its records. That of a partition's only replica is kept as a stray unless the replica has them.
+//! Any other becomes an unconfirmed stray.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -98,7 +98,12 @@ impl UnusedSpills {
         let image = self.images.current();
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),
-            Some(_) if self.membership.has_other_replicas(id) => !image.may_have_lost_topics(),
+            Some(_) if image.may_have_lost_topics() && self.membership.has_other_replicas(id) => {
+                false
+            }
+            Some(_) if self.membership.has_other_replicas(id) => {
+                return Ok(RenameReason::UnconfirmedStray);
+            }
             Some(it) => self.on(it.shard, move |there| there.is_in_replica(id, last)).await,
         };
         Ok(if is_obsolete { deletion } else { RenameReason::Stray })
