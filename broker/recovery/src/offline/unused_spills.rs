@@ -156,6 +156,7 @@ mod tests {
                 MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
             ];
             bench.change(&records).await;
+            bench.join_a_cluster();
             bench.write(0, 10).await;
             bench.shard.flusher.flush_throttled().await.unwrap();
             let with_a_batch = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 });
