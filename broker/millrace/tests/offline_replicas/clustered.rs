@@ -12,7 +12,7 @@ use protocol::messages::{BrokerId, CreateTopicsRequest};
 use super::fixtures::{Broken, bytes_in, read, send, spilled_bytes, wait_described};
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
-use crate::node::requests::{TOPIC, alter, name, text};
+use crate::node::requests::{TOPIC, alter, delete_records, name, text};
 
 const MIB: u64 = 1 << 20;
 /// Fifty such records are several segments of a spill log, and more than the Raft log keeps.
@@ -180,4 +180,30 @@ fn a_lagging_node_catches_up_with_its_group_from_a_leader_whose_replica_is_offli
     drop(broken);
     wait_offline(&cluster, 0, &[]);
     (0..NODES).for_each(|node| wait_readable(&cluster, node, 0, 50));
+}
+
+#[test]
+fn a_spill_log_that_no_majority_can_replace_is_trimmed_to_the_log_start_offset() {
+    let mut cluster = start();
+    cluster.kill(2);
+    let broken = break_replica(&cluster, 1, 0);
+    write(&cluster, 0, 1..50, LARGE);
+    let spilled = || spilled_bytes(&data(&cluster, 1));
+    eventually("a large spill log", || (spilled() >= 49 * LARGE as u64).then_some(()));
+    eventually("the deletion", || {
+        let deleted = delete_records(&mut cluster.connect(0), "t", [0], 45, 1_000);
+        (deleted[0].1 == 45).then_some(())
+    });
+    wait_spill_trimmed(&cluster, 1);
+
+    write(&cluster, 1, 1..2, 10);
+    wait_readable(&cluster, 1, 1, 2);
+    cluster.kill(0);
+    cluster.restart(2);
+    write(&cluster, 1, 2..5, 10);
+    wait_readable(&cluster, 2, 1, 5);
+
+    cluster.restart(0);
+    drop(broken);
+    wait_offline(&cluster, 0, &[]);
 }

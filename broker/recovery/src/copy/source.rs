@@ -82,7 +82,11 @@ impl CopySource {
         peers.register_fallible(&part, async |call, part, _| part.resume_point(call).await);
         peers.register_fallible(&part, async |call, part, _| part.aborted(call).await);
         peers.register(&part, async |CheckpointedEnds(ids), part| {
-            ids.into_iter().map(|id| part.checkpointed_end(id)).collect()
+            let mut ends = Vec::with_capacity(ids.len());
+            for id in ids {
+                ends.push(part.checkpointed_end(id).await);
+            }
+            ends
         });
         part
     }
@@ -149,7 +153,7 @@ impl CopySource {
         Ok(found.iter().map(entry).collect())
     }
 
-    fn checkpointed_end(&self, id: PartitionId) -> Option<i64> {
+    async fn checkpointed_end(&self, id: PartitionId) -> Option<i64> {
         let partition = self.partitions.get(id).filter(|partition| !partition.is_offline())?;
         Some(partition.log.checkpointed_end())
     }
@@ -163,8 +167,27 @@ fn read_failure(error: ReadError) -> CallFailure {
 #[cfg(test)]
 mod tests {
     use metadata::TopicId;
+    use replica::fixture::{TOPIC, on_a_shard};
 
     use super::*;
+    use crate::Recovery;
+
+    #[test]
+    fn a_replica_reports_its_segments_only_up_to_a_hole() {
+        on_a_shard(|bench| async move {
+            let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let log = &bench.shard.partitions.get(id).unwrap().log;
+            bench.write(0, 10).await;
+            bench.shard.flusher.flush_throttled().await.unwrap();
+            log.append_missing(1..5).await.unwrap();
+            log.sync().await.unwrap();
+            log.mark_checkpointed(&log.synced_state());
+            log.hibernate().await.unwrap();
+            assert_eq!(log.checkpointed_end(), 5);
+            assert_eq!(recovery.part::<CopySource>().checkpointed_end(id).await, Some(1));
+        });
+    }
 
     #[test]
     fn the_bytes_of_the_calls_are_unchanged() {

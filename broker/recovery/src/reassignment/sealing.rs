@@ -297,32 +297,59 @@ fn has_same_seal(image: &Image, asked: &ReassignmentRef) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use metadata::{MetadataRecord, NodeId, PartitionRecord, TopicId};
-    use replica::fixture::on_a_shard;
+    use metadata::{BrokerRecord, MetadataRecord, NodeId, PartitionRecord, TopicId};
+    use replica::fixture::{Bench, on_a_shard};
 
     use super::*;
     use crate::Recovery;
 
+    /// Begins to remove the other one of two replicas.
+    async fn shrinking(bench: &Bench) -> (Recovery, ReassignmentRef) {
+        let (topic, from, to) = (TopicId([8; 16]), RaftGroupId(2), RaftGroupId(1));
+        let partitions = vec![PartitionRecord { group: from, epoch_base: 0 }];
+        let name = "u".to_owned();
+        let other = BrokerRecord {
+            node: NodeId(2),
+            rack: None,
+            endpoints: vec![],
+            directory: TopicId([2; 16]),
+            peer: ("127.0.0.1".to_owned(), 0),
+            shards: 1,
+            epoch: 0,
+            fenced: true,
+        };
+        let records = [
+            MetadataRecord::RegisterBroker(other),
+            MetadataRecord::CreateRaftGroup { group: from, voters: vec![NodeId(1), NodeId(2)] },
+            MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
+            MetadataRecord::BeginReassignment { topic, index: 0, to, id: 0 },
+        ];
+        bench.change(&records).await;
+        bench.join_a_cluster();
+        let cluster = ClusterShard::new(&bench.shard);
+        let recovery = Recovery::new(&cluster);
+        cluster.enter_cluster();
+        let asked = ReassignmentRef { topic, index: 0, id: 0, sealed: 0 };
+        assert_eq!(recovery.part::<SealResponder>().near_copies(vec![asked]), [true]);
+        (recovery, asked)
+    }
+
     #[test]
     fn a_replica_that_lacks_records_delays_a_reassignment_that_only_removes_replicas() {
         on_a_shard(|bench| async move {
-            let (topic, from, to) = (TopicId([8; 16]), RaftGroupId(2), RaftGroupId(1));
-            let partitions = vec![PartitionRecord { group: from, epoch_base: 0 }];
-            let name = "u".to_owned();
-            let records = [
-                MetadataRecord::CreateRaftGroup { group: from, voters: vec![NodeId(1), NodeId(2)] },
-                MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
-                MetadataRecord::BeginReassignment { topic, index: 0, to, id: 0 },
-            ];
-            bench.change(&records).await;
-            bench.join_a_cluster();
-            let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
-            let responder = recovery.part::<SealResponder>();
-            let asked = ReassignmentRef { topic, index: 0, id: 0, sealed: 0 };
-            assert_eq!(responder.near_copies(vec![asked]), [true]);
-
+            let (recovery, asked) = shrinking(&bench).await;
             let partition = bench.shard.partitions.get(asked.partition()).unwrap();
             partition.log.append_missing(0..5).await.unwrap();
+            assert_eq!(recovery.part::<SealResponder>().near_copies(vec![asked]), [false]);
+        });
+    }
+
+    #[test]
+    fn corruption_that_a_reader_found_delays_a_reassignment_that_only_removes_replicas() {
+        on_a_shard(|bench| async move {
+            let (recovery, asked) = shrinking(&bench).await;
+            let responder = recovery.part::<SealResponder>();
+            responder.repairer.schedule_repair(asked.partition(), 0);
             assert_eq!(responder.near_copies(vec![asked]), [false]);
         });
     }
