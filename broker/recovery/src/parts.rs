@@ -50,7 +50,7 @@ impl Recovery {
         let leftovers = Leftovers::new(replicas, &unused_spills);
         Recovery {
             driven: vec![
-                CopySource::new(cluster, &throttle),
+                CopySource::new(cluster, &throttle, &repairer),
                 StateSource::new(cluster),
                 CatchUp::new(cluster, &offers, &partition_copier, &paged, &offline),
                 SealResponder::new(cluster, &adding, &offers, &partition_copier, &repairer),

@@ -48,8 +48,8 @@ struct Attempts {
 pub(crate) struct Repairer {
     /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
     corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
-    /// The partitions whose last attempt has failed.
-    failing: RefCell<BTreeSet<PartitionId>>,
+    /// The partitions for which no replica had the batches that were last asked for.
+    stuck: RefCell<BTreeSet<PartitionId>>,
     /// Notified when another corrupt segment is found.
     found: Notify,
     copier: Rc<Copier>,
@@ -66,7 +66,7 @@ impl Repairer {
         let replicas = &cluster.replicas;
         let part = Rc::new(Repairer {
             corrupt: RefCell::default(),
-            failing: RefCell::default(),
+            stuck: RefCell::default(),
             found: Notify::new(),
             copier: copier.clone(),
             shard: replicas.shard.clone(),
@@ -99,10 +99,23 @@ impl Repairer {
         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
-    /// Whether a repair of the partition is queued or running, and its last attempt has not failed.
-    pub(crate) fn is_repairing(&self, id: PartitionId) -> bool {
-        !self.failing.borrow().contains(&id)
-            && self.corrupt.borrow().range((id, i64::MIN)..=(id, i64::MAX)).next().is_some()
+    /// The base offset of the partition's first segment that is known to be corrupt or missing.
+    pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
+        let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);
+        let queued = self.corrupt.borrow().range(segments).next().map(|(_, base)| *base);
+        queued.into_iter().chain(partition.log.corrupt_segment()).min()
+    }
+
+    /// Whether the partition's repair is stuck on batches that no available replica has.
+    pub(crate) fn is_stuck(&self, id: PartitionId) -> bool {
+        self.stuck.borrow().contains(&id)
+    }
+
+    /// Forgets that a repair is stuck, and ends its backoff.
+    pub(crate) fn retry_now(&self, id: PartitionId) {
+        if self.stuck.borrow_mut().remove(&id) {
+            self.found.notify_one();
+        }
     }
 
     /// Repairs segments until the queue is empty. There is no await between removing the last one
@@ -125,13 +138,16 @@ impl Repairer {
                 match self.repair(partition, base_offset, round, attempts).await {
                     Ok(done) => {
                         *attempts = Attempts::default();
-                        self.failing.borrow_mut().remove(&partition);
+                        self.stuck.borrow_mut().remove(&partition);
                         let mut corrupt = self.corrupt.borrow_mut();
                         corrupt.retain(|(id, base)| *id != partition || !done.contains(base));
                         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
                     }
                     Err(error) => {
-                        self.failing.borrow_mut().insert(partition);
+                        match error {
+                            CopyError::Corrupt { .. } => self.stuck.borrow_mut().insert(partition),
+                            _ => self.stuck.borrow_mut().remove(&partition),
+                        };
                         let partition = self.partitions.get(partition).map(|it| it.name());
                         if !matches!(error, CopyError::Corrupt { .. }) {
                             tracing::warn!(partition, base_offset, %error, "failed to repair a segment; will retry");
@@ -233,6 +249,7 @@ impl Repairer {
             // Never replace valid local batches with an empty response.
             return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
         }
+        self.stuck.borrow_mut().remove(&partition.id);
         sleep(began.elapsed() * PAUSE).await;
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         Ok(RepairChunk { batches, aborted })

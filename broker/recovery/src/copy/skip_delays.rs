@@ -19,6 +19,8 @@ use metadata::PartitionId;
 use replica::{Partition, ReplicaShard};
 use runtime::time::Instant;
 
+use crate::repair::Repairer;
+
 /// How long a reassignment retries when every live replica reports corruption.
 const CONFIRMED_DELAY: Duration = Duration::from_secs(3);
 /// The same while a live replica has not responded; it may be starting or catching up.
@@ -70,8 +72,8 @@ impl SkipDelays {
     }
 
     /// Whether a reassignment may remove the other replicas although this one is corrupt. The
-    /// delay does not run during a repair.
-    pub(crate) fn may_shrink(&self, partition: &Partition, is_repairing: bool) -> bool {
+    /// delay runs only while its repair is stuck.
+    pub(crate) fn may_shrink(&self, partition: &Partition, repairer: &Repairer) -> bool {
         let now = Instant::now();
         let mut delays = self.delays.borrow_mut();
         let delay = delays.entry(partition.id).or_insert_with(|| {
@@ -79,9 +81,12 @@ impl SkipDelays {
                 partition = partition.name(),
                 "reassignment waits: a replica that remains is corrupt and must be repaired first"
             );
+            // A valid replica may have returned since the last attempt.
+            repairer.retry_now(partition.id);
             SkipDelay { since: now }
         });
-        let restarts = is_repairing || self.images.current().offline.affects(partition.id);
+        let restarts =
+            !repairer.is_stuck(partition.id) || self.images.current().offline.affects(partition.id);
         delay.allows_skip(false, restarts, now)
     }
 

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::CopyError;
 use super::throttle::{CopyThrottle, Side};
+use crate::repair::Repairer;
 
 /// Like [`ReadBatches`], with [`SourceOffsets`] before the batches of the response.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,7 +48,7 @@ impl PeerCall for FindAborted {
     type Response = Vec<[i64; 4]>;
 }
 
-/// Asks where the checkpointed segments of these partitions end.
+/// Asks where the checkpointed segments of these partitions end, or have their first known hole.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CheckpointedEnds(pub Vec<PartitionId>);
 
@@ -60,16 +61,22 @@ impl PeerCall for CheckpointedEnds {
 /// Serves the replicas that copy from this shard.
 pub(crate) struct CopySource {
     throttle: Rc<CopyThrottle>,
+    repairer: Rc<Repairer>,
     partitions: Partitions,
     aborts: Rc<AbortLookup>,
     reader: Rc<PartitionReader>,
 }
 
 impl CopySource {
-    pub(crate) fn new(cluster: &ClusterShard, throttle: &Rc<CopyThrottle>) -> Rc<CopySource> {
+    pub(crate) fn new(
+        cluster: &ClusterShard,
+        throttle: &Rc<CopyThrottle>,
+        repairer: &Rc<Repairer>,
+    ) -> Rc<CopySource> {
         let replicas = &cluster.replicas;
         let part = Rc::new(CopySource {
             throttle: throttle.clone(),
+            repairer: repairer.clone(),
             partitions: replicas.partitions.clone(),
             aborts: replicas.aborts.clone(),
             reader: replicas.reader.clone(),
@@ -155,7 +162,9 @@ impl CopySource {
 
     async fn checkpointed_end(&self, id: PartitionId) -> Option<i64> {
         let partition = self.partitions.get(id).filter(|partition| !partition.is_offline())?;
-        Some(partition.log.checkpointed_end())
+        partition.log.list_segments().await.ok()?;
+        let end = partition.log.checkpointed_end();
+        Some(self.repairer.first_hole(&partition).map_or(end, |hole| hole.min(end)))
     }
 }
 

@@ -16,7 +16,7 @@ use cluster::{ClusterShard, Extended, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use metadata::{Image, PartitionId};
-use replica::{Checkpointer, DiskState, Partition, Partitions, ReassignedReplicas};
+use replica::{Checkpointer, DiskState, Partitions, ReassignedReplicas};
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
@@ -124,11 +124,7 @@ impl AddingReplicas {
             };
             self.progress.borrow_mut().retain(|id, progress| is_current(id, progress));
             self.copier.skip_delays.retain(|id| {
-                self.reassigned.is_adding_here(&image, id)
-                    || self
-                        .partitions
-                        .get(id)
-                        .is_some_and(|it| hole_in_shrink(&image, &it).is_some())
+                self.reassigned.is_adding_here(&image, id) || is_shrinking(&image, id)
             });
             if image.reassignments.is_empty() || !self.checkpointer.is_settled() {
                 continue;
@@ -298,13 +294,14 @@ impl AddingReplicas {
     }
 }
 
-/// A segment of `partition` that is known to be corrupt or missing, if its reassignment removes
-/// replicas and adds none. An adding replica would copy those batches from any replica.
-pub(super) fn hole_in_shrink(image: &Image, partition: &Partition) -> Option<i64> {
-    let old = image.voters(image.group_of(partition.id)?);
-    let new = image.voters(image.reassignment_of(partition.id)?.to);
-    let shrinks = new.len() < old.len() && new.iter().all(|node| old.contains(node));
-    shrinks.then(|| partition.log.corrupt_segment()).flatten()
+/// Whether the partition's reassignment removes replicas and adds none. An adding replica would
+/// copy from any replica what the remaining ones lack.
+pub(super) fn is_shrinking(image: &Image, id: PartitionId) -> bool {
+    let (Some(from), Some(reassignment)) = (image.group_of(id), image.reassignment_of(id)) else {
+        return false;
+    };
+    let (old, new) = (image.voters(from), image.voters(reassignment.to));
+    new.len() < old.len() && new.iter().all(|node| old.contains(node))
 }
 
 /// Runs `work` on all items, a few at a time, and returns the results in order.

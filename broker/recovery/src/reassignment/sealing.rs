@@ -18,7 +18,7 @@ use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
 
-use super::copying::{AddingReplicas, concurrently, hole_in_shrink};
+use super::copying::{AddingReplicas, concurrently, is_shrinking};
 use crate::catch_up::SnapshotOffers;
 use crate::copy::PartitionCopier;
 use crate::repair::Repairer;
@@ -159,14 +159,20 @@ impl SealResponder {
     /// that it removes. Starts their repair.
     fn awaits_repair(&self, id: PartitionId) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
-        let Some(base_offset) = hole_in_shrink(&self.images.current(), &partition) else {
+        let shrinks = is_shrinking(&self.images.current(), id);
+        let Some(base_offset) = self.repairer.first_hole(&partition).filter(|_| shrinks) else {
             return false;
         };
-        let is_repairing = self.repairer.is_repairing(id);
-        if !is_repairing {
-            self.repairer.schedule_repair(id, base_offset);
+        self.repairer.schedule_repair(id, base_offset);
+        !self.copier.skip_delays.may_shrink(&partition, &self.repairer)
+    }
+
+    /// Makes the placeholders of an idle replica known before a reassignment removes other replicas.
+    async fn knows_holes(&self, id: PartitionId) -> bool {
+        match self.partitions.get(id).filter(|_| is_shrinking(&self.images.current(), id)) {
+            Some(partition) => partition.log.list_segments().await.is_ok(),
+            None => true,
         }
-        !self.copier.skip_delays.may_shrink(&partition, is_repairing)
     }
 
     /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
@@ -188,7 +194,8 @@ impl SealResponder {
         let deadline = Instant::now() + LAST_ROUND_MAX;
         let sealed: Vec<_> = asked.iter().zip(self.check_seals(&reassignments).await).collect();
         let mut complete = concurrently(&sealed, |&((reassignment, at), is_sealed)| async move {
-            is_sealed && self.reach(reassignment.partition(), *at, deadline).await
+            let id = reassignment.partition();
+            is_sealed && self.reach(id, *at, deadline).await && self.knows_holes(id).await
         })
         .await;
         if complete.contains(&true)

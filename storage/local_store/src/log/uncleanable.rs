@@ -27,6 +27,16 @@ impl Log {
         let inner = self.inner.borrow();
         inner.first_placeholder().or(inner.corrupted.filter(|base| inner.is_closed(*base)))
     }
+
+    /// Lists the directory if necessary: [`Log::corrupt_segment`] knows no placeholder of a log
+    /// that hibernates or has not been used since the start.
+    pub async fn list_segments(&self) -> Result<(), LogError> {
+        if self.inner.borrow().closed.is_none() && self.end_offset() > self.log_start_offset() {
+            let _permit = self.lock().await?;
+            self.prepare().await?;
+        }
+        Ok(())
+    }
 }
 
 impl Compactor<'_> {
