@@ -124,8 +124,9 @@ impl OfflineMonitor {
         any
     }
 
-    /// Drops spilled batches that other replicas have in checkpointed segments. A spill log of one
-    /// segment is kept whole, so that a short outage is repaired without the network.
+    /// Drops spilled batches that were deleted, or that other replicas have in checkpointed
+    /// segments. A spill log of one segment is kept whole, so that a short outage is repaired
+    /// without the network.
     async fn run_trim_loop(self: Rc<Self>) {
         self.checkpointer.wait_checkpoints_pruned().await;
         loop {
@@ -141,9 +142,11 @@ impl OfflineMonitor {
                 // A rebuild in progress reads the spill log.
                 if partition.is_offline()
                     && partition.log.is_offline()
-                    && let Some(offset) = stored.get(&partition.id)
+                    && !self.peers.other_replicas(partition.id).is_empty()
                 {
-                    self.trim(&partition, *offset).await;
+                    let deleted = partition.state.borrow().log_start_offset();
+                    let offset = stored.get(&partition.id).map_or(deleted, |end| deleted.max(*end));
+                    self.trim(&partition, offset).await;
                 }
             }
         }
