@@ -175,10 +175,10 @@ impl Spills {
         Some(spill)
     }
 
-    /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
-    /// stored on another replica. The caller holds the maintenance lock.
+    /// Replaces the spill log by an empty one at `offset`. The old one becomes an unconfirmed
+    /// stray. The caller holds the maintenance lock.
     pub fn restart(&self, partition: &Partition, offset: i64) {
-        self.replace(partition, offset, REDUNDANT);
+        self.replace(partition, offset, unconfirmed_unless_empty(partition));
     }
 
     fn replace(&self, partition: &Partition, offset: i64, reason: RenameReason) {
@@ -202,9 +202,7 @@ impl Spills {
     /// Replicas that cannot supply the skipped batches may lack the spilled ones too, so those
     /// become an unconfirmed stray. The caller has synced them.
     pub fn skip_to(&self, partition: &Partition, offset: i64) {
-        let is_empty = partition.flush_log().bytes() == 0;
-        let reason = if is_empty { REDUNDANT } else { RenameReason::UnconfirmedStray };
-        self.skip(partition, offset, reason);
+        self.skip(partition, offset, unconfirmed_unless_empty(partition));
     }
 
     /// Like [`Spills::skip_to`], if everything before `offset` has been deleted.
@@ -241,4 +239,9 @@ impl Spills {
             }
         }
     }
+}
+
+/// What becomes of a spill log whose batches no other replica is known to have.
+fn unconfirmed_unless_empty(partition: &Partition) -> RenameReason {
+    if partition.flush_log().bytes() == 0 { REDUNDANT } else { RenameReason::UnconfirmedStray }
 }
