@@ -5,11 +5,13 @@
 //! snapshot would drop with its log. It cannot apply them, because a later leader may have replaced
 //! them. They become an unconfirmed stray.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use context::ShardContext;
 use local_store::log::{LogError, LogStore, keep_unconfirmed_batches};
+use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{ItemKind, Partition, Raft, ReplicaShard, entry};
 
@@ -18,12 +20,14 @@ pub(crate) struct SkippedEntries {
     shard: ShardContext,
     raft: Rc<Raft>,
     log_store: Rc<LogStore>,
+    /// The last batch that was kept: a skip that fails afterwards is retried.
+    last_kept: Cell<Option<(PartitionId, BatchHeader)>>,
 }
 
 impl SkippedEntries {
     pub(crate) fn new(replicas: &ReplicaShard) -> SkippedEntries {
         let ReplicaShard { shard, raft, log_store, .. } = replicas;
-        context::part!(SkippedEntries: shard, raft, log_store)
+        context::part!(SkippedEntries: shard, raft, log_store; last_kept: Cell::default())
     }
 
     /// Durably keeps the partition's batches between its high watermark and `end`.
@@ -37,9 +41,15 @@ impl SkippedEntries {
         let items = payloads.iter().flat_map(|payload| entry::items(payload).map_while(Result::ok));
         let own = items.filter(|item| item.kind == ItemKind::Batch && item.partition == id);
         let batches: Vec<Bytes> = own.map(|item| item.body).filter(is_skipped).collect();
+        let last = batches.last().and_then(|batch| Some((id, BatchHeader::parse(batch).ok()?)));
+        if last.is_none() || last == self.last_kept.get() {
+            return Ok(());
+        }
         // The partition's own drive may be the reason for the skip.
         let drive = self.shard.node.drives.for_spill(&partition.drive());
         let dir = drive.path.join(format!("{}-{}", id.topic, id.index));
-        keep_unconfirmed_batches(&self.log_store, &dir, id.topic.0, &batches).await
+        keep_unconfirmed_batches(&self.log_store, &dir, id.topic.0, &batches).await?;
+        self.last_kept.set(last);
+        Ok(())
     }
 }
