@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use client::Client;
+
 use crate::drives::{command, drive};
 use crate::last_copies::{create_on, files, put_back, records_in, strays};
 use crate::node::place::{Place, create, places, read, start_all, voters, wait_in_sync, write};
@@ -69,6 +71,26 @@ fn the_old_directory_of_a_move_is_kept_only_if_it_has_more_than_the_replica() {
     extend(&old, 3);
     let _node = Node::run(command(place, "", "ab"));
     assert_eq!(kept_of(place, &[&old]), [4]);
+}
+
+#[test]
+fn the_directory_of_a_deleted_topic_is_removed_although_its_name_is_in_use_on_another_drive() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let old = three_records(place);
+    let old_files = files(&old);
+    let node = Node::run(command(place, "", "ab"));
+    Client::connect(&place.address()).unwrap().delete_topic("t").unwrap();
+    create_on(place, "t", 'a');
+    write(place, "t", 5..7);
+    assert!(node.stop().success());
+
+    // As on a drive that was away during the deletion.
+    fs::create_dir_all(&old).unwrap();
+    put_back(&old, &old_files);
+    let _node = Node::run(command(place, "", "ab"));
+    assert_eq!(kept_of(place, &[&old]), [] as [i64; 0]);
+    assert_eq!(read(place, "t"), (5..7).collect());
 }
 
 #[test]
