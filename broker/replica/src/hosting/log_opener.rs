@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -79,6 +80,22 @@ impl LogOpener {
     /// Whether a checkpoint listed the partition when the node started.
     pub fn was_checkpointed(&self, id: PartitionId) -> bool {
         self.recovered.logs.borrow().contains_key(&id)
+    }
+
+    /// Whether a checkpoint listed the partition when the node started, with its segments on the
+    /// drive at this path.
+    pub fn was_checkpointed_on(&self, id: PartitionId, drive: &Path) -> bool {
+        let drives = &self.shard.node.drives;
+        let is_there = |log: &RecoveredLog| {
+            let extra = PartitionExtra::decode_any(&log.extra);
+            let listed = extra.expect("recovery has checked the checkpoint").drives;
+            drives.find(listed.map(|it| it.segments)).path == drive
+        };
+        self.recovered
+            .logs
+            .borrow()
+            .get(&id)
+            .is_some_and(|log| !drives.is_several() || is_there(log))
     }
 
     /// Whether a checkpoint listed the partition when the node started, other than as the copy

@@ -153,9 +153,9 @@ impl StrayDirs {
 
     /// Whether the directory with a partition's name is incomplete or belongs to an earlier topic.
     /// The partition would replace it on its first write, but may be deleted before that.
-    /// Directories that a checkpoint lists are not checked.
+    /// Directories that a checkpoint lists on this drive are not checked.
     async fn is_left_over(&self, id: PartitionId, dir: &Path) -> bool {
-        if self.logs.was_checkpointed(id) {
+        if dir.parent().is_some_and(|drive| self.logs.was_checkpointed_on(id, drive)) {
             return false;
         }
         match owner_of_dir(dir).await {
