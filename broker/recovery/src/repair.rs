@@ -113,9 +113,8 @@ impl Repairer {
 
     /// Forgets that a repair is stuck, and ends its backoff.
     pub(crate) fn retry_now(&self, id: PartitionId) {
-        if self.stuck.borrow_mut().remove(&id) {
-            self.found.notify_one();
-        }
+        self.stuck.borrow_mut().remove(&id);
+        self.found.notify_one();
     }
 
     /// Repairs segments until the queue is empty. There is no await between removing the last one
