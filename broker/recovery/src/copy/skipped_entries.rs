@@ -47,7 +47,7 @@ impl SkippedEntries {
         }
         // The partition's own drive may be the reason for the skip.
         let drive = self.shard.node.drives.for_spill(&partition.drive());
-        let dir = drive.path.join(format!("{}-{}", id.topic, id.index));
+        let dir = drive.path.join(partition.name());
         keep_unconfirmed_batches(&self.log_store, &dir, id.topic.0, &batches).await?;
         self.last_kept.set(last);
         Ok(())
