@@ -45,6 +45,7 @@ fn records_that_the_only_replica_has_lost_do_not_stop_uploads() {
     lost.extend(offsets_in(2));
     remove_segment(&files[2], true);
     lost.push(flip_bit(files.last().unwrap(), 1));
+    let corrupt = fs::read(&files[0]).unwrap();
 
     let (node, log) = Node::start_listening(&data, 1, &PROMPT);
     alter_topic(&node, "t", "remote.storage.enable", Some("true"));
@@ -58,6 +59,11 @@ fn records_that_the_only_replica_has_lost_do_not_stop_uploads() {
     assert_eq!(unreadable(connection, 0..45), lost);
     assert_eq!(offset(connection, 1_000 + 4), Some(4));
     assert!(node.stop().success());
+    // A corrupt header may hide intact batches, so the segment is kept.
+    let dirs = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
+    let strays = dirs.filter(|dir| dir.to_string_lossy().ends_with("-stray"));
+    let kept = strays.filter_map(|dir| fs::read(dir.join(files[0].file_name()?)).ok());
+    assert!(kept.eq([corrupt]));
 
     let new = Node::start(&dir.path().join("new"), 1, &PROMPT);
     let url = format!("file://{}/.remote", data.display());
