@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use context::{Images, ShardContext};
 use futures_util::future::try_join_all;
+use local_store::log::keep_segments;
 use metadata::FormatVersion;
 use remote_log::{RemoteChange, SegmentIndex, SegmentName, StoreError};
 use replica::Partition;
@@ -71,7 +72,7 @@ impl Releaser {
         let began = Instant::now();
         for name in names {
             let is_usable = match bucket.read_index(dir, name).await {
-                Ok(Some(index)) => is_intact(bucket, dir, &index).await,
+                Ok(Some(index)) => may_release(partition, bucket, dir, &index).await,
                 Ok(None) => self.is_better_copy(partition, bucket, dir, name).await,
                 Err(error) => Err(error),
             };
@@ -181,6 +182,23 @@ impl Releaser {
         }
         Ok(false)
     }
+}
+
+/// Whether the upload is intact. The local segments of offsets that it lacks become strays then.
+async fn may_release(
+    partition: &Partition,
+    bucket: &Bucket,
+    dir: &str,
+    index: &SegmentIndex,
+) -> Result<bool, StoreError> {
+    if !is_intact(bucket, dir, index).await? {
+        return Ok(false);
+    }
+    for offsets in index.lost() {
+        let kept = keep_segments(&partition.log, offsets).await;
+        kept.map_err(|error| StoreError::Failed(error.to_string()))?;
+    }
+    Ok(true)
 }
 
 /// Whether the store has every part of a segment at its full length, and a valid last block.

@@ -299,13 +299,16 @@ fn renamed_path(dir: &Path, reason: RenameReason) -> PathBuf {
     }
 }
 
-/// A unique new name. A long topic name is shortened to fit the file name limit, as in Kafka.
+/// A unique new name.
 pub(super) fn unique_path(dir: &Path, suffix: &str) -> PathBuf {
+    path_with_id(dir, u128::from_be_bytes(runtime::random::uuid_bytes()), suffix)
+}
+
+/// A new name with this id. A long topic name is shortened to fit the file name limit, as in Kafka.
+pub(super) fn path_with_id(dir: &Path, id: u128, suffix: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.split_at(name.rfind('-').unwrap_or(name.len()));
-    let unique: String =
-        runtime::random::uuid_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-    let end = format!("{partition}.{unique}{suffix}");
+    let end = format!("{partition}.{id:032x}{suffix}");
     let topic = topic.get(..FILE_NAME_BYTES_MAX - end.len()).unwrap_or(topic);
     dir.with_file_name(format!("{topic}{end}"))
 }

@@ -312,7 +312,7 @@ async fn write_stray(
 }
 
 /// Names the topic of a new stray, and makes the directory durable.
-async fn finish_stray(stray: &Path, topic_id: &TopicId) -> Result<(), LogError> {
+pub(super) async fn finish_stray(stray: &Path, topic_id: &TopicId) -> Result<(), LogError> {
     let (path, text) = (stray.join(PARTITION_METADATA), partition_metadata::to_file(topic_id));
     fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
     let parent = stray.parent().unwrap_or(stray);

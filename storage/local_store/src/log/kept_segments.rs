@@ -1,0 +1,66 @@
+//! Keeps corrupt segments as strays before the log deletes them for another reason than expiry.
+//!
+//! A corrupt header hides the batches after it from every read, although their bytes are intact.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use runtime::fs::{self, File, OpenOptions};
+
+use super::error::LogError;
+use super::file_names::{FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
+use super::partition_log::Log;
+use super::removal::path_with_id;
+use super::surplus::finish_stray;
+
+/// An unreadable sector costs the copy this much.
+const COPY_BYTES: usize = 64 << 10;
+
+/// Durably copies each closed segment that has some of these offsets to a stray of its own. A
+/// repeated call copies nothing again.
+pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogError> {
+    log.list_segments().await?;
+    let bases: Vec<i64> = {
+        let inner = log.inner.borrow();
+        let stored = inner.closed_and_ends().filter(|(it, _)| !it.is_placeholder());
+        let ranges = stored.map(|(it, end)| it.base_offset..end);
+        ranges
+            .filter(|it| it.start < offsets.end && offsets.start < it.end)
+            .map(|it| it.start)
+            .collect()
+    };
+    for base in bases {
+        let id = u128::from_be_bytes(log.topic_id()) ^ base as u128;
+        let stray = path_with_id(&log.dir(), id, STRAY_DIR_SUFFIX);
+        let finished = stray.join(PARTITION_METADATA);
+        if fs::exists(&finished).await.map_err(LogError::io("stat", &finished))? {
+            continue;
+        }
+        let path = log.path(base, FileKind::Log);
+        let source = match File::open(&path, &OpenOptions::READ).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            opened => opened.map_err(LogError::io("open", &path))?,
+        };
+        log.store.create_log_dir(&stray).await?;
+        let target = segment_path(&stray, base, FileKind::Log);
+        if let Err(error) = copy_readable(&source, &target).await {
+            let _ = fs::remove_dir_all(&stray).await;
+            return Err(LogError::io("write", &target)(error));
+        }
+        finish_stray(&stray, &log.topic_id()).await?;
+        log.store.report_stray(&stray);
+    }
+    Ok(())
+}
+
+/// Copies a file, with zeros in the place of what cannot be read.
+async fn copy_readable(source: &File, target: &Path) -> io::Result<()> {
+    let target = File::open(target, &OpenOptions::REPLACE).await?;
+    for position in (0..source.len().await?).step_by(COPY_BYTES) {
+        if let Ok(bytes) = source.read_at(position, COPY_BYTES).await {
+            target.write_all_at(position, bytes).await?;
+        }
+    }
+    target.sync_data().await
+}
