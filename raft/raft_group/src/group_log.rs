@@ -209,6 +209,13 @@ impl GroupLog {
         self.released_to = self.released_to.max(last);
     }
 
+    /// The payloads of the inline entries that follow `index`.
+    pub fn inline_payloads_after(&self, index: u64) -> Vec<Bytes> {
+        let entries = (index + 1..).map_while(|index| self.entry(index));
+        let inline = entries.filter(|entry| entry.kind == EntryKind::Inline);
+        inline.map(|entry| entry.payload.clone()).collect()
+    }
+
     /// The entry at `index`, unless its payload was released.
     pub fn whole_entry(&self, index: u64) -> Option<&LogEntry> {
         self.entry(index).filter(|_| index > self.released_to)

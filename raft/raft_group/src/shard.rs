@@ -323,12 +323,8 @@ impl<W: FrameLog> RaftShard<W> {
     /// The payloads of the inline entries that this replica does not know to be committed.
     pub fn uncommitted_payloads(&self, raft_group: RaftGroupId) -> Vec<Bytes> {
         let state = self.state.borrow();
-        let Some(log) = state.group(raft_group).map(|group| &group.raft.raft_log) else {
-            return Vec::new();
-        };
-        let entries = (log.committed + 1..).map_while(|index| log.store.entry(index));
-        let inline = entries.filter(|entry| entry.kind == EntryKind::Inline);
-        inline.map(|entry| entry.payload.clone()).collect()
+        let log = state.group(raft_group).map(|group| &group.raft.raft_log);
+        log.map(|log| log.store.inline_payloads_after(log.committed)).unwrap_or_default()
     }
 
     /// The term of an entry that is still in memory, or of the log start.
