@@ -57,7 +57,9 @@ impl Kdc {
     /// Creates a principal whose key and session keys have this type, and adds it to `keytab`.
     pub fn add(&self, principal: &str, encryption: &str, keytab: &str) -> Result<()> {
         let keys = format!("{encryption}:normal");
-        let admin = |args: &[&str]| must(self.command("kadmin.local").args(args));
+        // Without `-p` it needs the user's name, which a user id in a container may lack.
+        let admin =
+            |args: &[&str]| must(self.command("kadmin.local").args(["-p", "admin"]).args(args));
         admin(&["addprinc", "-randkey", "-e", &keys, principal])?;
         admin(&["setstr", principal, "session_enctypes", encryption])?;
         admin(&["ktadd", "-k", keytab, "-e", &keys, principal])
