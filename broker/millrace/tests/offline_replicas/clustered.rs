@@ -157,6 +157,20 @@ fn two_partitions_of_one_group_that_fail_on_different_nodes_both_stay_available(
     }
 }
 
+/// Starts node 3 while node 1 is down and node 2's replica of partition 0 is `broken`, and then
+/// brings back both.
+fn catch_up_from_the_offline_replica(cluster: &mut Cluster, broken: Broken) {
+    // The only complete replica of partition 0 is gone; partition 1 needs node 3 for its majority.
+    cluster.kill(0);
+    cluster.restart(2);
+    write(cluster, 1, 2..5, 10);
+    wait_readable(cluster, 2, 1, 5);
+
+    cluster.restart(0);
+    drop(broken);
+    wait_offline(cluster, 0, &[]);
+}
+
 #[test]
 fn a_lagging_node_catches_up_with_its_group_from_a_leader_whose_replica_is_offline() {
     let mut cluster = start();
@@ -170,15 +184,7 @@ fn a_lagging_node_catches_up_with_its_group_from_a_leader_whose_replica_is_offli
     wait_readable(&cluster, 1, 1, 2);
     eventually("a spill log", || (spilled_bytes(&data(&cluster, 1)) > 0).then_some(()));
 
-    // The only complete replica of partition 0 is gone; partition 1 needs node 3 for its majority.
-    cluster.kill(0);
-    cluster.restart(2);
-    write(&cluster, 1, 2..5, 10);
-    wait_readable(&cluster, 2, 1, 5);
-
-    cluster.restart(0);
-    drop(broken);
-    wait_offline(&cluster, 0, &[]);
+    catch_up_from_the_offline_replica(&mut cluster, broken);
     (0..NODES).for_each(|node| wait_readable(&cluster, node, 0, 50));
 }
 
@@ -198,12 +204,5 @@ fn a_spill_log_that_no_majority_can_replace_is_trimmed_to_the_log_start_offset()
 
     write(&cluster, 1, 1..2, 10);
     wait_readable(&cluster, 1, 1, 2);
-    cluster.kill(0);
-    cluster.restart(2);
-    write(&cluster, 1, 2..5, 10);
-    wait_readable(&cluster, 2, 1, 5);
-
-    cluster.restart(0);
-    drop(broken);
-    wait_offline(&cluster, 0, &[]);
+    catch_up_from_the_offline_replica(&mut cluster, broken);
 }
