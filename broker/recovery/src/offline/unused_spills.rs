@@ -98,13 +98,11 @@ impl UnusedSpills {
         let image = self.images.current();
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),
-            Some(_) if image.may_have_lost_topics() && self.membership.has_other_replicas(id) => {
-                false
+            Some(it) if !self.membership.has_other_replicas(id) => {
+                self.on(it.shard, move |there| there.is_in_replica(id, last)).await
             }
-            Some(_) if self.membership.has_other_replicas(id) => {
-                return Ok(RenameReason::UnconfirmedStray);
-            }
-            Some(it) => self.on(it.shard, move |there| there.is_in_replica(id, last)).await,
+            Some(_) if image.may_have_lost_topics() => false,
+            Some(_) => return Ok(RenameReason::UnconfirmedStray),
         };
         Ok(if is_obsolete { deletion } else { RenameReason::Stray })
     }
