@@ -36,6 +36,7 @@ pub(crate) use destination::Destination;
 pub use error::CopyError;
 pub(crate) use partition::PartitionCopier;
 pub use partition::RemoteLogSource;
+pub(crate) use skip_delays::SkipDelays;
 pub(crate) use skipped_entries::SkippedEntries;
 pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
 pub(crate) use state::PartitionCopy;

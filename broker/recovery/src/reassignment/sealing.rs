@@ -20,7 +20,7 @@ use runtime::time::{Instant, sleep, timeout};
 
 use super::copying::{AddingReplicas, concurrently, is_shrinking};
 use crate::catch_up::SnapshotOffers;
-use crate::copy::PartitionCopier;
+use crate::copy::SkipDelays;
 use crate::repair::Repairer;
 
 /// Longest wait for the metadata entry of a seal.
@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct SealResponder {
     adding: Rc<AddingReplicas>,
     offers: Rc<SnapshotOffers>,
-    copier: Rc<PartitionCopier>,
+    skip_delays: Rc<SkipDelays>,
     repairer: Rc<Repairer>,
     shard: ShardContext,
     images: Images,
@@ -56,14 +56,14 @@ impl SealResponder {
         cluster: &ClusterShard,
         adding: &Rc<AddingReplicas>,
         offers: &Rc<SnapshotOffers>,
-        copier: &Rc<PartitionCopier>,
+        skip_delays: &Rc<SkipDelays>,
         repairer: &Rc<Repairer>,
     ) -> Rc<SealResponder> {
         let replicas = &cluster.replicas;
         let part = replicas.shard.router.register(SealResponder {
             adding: adding.clone(),
             offers: offers.clone(),
-            copier: copier.clone(),
+            skip_delays: skip_delays.clone(),
             repairer: repairer.clone(),
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
@@ -164,7 +164,7 @@ impl SealResponder {
             return false;
         };
         self.repairer.schedule_repair(id, base_offset);
-        !self.copier.skip_delays.may_shrink(&partition, &self.repairer)
+        !self.skip_delays.may_shrink(&partition, &self.repairer)
     }
 
     /// Makes the placeholders of an idle replica known before a reassignment removes other replicas.
