@@ -21,7 +21,7 @@ impl ClassicGroup {
         stored: &StaticMemberStored,
         cx: &mut Context<'_>,
     ) {
-        if self.state != GroupState::Stable || self.generation != stored.generation {
+        if self.has_rebalanced_since(stored) {
             return;
         }
         let is_leader = self.is_leader(&stored.new_member_id);
@@ -39,6 +39,8 @@ impl ClassicGroup {
         self.refresh_session(&stored.new_member_id, cx);
     }
 
+    /// Restores the old member, unless a rebalance has started. That rebalance has accepted other
+    /// members by the new protocols, and may have sent the new id; it stores the member itself.
     pub(crate) fn static_member_not_stored(
         &mut self,
         stored: &StaticMemberStored,
@@ -46,7 +48,7 @@ impl ClassicGroup {
         cx: &mut Context<'_>,
     ) {
         let holder = self.static_members.get(&stored.instance_id);
-        if holder != Some(&stored.new_member_id) {
+        if holder != Some(&stored.new_member_id) || self.has_rebalanced_since(stored) {
             return;
         }
         let failed = || JoinGroupResponse::failed(Arc::from(""), error);
@@ -61,6 +63,10 @@ impl ClassicGroup {
         );
         let StaticMemberStored { instance_id, old_member_id, new_member_id, .. } = stored;
         Admission::of(self).rename_static_member(instance_id, new_member_id, old_member_id, cx);
+    }
+
+    fn has_rebalanced_since(&self, stored: &StaticMemberStored) -> bool {
+        self.state != GroupState::Stable || self.generation != stored.generation
     }
 }
 

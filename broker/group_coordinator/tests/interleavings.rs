@@ -354,6 +354,18 @@ fn logged_groups(log: &[Record]) -> BTreeMap<String, GroupValue> {
     groups
 }
 
+/// Takes the steps, and checks the properties after each.
+fn run(steps: impl IntoIterator<Item = Step>) -> Scenario {
+    let mut scenario = Scenario::new();
+    for step in steps {
+        scenario.take(step);
+        scenario.check_responses();
+        scenario.world.coordinator.assert_invariants();
+        scenario.compare_with_log();
+    }
+    scenario
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..Default::default() })]
 
@@ -361,15 +373,39 @@ proptest! {
     fn any_interleaving_keeps_one_leader_per_generation_and_replays_from_the_log(
         steps in prop::collection::vec(step(), 1..120)
     ) {
-        let mut scenario = Scenario::new();
-        for step in steps {
-            scenario.take(step);
-            scenario.check_responses();
-            scenario.world.coordinator.assert_invariants();
-            scenario.compare_with_log();
-        }
-        scenario.restart();
+        run(steps).restart();
     }
+}
+
+/// A join without a member id, which the coordinator accepts at once.
+fn first_join(client: usize, protocols: usize) -> Step {
+    Step::Join { client, protocols, early_version: true, forgets: true }
+}
+
+/// A stable group that was loaded from the log, whose only member is static and has been replaced.
+/// The replacement is not committed yet, and supports one protocol more than the log has.
+fn pending_replacement() -> impl Iterator<Item = Step> {
+    let client = FIRST_STATIC;
+    let stable = [first_join(client, 1), Step::Wait { ms: 1_000 }, Step::Sync { client }];
+    stable.into_iter().chain([Step::Restart, Step::Hold, first_join(client, 1)])
+}
+
+#[test]
+fn a_failed_replacement_leaves_a_rebalancing_group_a_common_protocol() {
+    // The pending member delays the end of the join phase until after the failure.
+    let pending = Step::Join { client: 1, protocols: 0, early_version: false, forgets: true };
+    let rebalance = [pending, first_join(0, 2), Step::Fail, Step::Wait { ms: 8_000 }];
+    let mut scenario = run(pending_replacement().chain(rebalance));
+    let group = describe(&mut scenario.world, "g");
+    assert_eq!((group.state, group.members.len()), (GroupState::CompletingRebalance, 2));
+}
+
+#[test]
+fn a_failed_replacement_does_not_fence_a_member_of_a_later_generation() {
+    let mut scenario = run(pending_replacement().chain([first_join(0, 1), Step::Fail]));
+    let member = &scenario.clients[FIRST_STATIC];
+    assert_eq!(member.generation, 2);
+    assert_eq!(scenario.world.ask(heartbeat(FIRST_STATIC, member)), Response::Heartbeat(None));
 }
 
 #[test]
