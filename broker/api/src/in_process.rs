@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::{Method, PeerCall};
 use context::in_process::{Error, RESPONSE_TIMEOUT, Request, Response};
+use futures_util::future::LocalBoxFuture;
 use metadata::{FormatVersion, NodeId};
 use protocol::RequestHeader;
 use rpc::PeerId;
@@ -24,7 +25,16 @@ use crate::shard::ApiShard;
 use crate::table;
 
 /// Serves `request` on this shard, or forwards it to the node that it names.
-pub async fn call(shard: Rc<ApiShard>, request: Request) -> Result<Response, Error> {
+///
+/// The future is boxed, or the crate that awaits it would compile every handler again.
+pub fn call(
+    shard: Rc<ApiShard>,
+    request: Request,
+) -> LocalBoxFuture<'static, Result<Response, Error>> {
+    Box::pin(serve_or_forward(shard, request))
+}
+
+async fn serve_or_forward(shard: Rc<ApiShard>, request: Request) -> Result<Response, Error> {
     let node = request.node;
     if node == shard.node.node_id() {
         return serve(shard, request).await;
