@@ -6,7 +6,6 @@ use std::sync::Arc;
 use coordinator_core::{ClusterMetadata, StaticMetadata};
 
 use crate::appends::{Appends, Completion, Undo};
-use crate::describe::Describer;
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
 use crate::notices::{Notices, Phase, Trigger};
@@ -251,15 +250,15 @@ impl GroupCoordinator {
             Request::OffsetFetch(request) => self.fetch_offsets(token, request),
             Request::OffsetDelete(request) => self.delete_offsets(token, request),
             Request::ListGroups(request) => {
-                self.respond_committed(token, Describer(self).list_groups(&request))
+                self.respond_committed(token, self.list_groups(&request))
             }
             Request::DescribeGroups(group_ids) => {
-                self.respond_committed(token, Describer(self).describe_groups(group_ids))
+                self.respond_committed(token, self.describe_groups(group_ids))
             }
             Request::DeleteGroups(group_ids) => self.delete_groups(token, group_ids),
             Request::GroupHeartbeat(request) => self.group_heartbeat(token, *request),
             Request::DescribeGroup(id, group_type) => {
-                self.respond_committed(token, Describer(self).describe_group(&id, group_type))
+                self.respond_committed(token, self.describe_group(&id, group_type))
             }
             Request::CheckShareGroup { group_id, create } => {
                 self.check_share_group(token, &group_id, create)

@@ -8,10 +8,7 @@ use crate::{
     ListGroupsResponse, ListedGroup, Response,
 };
 
-/// Builds the responses that list and describe groups.
-pub(crate) struct Describer<'a>(pub(crate) &'a GroupCoordinator);
-
-impl Describer<'_> {
+impl GroupCoordinator {
     pub(crate) fn list_groups(&self, request: &ListGroupsRequest) -> Response {
         let matches_filter = |listed: &ListedGroup| {
             let name = listed.state.name();
@@ -27,13 +24,13 @@ impl Describer<'_> {
             state: group.state(),
             group_type: group.group_type(),
         };
-        let groups = self.0.groups.values().map(listed).filter(matches_filter).collect();
+        let groups = self.groups.values().map(listed).filter(matches_filter).collect();
         let response = ListGroupsResponse { error: None, groups };
         Response::ListGroups(response)
     }
 
     pub(crate) fn describe_groups(&self, group_ids: Vec<Arc<str>>) -> Response {
-        let describe = |id: Arc<str>| match self.0.groups.get(&id) {
+        let describe = |id: Arc<str>| match self.groups.get(&id) {
             Some(group) if group.modern.is_none() => describe(&group.classic),
             _ => DescribedGroup::failed(id, GroupState::Dead, GroupError::GroupIdNotFound),
         };

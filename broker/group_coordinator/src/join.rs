@@ -64,17 +64,17 @@ impl GroupCoordinator {
                 group.remove_modern(cx);
                 group.classic.state_timestamp_ms = Some(cx.clock.wall_ms);
             }
-            let mut admission = Admission::of(&mut group.classic);
-            if !admission.has_room_for(&request.member_id, cx.settings.group_size_max)
-                || !admission.has_memory_for(&request, cx.shard_members_bytes, cx.settings)
+            let classic = &mut group.classic;
+            if !classic.has_room_for(&request.member_id, cx.settings.group_size_max)
+                || !classic.has_memory_for(&request, cx.shard_members_bytes, cx.settings)
             {
-                admission.reject_over_limit(token, &request.member_id, cx);
+                classic.reject_over_limit(token, &request.member_id, cx);
                 return false;
             }
             copy_metadata(&mut request.protocols);
             match is_unknown_member {
-                true => admission.join_new_member(token, request, cx),
-                false => admission.join_known_member(token, request, cx),
+                true => classic.join_new_member(token, request, cx),
+                false => classic.join_known_member(token, request, cx),
             }
             if is_new_group {
                 // The first generation is not stored until the leader's SyncGroup. Until then, this
@@ -108,24 +108,15 @@ impl Context<'_> {
     }
 }
 
-/// Decides whether a JoinGroup request adds, updates or replaces a member of a classic group.
-pub(crate) struct Admission<'a> {
-    pub(crate) group: &'a mut ClassicGroup,
-}
-
-impl<'a> Admission<'a> {
-    pub(crate) fn of(group: &'a mut ClassicGroup) -> Self {
-        Self { group }
-    }
-
+impl ClassicGroup {
     /// Rejects a member that exceeds a limit. An existing member is removed, and the group
     /// rebalances without it.
     fn reject_over_limit(&mut self, token: RequestToken, member_id: &str, cx: &mut Context<'_>) {
-        let affects_rebalance = self.group.state == GroupState::PreparingRebalance
-            || self.group.members.contains_key(member_id);
-        self.group.evict(member_id, cx);
+        let affects_rebalance =
+            self.state == GroupState::PreparingRebalance || self.members.contains_key(member_id);
+        self.evict(member_id, cx);
         if affects_rebalance {
-            self.group.rebalance_after_removal(cx);
+            self.rebalance_after_removal(cx);
         }
         cx.reject_join(token, Arc::from(""), GroupError::GroupMaxSizeReached);
     }
@@ -133,14 +124,14 @@ impl<'a> Admission<'a> {
     /// Enforces `group.max.size`. In `PreparingRebalance` only members that have rejoined count, so
     /// the last to rejoin are removed if the limit was lowered. In later states all members count.
     fn has_room_for(&self, member_id: &str, group_size_max: usize) -> bool {
-        let member = self.group.members.get(member_id);
-        match self.group.state {
+        let member = self.members.get(member_id);
+        match self.state {
             GroupState::PreparingRebalance => {
                 member.is_some_and(|member| member.awaiting_join.is_some())
-                    || self.group.awaiting_join < group_size_max
+                    || self.awaiting_join < group_size_max
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
-                member.is_some() || self.group.members.len() < group_size_max
+                member.is_some() || self.members.len() < group_size_max
             }
             _ => true,
         }
@@ -155,14 +146,14 @@ impl<'a> Admission<'a> {
         shard_members_bytes: usize,
         settings: &Settings,
     ) -> bool {
-        let holder = request.instance_id.as_ref().and_then(|id| self.group.static_members.get(id));
-        let member = self.group.members.get(holder.unwrap_or(&request.member_id));
+        let holder = request.instance_id.as_ref().and_then(|id| self.static_members.get(id));
+        let member = self.members.get(holder.unwrap_or(&request.member_id));
         let more = request.memory_bytes().saturating_sub(member.map_or(0, Member::memory_bytes));
-        let has_room = self.group.members_bytes + more <= settings.members_bytes_max
+        let has_room = self.members_bytes + more <= settings.members_bytes_max
             && shard_members_bytes + more <= settings.shard_members_bytes_max;
         let asks_for_id = request.member_id.is_empty() && request.requires_known_member_id;
         (more == 0 || has_room)
-            && !(asks_for_id && self.group.pending_joins.len() >= settings.pending_joins_max)
+            && !(asks_for_id && self.pending_joins.len() >= settings.pending_joins_max)
     }
 
     fn join_new_member(
@@ -171,14 +162,14 @@ impl<'a> Admission<'a> {
         request: JoinGroupRequest,
         cx: &mut Context<'_>,
     ) {
-        if !self.group.supports(&request.protocol_type, &request.protocols) {
+        if !self.supports(&request.protocol_type, &request.protocols) {
             let error = GroupError::InconsistentGroupProtocol;
             return cx.reject_join(token, Arc::from(""), error);
         }
         let prefix = request.instance_id.as_ref().unwrap_or(&request.client_id);
         let new_member_id: Arc<str> = Arc::from(format!("{prefix}-{}", request.uuid));
         match &request.instance_id {
-            Some(instance_id) => match self.group.static_members.get(instance_id).cloned() {
+            Some(instance_id) => match self.static_members.get(instance_id).cloned() {
                 Some(old) => self.replace_static_member(token, request, old, new_member_id, cx),
                 None => self.add_member(token, request, new_member_id, cx),
             },
@@ -186,11 +177,11 @@ impl<'a> Admission<'a> {
                 let mut session = Session::default();
                 let at = cx.clock.after(request.session_timeout_ms);
                 cx.deadlines.arm_session(
-                    Timer::session(&self.group.id, &new_member_id),
+                    Timer::session(&self.id, &new_member_id),
                     &mut session,
                     at,
                 );
-                self.group.add_pending_join(new_member_id.clone(), session);
+                self.add_pending_join(new_member_id.clone(), session);
                 cx.reject_join(token, new_member_id, GroupError::MemberIdRequired);
             }
             None => self.add_member(token, request, new_member_id, cx),
@@ -204,33 +195,33 @@ impl<'a> Admission<'a> {
         cx: &mut Context<'_>,
     ) {
         let member_id = request.member_id.clone();
-        if !self.group.supports(&request.protocol_type, &request.protocols) {
+        if !self.supports(&request.protocol_type, &request.protocols) {
             return cx.reject_join(token, member_id, GroupError::InconsistentGroupProtocol);
         }
-        if self.group.pending_joins.contains_key(&member_id) {
+        if self.pending_joins.contains_key(&member_id) {
             if request.instance_id.is_some() {
                 // Only dynamic members can be pending; Kafka fails here too.
                 return cx.reject_join(token, member_id, GroupError::UnknownServerError);
             }
             return self.add_member(token, request, member_id, cx);
         }
-        if let Err(error) = self.group.validate_member(&member_id, request.instance_id.as_deref()) {
+        if let Err(error) = self.validate_member(&member_id, request.instance_id.as_deref()) {
             return cx.reject_join(token, member_id, error);
         }
-        let is_unchanged = self.group.members[&member_id].protocols == request.protocols;
-        match self.group.state {
+        let is_unchanged = self.members[&member_id].protocols == request.protocols;
+        match self.state {
             // The member missed the previous response, or its metadata is unchanged.
             GroupState::CompletingRebalance if is_unchanged => {
-                cx.effects.respond(token, Response::JoinGroup(self.group.joined(&member_id)));
+                cx.effects.respond(token, Response::JoinGroup(self.joined(&member_id)));
             }
-            GroupState::Stable if is_unchanged && !self.group.is_leader(&member_id) => {
-                cx.effects.respond(token, Response::JoinGroup(self.group.joined(&member_id)));
+            GroupState::Stable if is_unchanged && !self.is_leader(&member_id) => {
+                cx.effects.respond(token, Response::JoinGroup(self.joined(&member_id)));
             }
             // A leader may know of changes that its metadata does not show, such as new partitions.
             GroupState::PreparingRebalance
             | GroupState::CompletingRebalance
             | GroupState::Stable => {
-                self.group.update_member(
+                self.update_member(
                     &member_id,
                     request.protocols,
                     request.rebalance_timeout_ms,
@@ -238,7 +229,7 @@ impl<'a> Admission<'a> {
                     Some(token),
                     cx.effects,
                 );
-                self.group.rebalance_or_complete_join(cx);
+                self.rebalance_or_complete_join(cx);
             }
             _ => {
                 cx.reject_join(token, member_id, GroupError::UnknownMemberId);
@@ -253,12 +244,11 @@ impl<'a> Admission<'a> {
         member_id: Arc<str>,
         cx: &mut Context<'_>,
     ) {
-        if self.group.state == GroupState::PreparingRebalance
-            && self.group.previous_state == GroupState::Empty
+        if self.state == GroupState::PreparingRebalance && self.previous_state == GroupState::Empty
         {
-            self.group.new_member_added = true;
+            self.new_member_added = true;
         }
-        self.group.remove_pending_join(&member_id, cx.deadlines);
+        self.remove_pending_join(&member_id, cx.deadlines);
         let member = Member {
             id: member_id.clone(),
             instance_id: request.instance_id,
@@ -273,9 +263,9 @@ impl<'a> Admission<'a> {
             is_new: true,
             session: Session::default(),
         };
-        self.group.add(member, &request.protocol_type);
+        self.add(member, &request.protocol_type);
         // The session timeout does not apply yet: the member cannot heartbeat without an id.
-        self.group.arm_session(&member_id, cx.settings.new_member_join_timeout_ms, cx);
-        self.group.rebalance_or_complete_join(cx);
+        self.arm_session(&member_id, cx.settings.new_member_join_timeout_ms, cx);
+        self.rebalance_or_complete_join(cx);
     }
 }

@@ -55,5 +55,5 @@ pub use offsets::CommittedOffset;
 pub use request::*;
 pub use response::*;
 pub use settings::{ProtocolSettings, Settings};
-pub use summary::{GroupReader, GroupSummary};
+pub use summary::GroupSummary;
 pub use transactional::TransactionRef;

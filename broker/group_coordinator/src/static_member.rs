@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use crate::appends::{Completion, StaticMemberStored};
 use crate::group::{ClassicGroup, Context};
-use crate::join::Admission;
 use crate::timer::Timer;
 use crate::{
     GroupError, GroupState, JoinGroupRequest, JoinGroupResponse, RequestToken, SyncGroupResponse,
@@ -62,15 +61,13 @@ impl ClassicGroup {
             cx.effects,
         );
         let StaticMemberStored { instance_id, old_member_id, new_member_id, .. } = stored;
-        Admission::of(self).rename_static_member(instance_id, new_member_id, old_member_id, cx);
+        self.rename_static_member(instance_id, new_member_id, old_member_id, cx);
     }
 
     fn has_rebalanced_since(&self, stored: &StaticMemberStored) -> bool {
         self.state != GroupState::Stable || self.generation != stored.generation
     }
-}
 
-impl Admission<'_> {
     /// Handles a static member that joins without a member id while `old_member_id` owns its
     /// instance id.
     pub(crate) fn replace_static_member(
@@ -81,18 +78,18 @@ impl Admission<'_> {
         new_member_id: Arc<str>,
         cx: &mut Context<'_>,
     ) {
-        let old_leader = self.group.leader.clone();
+        let old_leader = self.leader.clone();
         let Some(instance_id) = request.instance_id else {
             return;
         };
         self.rename_static_member(&instance_id, &old_member_id, &new_member_id, cx);
-        let Some(member) = self.group.members.get(&new_member_id) else {
+        let Some(member) = self.members.get(&new_member_id) else {
             return;
         };
         let stored = StaticMemberStored {
-            group: self.group.id.clone(),
+            group: self.id.clone(),
             instance_id,
-            generation: self.group.generation,
+            generation: self.generation,
             old_member_id,
             new_member_id: new_member_id.clone(),
             old_leader,
@@ -101,7 +98,7 @@ impl Admission<'_> {
             old_session_timeout_ms: member.session_timeout_ms,
             supports_skip_assignment: request.supports_skip_assignment,
         };
-        self.group.update_member(
+        self.update_member(
             &new_member_id,
             request.protocols,
             request.rebalance_timeout_ms,
@@ -109,18 +106,16 @@ impl Admission<'_> {
             Some(token),
             cx.effects,
         );
-        match self.group.state {
-            GroupState::Stable if self.group.select_protocol() == self.group.protocol_name => {
-                let value = self.group.to_value(|member| member.assignment.clone());
-                let records = self.group.group_record(&value);
+        match self.state {
+            GroupState::Stable if self.select_protocol() == self.protocol_name => {
+                let value = self.to_value(|member| member.assignment.clone());
+                let records = self.group_record(&value);
                 let completion = Completion::StaticMember(Box::new(stored));
                 cx.appends.push(records, completion, Vec::new(), cx.effects);
             }
             // The leader may be computing an assignment for the old member id right now.
-            GroupState::Stable | GroupState::CompletingRebalance => {
-                self.group.prepare_rebalance(cx)
-            }
-            _ => self.group.maybe_complete_join(cx),
+            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(cx),
+            _ => self.maybe_complete_join(cx),
         }
     }
 
@@ -134,24 +129,23 @@ impl Admission<'_> {
     ) {
         let error = GroupError::FencedInstanceId;
         let failed = || JoinGroupResponse::failed(old_member_id.clone(), error);
-        self.group.respond_to_join(old_member_id, cx.effects, failed);
-        self.group.respond_to_sync(old_member_id, cx.effects, SyncGroupResponse::failed(error));
-        let Some(mut member) = self.group.members.remove(old_member_id) else {
+        self.respond_to_join(old_member_id, cx.effects, failed);
+        self.respond_to_sync(old_member_id, cx.effects, SyncGroupResponse::failed(error));
+        let Some(mut member) = self.members.remove(old_member_id) else {
             return;
         };
-        cx.deadlines
-            .disarm_session(Timer::session(&self.group.id, &member.id), &mut member.session);
+        cx.deadlines.disarm_session(Timer::session(&self.id, &member.id), &mut member.session);
         member.id = new_member_id.clone();
         // The member has an id, so its normal session timeout applies.
         member.is_new = false;
-        self.group.members.insert(new_member_id.clone(), member);
-        if self.group.pending_syncs.remove(old_member_id) {
-            self.group.pending_syncs.insert(new_member_id.clone());
+        self.members.insert(new_member_id.clone(), member);
+        if self.pending_syncs.remove(old_member_id) {
+            self.pending_syncs.insert(new_member_id.clone());
         }
-        if self.group.is_leader(old_member_id) {
-            self.group.leader = Some(new_member_id.clone());
+        if self.is_leader(old_member_id) {
+            self.leader = Some(new_member_id.clone());
         }
-        self.group.static_members.insert(instance_id.clone(), new_member_id.clone());
-        self.group.refresh_session(new_member_id, cx);
+        self.static_members.insert(instance_id.clone(), new_member_id.clone());
+        self.refresh_session(new_member_id, cx);
     }
 }

@@ -17,13 +17,10 @@ pub struct GroupSummary {
     pub rebalances: u64,
 }
 
-/// Reads the groups of a coordinator.
-pub struct GroupReader<'a>(pub &'a GroupCoordinator);
-
-impl GroupReader<'_> {
+impl GroupCoordinator {
     /// The first group with an id after `after`.
     pub fn next_group(&self, after: Option<&str>) -> Option<GroupSummary> {
-        let (id, group) = self.0.groups.range::<str, _>(following(after)).next()?;
+        let (id, group) = self.groups.range::<str, _>(following(after)).next()?;
         // A modern group begins in epoch 1.
         let rebalances = group.epoch().saturating_sub(i32::from(group.modern.is_some()));
         Some(GroupSummary {
@@ -37,7 +34,7 @@ impl GroupReader<'_> {
 
     /// The first topic after `after` for which a group has offsets.
     pub fn next_topic(&self, group_id: &str, after: Option<&str>) -> Option<Arc<str>> {
-        self.0.groups.get(group_id)?.offsets.first_topic_in(following(after)).cloned()
+        self.groups.get(group_id)?.offsets.first_topic_in(following(after)).cloned()
     }
 
     /// The partitions and offsets that a group has committed for this incarnation of a topic.
@@ -52,13 +49,11 @@ impl GroupReader<'_> {
         topic: &str,
         id: [u8; 16],
     ) -> impl Iterator<Item = (i32, &CommittedOffset)> {
-        let offsets = self.0.groups.get(group_id).and_then(|group| group.offsets.topic(topic));
+        let offsets = self.groups.get(group_id).and_then(|group| group.offsets.topic(topic));
         let current = offsets.into_iter().flatten().filter(move |(_, it)| it.is_of_topic(&id));
         current.map(|(index, committed)| (*index, committed))
     }
-}
 
-impl GroupCoordinator {
     /// Takes the notices of the changes since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.notices.pending)

@@ -71,7 +71,6 @@ pub use record::{
 };
 pub use redundancy::{Redundancy, RedundancyRecord};
 pub use remote::RemoteRecord;
-pub use slots::Slots;
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
 pub use topic_origin::{MirrorWriter, OriginRecord, TopicOrigin};

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use context::snapshot::{GroupStats, PartitionLag};
-use group_coordinator::{GroupReader, GroupSummary, GroupType};
+use group_coordinator::{GroupSummary, GroupType};
 use metadata::{PartitionId, Topic};
 use runtime::task::yield_if_slice_used;
 
@@ -70,10 +70,7 @@ pub(crate) async fn read(shard: &MonitorShard) -> Groups {
     let mut groups = Groups::default();
     for coordinator in shard.groups.partitions() {
         let next = |after: Option<&str>| {
-            shard
-                .groups
-                .inspect_partition(coordinator, |it| GroupReader(it).next_group(after))
-                .flatten()
+            shard.groups.inspect_partition(coordinator, |it| it.next_group(after)).flatten()
         };
         let mut last: Option<Arc<str>> = None;
         while let Some(summary) = next(last.as_deref()) {
@@ -89,17 +86,14 @@ pub(crate) async fn read(shard: &MonitorShard) -> Groups {
 async fn read_offsets(shard: &MonitorShard, coordinator: i32, groups: &mut Groups, group: usize) {
     let (image, id) = (shard.images.current(), groups.stats[group].name.clone());
     let next = |after: Option<&str>| {
-        shard
-            .groups
-            .inspect_partition(coordinator, |it| GroupReader(it).next_topic(&id, after))
-            .flatten()
+        shard.groups.inspect_partition(coordinator, |it| it.next_topic(&id, after)).flatten()
     };
     let mut last: Option<Arc<str>> = None;
     while let Some(name) = next(last.as_deref()) {
         yield_if_slice_used().await;
         let Some(topic) = image.topic(last.insert(name)) else { continue };
         let offsets = shard.groups.inspect_partition(coordinator, |it| {
-            GroupReader(it).committed_offsets(&id, &topic.name, topic.id.0)
+            it.committed_offsets(&id, &topic.name, topic.id.0)
         });
         for (index, offset) in offsets.unwrap_or_default() {
             groups.add_position(group, (topic, index), offset, 0);

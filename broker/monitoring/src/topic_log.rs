@@ -92,7 +92,7 @@ fn log_reassignment(delta: &ImageDelta<'_>, id: PartitionId, lines: &mut Reassig
     match (before.reassignment_of(id), image.reassignment_of(id)) {
         (old, Some(new)) if old.is_none_or(|old| old.id != new.id) && lines.admit() => {
             let to = ids(image.voters(new.to));
-            let shard = image.slots().slot_of(new.to);
+            let shard = image.slot_of(new.to);
             let by_balancer = image.balancer.owns(new);
             info!(topic, partition, ?replicas, ?to, shard, by_balancer, "reassignment started");
         }

@@ -193,7 +193,7 @@ impl Repairer {
         // Records that all other replicas have deleted cannot be repaired.
         let start_elsewhere = log_start_of_peers(&self.peers, id).await;
         if let Some(start) = start_elsewhere {
-            partition.log.retention().request_log_start(start);
+            partition.log.request_log_start(start);
         }
         let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {

@@ -98,7 +98,7 @@ impl RemoteState for PartitionState {
 
 /// The first offset that stays in the local log.
 pub(crate) fn local_start(partition: &Partition) -> i64 {
-    partition.state.borrow().log_start_offset().max(partition.log.retention().next_start_offset())
+    partition.state.borrow().log_start_offset().max(partition.log.next_start_offset())
 }
 
 /// The first offset that is not uploaded.

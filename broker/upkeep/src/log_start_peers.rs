@@ -85,7 +85,7 @@ impl LogStartPeers {
     async fn adopt_log_start(&self, leader: PeerId, partition: &Partition) -> bool {
         match self.peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
             Ok(start) => {
-                partition.log.retention().request_log_start(start);
+                partition.log.request_log_start(start);
                 true
             }
             Err(error) => matches!(error, CallError::Failed(_)),

@@ -136,9 +136,7 @@ impl Retention {
             if !partition.state.borrow().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
-                expired
-                    .into_iter()
-                    .for_each(|start| partition.log.retention().request_log_start(start));
+                expired.into_iter().for_each(|start| partition.log.request_log_start(start));
             } else if partition.state.borrow().leads() {
                 self.log_start.replicate_log_start(&partition, expired.unwrap_or(0)).await;
             } else if expired.is_some() || (self.disk.is_full() && partition.log.bytes() > 0) {
@@ -156,7 +154,7 @@ impl Retention {
         if !partition.files.are_usable() || has_cold {
             return None;
         }
-        let start = partition.log.retention().expired_until(wall_clock_ms()).await;
+        let start = partition.log.expired_until(wall_clock_ms()).await;
         start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
     }
 
@@ -202,7 +200,7 @@ impl Retention {
             return false;
         }
         let now_ms = wall_clock_ms();
-        let retained = partition.log.retention().delete_segments(now_ms).await;
+        let retained = partition.log.delete_segments(now_ms).await;
         self.segment_errors.repair_if_corrupt(partition);
         let _lock = self.maintenance.acquire(1).await;
         let mut waits = false;

@@ -68,7 +68,7 @@ impl Run {
                 self.log.delete_before(model.log_start_offset);
             }
             Step::Retain => {
-                self.log.retention().run(NOW).await.unwrap();
+                self.log.apply_retention(NOW).await.unwrap();
             }
             Step::Sync => {
                 self.synced = self.log.sync().await.unwrap();
@@ -118,10 +118,10 @@ proptest! {
 
 /// Runs retention, a checkpoint, and retention again, which deletes the segments.
 async fn retain_with_a_checkpoint(log: &Rc<Log>, now_ms: i64) -> Retained {
-    let first = log.retention().run(now_ms).await.unwrap();
+    let first = log.apply_retention(now_ms).await.unwrap();
     assert_eq!((first.deleted_segments, first.waits_for_checkpoint), (0, true));
     log.mark_checkpointed(&log.sync().await.unwrap());
-    log.retention().run(now_ms).await.unwrap()
+    log.apply_retention(now_ms).await.unwrap()
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn retention_by_time_and_size_deletes_from_the_oldest_and_keeps_the_end() {
         }
         let before = log.bytes();
         log.mark_checkpointed(&log.sync().await.unwrap());
-        let kept_all = log.retention().run(NOW).await.unwrap();
+        let kept_all = log.apply_retention(NOW).await.unwrap();
         assert_eq!(kept_all.deleted_segments, 0);
 
         log.set_config(Rc::new(LogConfig { retention_bytes: 8000, ..small() }));
@@ -218,7 +218,7 @@ fn retention_by_time_and_size_deletes_from_the_oldest_and_keeps_the_end() {
         assert!(log.read(everything(log.log_start_offset())).await.is_ok());
 
         let held = log.bytes();
-        let none = log.retention().run(NOW + 10_000_000).await.unwrap();
+        let none = log.apply_retention(NOW + 10_000_000).await.unwrap();
         assert_eq!((none.deleted_segments, none.waits_for_checkpoint), (0, true));
         assert_eq!(log.bytes(), held, "a checkpointed segment was deleted");
         let all = retain_with_a_checkpoint(&log, NOW + 10_000_000).await;
@@ -245,7 +245,7 @@ fn expired_records_are_readable_until_a_checkpoint_records_the_new_start_offset(
         let before = log.sync().await.unwrap();
         log.mark_checkpointed(&before);
         log.set_config(Rc::new(LogConfig { retention_bytes: 8000, ..small() }));
-        let waiting = log.retention().run(NOW).await.unwrap();
+        let waiting = log.apply_retention(NOW).await.unwrap();
         assert!(waiting.waits_for_checkpoint);
         assert_eq!((waiting.log_start_offset, log.log_start_offset()), (0, 0));
         check(&log, &model).await;
@@ -257,7 +257,7 @@ fn expired_records_are_readable_until_a_checkpoint_records_the_new_start_offset(
         assert_eq!(log.log_start_offset(), 0);
         log.mark_checkpointed(&after);
         assert_eq!(log.log_start_offset(), after.log_start_offset);
-        let gone = log.retention().run(NOW).await.unwrap();
+        let gone = log.apply_retention(NOW).await.unwrap();
         assert!(gone.deleted_segments > 0 && !gone.waits_for_checkpoint);
         let crashed = open(&store, &dir, small(), after);
         assert_eq!(crashed.log_start_offset(), after.log_start_offset);

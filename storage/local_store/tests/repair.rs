@@ -235,7 +235,7 @@ fn a_multi_segment_repair_resumes_after_a_restart_and_timestamp_lookups_fail_unt
         repair(&log, 0, half).await.unwrap_err();
 
         let log = open_replica(&dir, state);
-        log.retention().run(0).await.unwrap();
+        log.apply_retention(0).await.unwrap();
         let rest = log.corrupt_segment().expect("detected without a read");
         assert!(rest > 4);
         repair(&log, rest, |offsets| piece(&model, offsets)).await.unwrap();
@@ -252,7 +252,7 @@ fn a_repair_does_not_request_offsets_that_other_replicas_have_deleted() {
         let (mut model, state, intact) = written(&dir, 90).await;
         let log = replica_without(&dir, &intact, state, 0..3).await;
         model.log_start_offset = 30;
-        log.retention().request_log_start(30);
+        log.request_log_start(30);
         assert_eq!(log.log_start_offset(), 0, "not checkpointed yet");
         repair(&log, 0, |offsets| piece(&model, offsets.start.max(30)..offsets.end)).await.unwrap();
         check(&log, &model).await;

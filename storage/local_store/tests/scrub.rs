@@ -254,7 +254,7 @@ fn a_placeholder_does_not_keep_expired_segments_from_retention() {
         let written = Written::new().await;
         let log = written.open_without(0, &["log", "index", "timeindex"], false).await;
         log.set_config(Rc::new(LogConfig { retention_ms: 3_600_000, ..small() }));
-        log.retention().run(runtime::time::wall_clock_ms()).await.unwrap();
+        log.apply_retention(runtime::time::wall_clock_ms()).await.unwrap();
         assert_eq!(log.sync().await.unwrap().log_start_offset, written.model.end_offset);
     });
 }

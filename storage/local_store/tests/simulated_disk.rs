@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::model;
 use crate::model::{Model, NOW, check, everything, open, small, store};
 use futures_util::future::join;
-use local_store::log::{CompactionBounds, Extents, Log, LogConfig, LogError, LogState};
+use local_store::log::{CompactionBounds, Log, LogConfig, LogError, LogState};
 use local_store::wal::{
     FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader,
 };
@@ -122,7 +122,7 @@ fn an_extent_is_not_referred_to_while_an_earlier_sync_of_its_segment_is_about_to
         append(&log, &mut model, 0..1).await;
         log.mark_checkpointed(&log.sync().await.unwrap());
         append(&log, &mut model, 1..2).await;
-        assert!(Extents::of(&log).is_open());
+        assert!(log.accepts_extents());
         node.with_disk(|disk| {
             let (path, operation) = ("*.log".to_owned(), DiskOperation::Sync);
             disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 });
@@ -133,7 +133,7 @@ fn an_extent_is_not_referred_to_while_an_earlier_sync_of_its_segment_is_about_to
                 runtime::time::sleep(Duration::from_millis(1)).await;
             }
             node.with_disk(|disk| disk.faults_mut().sync = DiskFaults::default().sync);
-            Extents::of(&log).write(&[], model.append(&[2], 200, Codec::None), |_| true).await
+            log.write_extent(&[], model.append(&[2], 200, Codec::None), |_| true).await
         };
         let (synced, written) = join(log.sync(), overtake).await;
         assert!(matches!(synced, Err(LogError::Failed { .. })), "{synced:?}");
@@ -183,7 +183,7 @@ fn segments_without_timestamps_grow_old_while_the_log_is_idle() {
         for (seconds, expires) in [(50, false), (20, true)] {
             log.hibernate().await.unwrap();
             runtime::time::sleep(Duration::from_secs(seconds)).await;
-            let retained = log.retention().run(runtime::time::wall_clock_ms()).await.unwrap();
+            let retained = log.apply_retention(runtime::time::wall_clock_ms()).await.unwrap();
             assert_eq!(retained.waits_for_checkpoint, expires, "{retained:?}");
         }
     });
@@ -231,7 +231,7 @@ fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
         let mut model = Model::default();
         let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
         append(&log, &mut model, 0..30).await;
-        while log.retention().run(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
+        while log.apply_retention(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
             log.mark_checkpointed(&log.sync().await.expect("a checkpoint"));
         }
         let state = log.close().await.expect("a clean stop");
@@ -240,7 +240,7 @@ fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
         let store = store();
         let log = open(&store, Path::new(DIR), config, state);
         assert_eq!(store.files_to_remove(), 0);
-        log.retention().run(NOW + 2_000).await.expect("retention runs");
+        log.apply_retention(NOW + 2_000).await.expect("retention runs");
         assert_eq!(store.files_to_remove(), to_delete());
     });
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use local_store::log::{CompactionBounds, STRAY_DIR_SUFFIX, Surplus};
+use local_store::log::{CompactionBounds, STRAY_DIR_SUFFIX};
 use runtime::fs;
 
 use crate::compacted::{MAP_BYTES, NOW, open};
@@ -36,7 +36,7 @@ fn a_newer_record_that_compaction_has_moved_into_an_older_segment_is_kept_as_a_s
             writer.log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         }
         let log = open(&writer.log.dir(), backup);
-        Surplus::of(&log).begins_at(backup.end_offset, &[]);
+        log.surplus_begins_at(backup.end_offset, &[]);
         log.append(&[], &[]).await.unwrap();
         assert!(kept_offsets(&writer.scratch.path()).await.contains(&backup.end_offset));
     });

@@ -85,7 +85,7 @@ impl LoadMeter {
     pub(super) async fn measure(&self, earlier: Option<Measurement>) -> Measurement {
         let image = self.images.current();
         let hosts = image.live_nodes().flat_map(|(node, _)| {
-            (0..image.slots().shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
+            (0..image.shards_of(*node) as u16).map(|shard| (*node, ShardId(shard)))
         });
         let calls = hosts.map(|(node, to)| async move {
             // The metadata has this node's previous shard count until it registers again.

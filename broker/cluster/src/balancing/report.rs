@@ -87,7 +87,7 @@ impl MoveReport {
             partition: id.index,
             replicas: ids(image.voters(from)),
             target: ids(target),
-            shard: image.slots().slot_of(from),
+            shard: image.slot_of(from),
             target_shard: slot,
             goal: None,
             copied_bytes: 0,
@@ -168,7 +168,7 @@ impl BalancerReport {
         let own = image.reassignments.iter().filter(|(_, it)| image.balancer.owns(it));
         self.moving = own
             .filter_map(|(id, it)| {
-                MoveReport::new(image, *id, image.voters(it.to), image.slots().slot_of(it.to))
+                MoveReport::new(image, *id, image.voters(it.to), image.slot_of(it.to))
             })
             .collect();
         self.status = match (obstacle(image), mode) {

@@ -72,7 +72,7 @@ impl Survey {
         }
         let node = |id: &NodeId| Node {
             rack: image.nodes[id].rack.as_deref().map(str::to_owned),
-            shards: image.slots().shards_of(*id),
+            shards: image.shards_of(*id),
             disk: measurement.disks.get(id).copied(),
             replicas_free: image.partitions_max(*id).saturating_sub(image.replicas_on(*id)),
             is_drained: image.is_drained(*id),
@@ -111,7 +111,7 @@ impl Survey {
         let partition = self.partitions.binary_search(&id).ok()?;
         let list = self.lists.binary_search(&planned.replicas).ok()?;
         let is_valid = self.image.group_of(id) == Some(from)
-            && slot < self.image.slots().count(&planned.replicas);
+            && slot < self.image.slot_count(&planned.replicas);
         is_valid.then_some(Move { partition, list, slot, goal, begins_swap })
     }
 
@@ -155,14 +155,14 @@ fn candidate_lists(image: &Image, nodes: &[NodeId]) -> BTreeMap<Vec<NodeId>, Rep
             list.rotate_left(1);
             let indexes = list.iter().map(|node| nodes.binary_search(node).ok());
             let Some(nodes) = indexes.collect() else { continue };
-            let positions = (0..image.slots().count(&list) as u64).collect();
+            let positions = (0..image.slot_count(&list) as u64).collect();
             lists.insert(list.clone(), ReplicaList { nodes, positions, is_open });
         }
     }
     // On a node whose shards do not divide the slots, the shard depends on the group's number.
     for (id, group) in groups() {
         if let Some(list) = lists.get_mut(&group.voters[..]) {
-            list.positions[image.slots().slot_of(*id)] = id.0 - 1;
+            list.positions[image.slot_of(*id)] = id.0 - 1;
         }
     }
     lists

@@ -195,7 +195,7 @@ impl ReassignmentDriver {
         image
             .nodes
             .contains_key(&node)
-            .then(|| metadata::hosting_shard(group, image.slots().shards_of(node)))
+            .then(|| metadata::hosting_shard(group, image.shards_of(node)))
     }
 
     /// Sends the calls concurrently; `None` for each that fails or times out.

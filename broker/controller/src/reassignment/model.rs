@@ -324,14 +324,14 @@ fn a_reassignment_is_redirected_when_a_node_restarts_with_another_shard_count() 
         MetadataRecord::CreateRaftGroup { group: RaftGroupId(4), voters },
     ]);
     let image = world.with_leaders(world.newest());
-    assert!(!image.slots().fits(OLD, NEW), "one shard of four hosts group 1, another one group 3");
+    assert!(!image.share_shards(OLD, NEW), "one shard of four hosts group 1, another one group 3");
     let seen = Seen { near: true, complete: None, is_overdue: false };
     let step = steps::next(&image, ID, &first, &seen);
     world.commit(steps::records(&image, &mut Placer::new(&image), ID, &first, step));
     let image = world.newest();
     let second = image.reassignment_of(ID).expect("it is still being reassigned");
     assert_ne!(second.id, first.id, "results of the first reassignment are not reused");
-    assert!(image.slots().fits(OLD, second.to), "{second:?}");
+    assert!(image.share_shards(OLD, second.to), "{second:?}");
     assert_eq!(image.voters(second.to), image.voters(NEW));
     let late = steps::records(image, &mut Placer::new(image), ID, &first, step);
     assert_eq!(late, [], "a stale duplicate of the step has no effect");

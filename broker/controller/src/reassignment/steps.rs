@@ -56,8 +56,7 @@ pub(super) fn next(
     reassignment: &ReassignmentState,
     seen: &Seen,
 ) -> Step {
-    let fits =
-        image.group_of(id).is_some_and(|from| image.slots().can_reassign(from, reassignment.to));
+    let fits = image.group_of(id).is_some_and(|from| image.can_reassign(from, reassignment.to));
     if !fits {
         return Step::Redirect;
     }
@@ -86,7 +85,7 @@ pub(super) fn records(
         return Vec::new();
     };
     let PartitionId { topic, index } = id;
-    match (step, image.slots().can_reassign(from, reassignment.to)) {
+    match (step, image.can_reassign(from, reassignment.to)) {
         (Step::Seal, true) => vec![MetadataRecord::SealReassignment { topic, index, at: 0 }],
         (Step::Unseal, _) => vec![MetadataRecord::UnsealReassignment { topic, index }],
         (Step::Finish(end), true) => {

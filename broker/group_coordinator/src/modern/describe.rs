@@ -5,12 +5,11 @@ use std::sync::Arc;
 use super::requests::not_found;
 use super::target::assignor_name;
 use super::{GroupDescription, GroupType, MemberDescription, MemberMetadata, ModernGroup, streams};
-use crate::describe::Describer;
-use crate::{GroupError, Response};
+use crate::{GroupCoordinator, GroupError, Response};
 
-impl Describer<'_> {
+impl GroupCoordinator {
     pub(crate) fn describe_group(&self, id: &str, group_type: GroupType) -> Response {
-        let group = self.0.groups.get(id);
+        let group = self.groups.get(id);
         let modern = group.and_then(|group| group.modern.as_deref());
         let result = match modern.filter(|modern| modern.group_type == group_type) {
             _ if id.is_empty() => Err(GroupError::InvalidGroupId.into()),
@@ -19,9 +18,9 @@ impl Describer<'_> {
                 state: group.state(),
                 group_epoch: group.epoch().epoch,
                 assignment_epoch: group.target_epoch().epoch,
-                assignor: assignor_name(group, &self.0.settings).into(),
+                assignor: assignor_name(group, &self.settings).into(),
                 members: group.members.iter().map(|member| describe(group, member)).collect(),
-                topology: streams::describe_topology(group, &*self.0.metadata),
+                topology: streams::describe_topology(group, &*self.metadata),
             }),
         };
         Response::DescribeGroup(result)

@@ -121,7 +121,7 @@ impl<'a> Placer<'a> {
         let both = nodes.iter().filter(|node| image.voters(from).contains(node));
         // Groups whose numbers differ by a multiple of all these nodes' shard counts share their
         // shards.
-        let step = both.map(|node| image.slots().shards_of(*node) as u64).fold(1, lcm);
+        let step = both.map(|node| image.shards_of(*node) as u64).fold(1, lcm);
         self.count(image.voters(from), from, -1);
         self.place_where(nodes, |id| id.0 % step == from.0 % step)
     }
@@ -134,7 +134,7 @@ impl<'a> Placer<'a> {
         nodes: &[NodeId],
         slot: usize,
     ) -> Option<RaftGroupId> {
-        let slots = Some(self.image.slots().count(nodes)).filter(|slots| slot < *slots)?;
+        let slots = Some(self.image.slot_count(nodes)).filter(|slots| slot < *slots)?;
         self.count(self.image.voters(from), from, -1);
         self.place_where(nodes, |id| hosting_shard(id, slots).index() == slot)
     }
@@ -209,7 +209,7 @@ impl<'a> Placer<'a> {
         if !self.can_create(voters) {
             return Vec::new();
         }
-        let slots = self.image.slots().count(voters);
+        let slots = self.image.slot_count(voters);
         let mut is_taken = vec![false; slots];
         for group in self.groups.get(voters).into_iter().flat_map(BTreeMap::keys) {
             is_taken[hosting_shard(*group, slots).index()] = true;
@@ -255,7 +255,7 @@ impl<'a> Placer<'a> {
     /// Orders candidate leaders by the partitions they lead per shard: first of this topic, then of
     /// all topics.
     fn by_leaders(&self, one: NodeId, other: NodeId) -> Ordering {
-        let [shards, others] = [one, other].map(|node| self.image.slots().shards_of(node));
+        let [shards, others] = [one, other].map(|node| self.image.shards_of(node));
         let by_share = |counts: &ShardCounts| {
             (counts.leaders_on(one) * others).cmp(&(counts.leaders_on(other) * shards))
         };

@@ -27,7 +27,7 @@ impl ShardCounts {
         for (position, node) in voters.iter().enumerate() {
             let counts = self.0.entry(*node).or_insert_with(|| NodeCounts {
                 leaders: 0,
-                shards: vec![Count::default(); image.slots().shards_of(*node)],
+                shards: vec![Count::default(); image.shards_of(*node)],
             });
             let shard = hosting_shard(group, counts.shards.len()).index();
             let count = &mut counts.shards[shard];

@@ -49,8 +49,8 @@ pub fn plan_shard_moves(image: &Image) -> Vec<ShardMove> {
     for (topic, groups) in image.topics().zip(planned) {
         for ((index, partition), to) in (0..).zip(topic.partitions.iter()).zip(groups) {
             let (id, from) = (PartitionId { topic: topic.id, index }, partition.group);
-            let slot = hosting_shard(to, image.slots().count(image.voters(from))).index();
-            if slot != image.slots().slot_of(from) {
+            let slot = hosting_shard(to, image.slot_count(image.voters(from))).index();
+            if slot != image.slot_of(from) {
                 moves.push(ShardMove { id, from, slot });
             }
         }

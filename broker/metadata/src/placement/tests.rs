@@ -182,12 +182,12 @@ fn a_reassignment_targets_a_group_on_the_same_shard_of_nodes_in_both_groups() {
     let created = placer.take_created();
     assert_eq!(created.len(), 1);
     created.iter().for_each(|record| image.apply(record).unwrap());
-    assert!(image.slots().fits(from, to));
+    assert!(image.share_shards(from, to));
     assert_ne!(from, to);
     let mut placer = Placer::new(&image);
     assert!(placer.place_reassignment(from, &ids(&[2, 9])).is_none());
     let elsewhere = placer.place_reassignment(from, &ids(&[3, 4])).unwrap();
-    assert!(image.slots().fits(from, elsewhere), "no node is in both");
+    assert!(image.share_shards(from, elsewhere), "no node is in both");
 }
 
 #[test]
@@ -224,11 +224,11 @@ fn restart_with(image: &mut Image, shards: u16) {
 
 /// The partitions that each shard of `node` leads, of the topics whose names start with `prefix`.
 fn led_by_shard(image: &Image, prefix: &str, node: NodeId) -> Vec<usize> {
-    let mut led = vec![0; image.slots().shards_of(node)];
+    let mut led = vec![0; image.shards_of(node)];
     let topics = image.topics().filter(|topic| topic.name.starts_with(prefix));
     for partition in topics.flat_map(|topic| topic.partitions.iter()) {
         if image.voters(partition.group)[0] == node {
-            led[hosting_shard(partition.group, image.slots().shards_of(node)).index()] += 1;
+            led[hosting_shard(partition.group, image.shards_of(node)).index()] += 1;
         }
     }
     led

@@ -30,9 +30,7 @@ impl PartitionCopy {
             topic: partition.id.topic,
             index: partition.id.index,
             // A sole replica may have decided on a start offset that awaits its checkpoint.
-            log_start: state
-                .log_start_offset()
-                .max(partition.log.retention().next_start_offset().min(end)),
+            log_start: state.log_start_offset().max(partition.log.next_start_offset().min(end)),
             end,
             producers: state.producers().snapshot(end),
             remote: RemoteMark::of(partition),

@@ -155,7 +155,7 @@ impl OfflineMonitor {
     async fn trim(&self, partition: &Partition, offset: i64) {
         let spill = partition.flush_log();
         spill.delete_before(offset.min(spill.end_offset()));
-        match spill.retention().run(wall_clock_ms()).await {
+        match spill.apply_retention(wall_clock_ms()).await {
             Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
-use local_store::log::{FileCheck, Log, LogError, Probe, ReadRequest, Surplus, append_copied};
+use local_store::log::{Log, LogError, Probe, ReadRequest, append_copied};
 use replica::{
     Backlog, Checkpointer, Flusher, Pace, Partition, Partitions, ReplicaObserver, Spills,
 };
@@ -146,7 +146,7 @@ impl Rebuilder {
                     }
                 }
                 match !partition.log.is_offline()
-                    || attempts.accepts(&FileCheck::of(&partition.log).probe().await)
+                    || attempts.accepts(&partition.log.probe_files().await)
                 {
                     true => ready.push(partition),
                     false => attempts.back_off(),
@@ -194,7 +194,7 @@ impl Rebuilder {
                     tracing::warn!(dir = %log.dir().display(), %cause, "copying a stale replica again");
                     // The next round checkpoints that and reopens the log.
                     log.discard_until(0);
-                    Surplus::of(log).may_begin_at(0, &[]);
+                    log.surplus_may_begin_at(0, &[]);
                     return Ok(());
                 }
                 extended => extended?,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
-use local_store::log::{FileCheck, LogError, PARTITION_METADATA};
+use local_store::log::{LogError, PARTITION_METADATA};
 use metadata::PartitionId;
 use replica::{
     CheckpointFailure, Checkpointer, Pace, Partition, Partitions, ReplicaObserver, ReplicaShard,
@@ -110,7 +110,7 @@ impl OfflineReplicas {
             }
             for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
                 if let Some(partition) = self.partitions.get(id).filter(|it| !it.is_offline())
-                    && let Err(error) = FileCheck::of(&partition.log).open_one().await
+                    && let Err(error) = partition.log.open_one_file().await
                 {
                     self.clone().file_error(&partition, &error);
                 }
@@ -148,7 +148,7 @@ impl ReplicaObserver for OfflineReplicas {
             return;
         }
         let probe = async move {
-            if let Err(error) = FileCheck::of(&partition.log).probe().await
+            if let Err(error) = partition.log.probe_files().await
                 && error.is_file_failure()
             {
                 let _lock = self.maintenance.acquire(1).await;

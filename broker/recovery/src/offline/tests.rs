@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use context::checkpoint_path;
 use local_store::checkpoint::Checkpoint;
-use local_store::log::FileCheck;
 use metadata::PartitionId;
 use record::BatchBuilder;
 use runtime::fs;
@@ -79,7 +78,7 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
         let ends = logs.map(|log| (log.state.end_offset, OfflineCheckpoint::matches(&log.blob)));
         assert_eq!(ends.collect::<Vec<_>>(), [(4, true), (2, false)]);
 
-        assert!(FileCheck::of(&partition.log).probe().await.is_err());
+        assert!(partition.log.probe_files().await.is_err());
         restore_dir(&partition).await;
         bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
         assert!(!partition.is_offline());

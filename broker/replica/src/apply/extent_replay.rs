@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use local_store::log::{Extents, LogError};
+use local_store::log::LogError;
 use metadata::{PartitionId, RaftGroupId};
 use raft_group::{EntryKind, RecoveredGroup};
 use record::{BatchHeader, BatchView};
@@ -100,7 +100,7 @@ impl ExtentReplay {
             replay.references.borrow_mut().remove(&(partition.id, group)).unwrap_or_default();
         references.retain(|reference| reference.end_offset() > end);
         let Some(last) = references.last() else { return };
-        Extents::of(&partition.log).restore(last.end(), last.end_offset());
+        partition.log.restore_extent(last.end(), last.end_offset());
         self.applier.begin_loading_extents();
         let (replay, partition) = (self.clone(), partition.clone());
         let load = async move {
@@ -126,8 +126,7 @@ impl ExtentReplay {
         }
         let (mut corrupt, end) = (Vec::new(), partition.state.borrow().high_watermark());
         for reference in references {
-            let mut rest =
-                Extents::of(&partition.log).read(reference.start, reference.bytes()).await?;
+            let mut rest = partition.log.read_extent(reference.start, reference.bytes()).await?;
             if !self.partitions.still_has(partition) {
                 return Ok(());
             }

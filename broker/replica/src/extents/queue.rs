@@ -9,7 +9,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 use config::Durability;
 use context::{Images, ShardContext};
-use local_store::log::Extents;
 use metadata::FormatVersion;
 use partition::PartitionState;
 use raft_group::WindowFull;
@@ -88,14 +87,14 @@ impl ExtentQueues {
         if !is_eligible {
             return false;
         }
-        let extents = Extents::of(&partition.log);
+        let log = &partition.log;
         // Small segments would cause a checkpoint after every flush.
-        if extents.awaits_checkpoint()
+        if log.extents_await_checkpoint()
             && state.config().segment_bytes >= self.shard.node.space().backlog_bytes_max as u64
         {
             self.state.awaits_checkpoint.set(true);
         }
-        extents.is_open()
+        log.accepts_extents()
     }
 
     /// Queues a batch that has just been assigned `base_offset`.

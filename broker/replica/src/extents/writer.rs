@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use local_store::log::{Extents, SegmentPosition};
+use local_store::log::SegmentPosition;
 use raft_group::{Durability, EntryKind, ProposeError};
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::time::timeout;
@@ -112,7 +112,7 @@ impl Writer<'_> {
         let (mut run, min) = (self.run(), self.bytes_min());
         if run.batches > 0 && self.may_write() {
             // The bytes of an uncommitted inline batch are not at hand, and a small run may grow.
-            let follows_extent = Extents::of(&self.partition.log).end().0 == base_offset;
+            let follows_extent = self.partition.log.extents_end().0 == base_offset;
             if self.partition.state.borrow().high_watermark() < base_offset
                 && !(follows_extent && run.bytes >= min)
             {
@@ -136,12 +136,12 @@ impl Writer<'_> {
 
     /// Returns whether the run is in the Raft log.
     async fn write_extent(&self, run: Run) -> bool {
-        let extents = Extents::of(&self.partition.log);
-        let (written_end, position) = extents.end();
+        let log = &self.partition.log;
+        let (written_end, position) = log.extents_end();
         let earlier = self.partition.state.borrow().tail().batches_from(written_end);
         let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
         let (extent, batches) = self.copy(run, position % ALIGNMENT);
-        match extents.write(&earlier, extent, |start| self.refer(run, start, batches)).await {
+        match log.write_extent(&earlier, extent, |start| self.refer(run, start, batches)).await {
             Ok(is_referenced) => is_referenced,
             Err(error) => {
                 // A lasting failure also fails the flush, which handles it.

@@ -14,7 +14,7 @@ use context::drives::DriveLease;
 use context::{Images, NodeContext, ShardContext};
 use local_store::checkpoint::{ChangeList, Tracked};
 use local_store::log::{
-    LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason, Surplus,
+    LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason,
 };
 use metadata::{Extensions, PartitionId, PartitionPlacement, Topic};
 use partition::{ColdLog, PartitionState, Purge, StoredLog};
@@ -208,16 +208,16 @@ impl LogOpener {
     /// Keeps the records in a log's files that neither its checkpoint nor the WAL has. For an
     /// offline replica, `checkpointed_end` is the end of its spill log.
     fn protect_surplus(&self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
-        let (wal, surplus) = (&self.recovered.wal_ends, Surplus::of(log));
+        let wal = &self.recovered.wal_ends;
         let end = wal.of(placement.id).max(checkpointed_end);
         let replayed = wal.batches(placement.id, placement.group);
         if *placement.replicas == [self.shard.node.node_id()] {
-            surplus.begins_at(end, &replayed);
+            log.surplus_begins_at(end, &replayed);
         } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
             // A stale replica may have stopped before it set its segments aside.
-            surplus.may_begin_at(0, &[]);
+            log.surplus_may_begin_at(0, &[]);
         } else {
-            surplus.may_begin_at(end, &replayed);
+            log.surplus_may_begin_at(end, &replayed);
         }
     }
 

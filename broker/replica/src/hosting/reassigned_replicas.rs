@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogState, LogStore, Proof, RenameReason, Surplus};
+use local_store::log::{Log, LogState, LogStore, Proof, RenameReason};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -178,7 +178,7 @@ impl ReassignedReplicas {
         }
         for partition in &left {
             self.handovers.wait_ended(partition.id).await;
-            if let Err(error) = Surplus::of(&partition.log).secure().await {
+            if let Err(error) = partition.log.secure_surplus().await {
                 tracing::debug!(%error, "failed to check a removed replica for surplus records");
             }
         }

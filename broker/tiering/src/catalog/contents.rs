@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{TopicConfig, TopicOverrides};
-use group_coordinator::GroupReader;
 use groups::GroupShard;
 use metadata::{ConfigResource, Image, RaftGroupId};
 use remote_log::{
@@ -79,16 +78,15 @@ pub(crate) async fn groups(
 ) -> Option<GroupCatalog> {
     let (mut groups, mut last) = (Vec::new(), None::<Arc<str>>);
     while let Some(group) =
-        shard.inspect_partition(coordinator, |it| GroupReader(it).next_group(last.as_deref()))?
+        shard.inspect_partition(coordinator, |it| it.next_group(last.as_deref()))?
     {
         let (mut offsets, mut topic) = (Vec::new(), None::<Arc<str>>);
-        while let Some(name) = shard.inspect_partition(coordinator, |it| {
-            GroupReader(it).next_topic(&group.id, topic.as_deref())
-        })? {
+        while let Some(name) =
+            shard.inspect_partition(coordinator, |it| it.next_topic(&group.id, topic.as_deref()))?
+        {
             if let Some(id) = image.topic(&name).map(|topic| topic.id.0) {
                 shard.inspect_partition(coordinator, |it| {
-                    let reader = GroupReader(it);
-                    let committed = reader.commits(&group.id, &name, id);
+                    let committed = it.commits(&group.id, &name, id);
                     offsets.extend(committed.map(|(index, it)| CatalogOffset {
                         topic: id,
                         index,

@@ -11,8 +11,6 @@ use std::ops::Range;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::Log;
-use super::read::SegmentReader;
-use super::replacement::SegmentSwap;
 use super::segment_check::missing_file;
 use super::txn_index::{AbortedTransaction, ENTRY_BYTES};
 use super::txn_index_rebuild::rebuild_txn_index;
@@ -37,12 +35,12 @@ impl Log {
         offset_end: i64,
     ) -> LocalBoxFuture<'_, Result<Vec<AbortedTransaction>, LogError>> {
         Box::pin(async move {
-            let (reader, mut rebuilt) = (TxnIndexReader::of(self), Vec::new());
+            let mut rebuilt = Vec::new();
             loop {
-                let generation = SegmentSwap::of(self).generation().await?;
+                let generation = self.generation().await?;
                 let start = self.log_start_offset();
                 let range = offset.max(start)..offset_end;
-                let found = reader.try_lookup(range, generation, &mut rebuilt).await;
+                let found = self.try_lookup_aborted(range, generation, &mut rebuilt).await;
                 // A failed rewrite ends the generation too. Repeating it would use up the
                 // rebuilds, and report intact batches as corrupt.
                 if let Err(error @ LogError::Io { operation: "write", .. }) = found {
@@ -59,58 +57,46 @@ impl Log {
             }
         })
     }
-}
-
-/// Reads the transaction indexes of a log.
-#[derive(Clone, Copy)]
-pub(super) struct TxnIndexReader<'a> {
-    log: &'a Log,
-}
-
-impl<'a> TxnIndexReader<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
 
     /// Returns `None` if the lookup must be repeated. `rebuilt` lists the segments whose indexes
     /// its earlier attempts have rebuilt.
-    async fn try_lookup(
-        self,
+    async fn try_lookup_aborted(
+        &self,
         range: Range<i64>,
         generation: u64,
         rebuilt: &mut Vec<i64>,
     ) -> Result<Option<Vec<AbortedTransaction>>, LogError> {
-        let is_trusted = || self.log.inner.borrow().indexes.trust.covers(range.start);
+        let is_trusted = || self.inner.borrow().indexes.trust.covers(range.start);
         if is_trusted() {
             match self.search_aborted(&range, i64::MAX).await {
-                Err(error) if error.is_corruption() => self.log.inner.borrow_mut().forget_indexes(),
+                Err(error) if error.is_corruption() => self.inner.borrow_mut().forget_indexes(),
                 found if is_trusted() => return found.map(Some),
                 // The search has listed the directory again.
                 _ => {}
             }
         }
-        match verify(self.log, &range).await? {
+        match verify(self, &range).await? {
             Verdict::VerifiedUntil(until) => self.search_aborted(&range, until).await.map(Some),
             Verdict::Invalid(base, mismatch) => {
                 if rebuilt.iter().filter(|it| **it == base).count() >= REBUILDS_MAX {
                     return Err(self.invalid_txn_index(base, mismatch.reason()));
                 }
                 rebuilt.push(base);
-                rebuild_txn_index(self.log, base, mismatch, generation).await.map(|_| None)
+                rebuild_txn_index(self, base, mismatch, generation).await.map(|_| None)
             }
         }
     }
 
     /// Searches the entries whose markers lie before `until`.
     async fn search_aborted(
-        self,
+        &self,
         range: &Range<i64>,
         until: i64,
     ) -> Result<Vec<AbortedTransaction>, LogError> {
         let mut found = Vec::new();
         let mut at = range.start;
-        while at < self.log.end_offset().min(until) {
-            let place = SegmentReader::of(self.log).locate(at).await?;
+        while at < self.end_offset().min(until) {
+            let place = self.locate(at).await?;
             let mut is_stable = false;
             let visit = |entry: AbortedTransaction| {
                 if entry.first_offset < range.end {
@@ -130,7 +116,7 @@ impl<'a> TxnIndexReader<'a> {
 
     /// The entries of segment `base` whose markers are at `offsets`.
     pub(super) async fn txn_entries(
-        self,
+        &self,
         base: i64,
         offsets: Range<i64>,
     ) -> Result<Vec<AbortedTransaction>, LogError> {
@@ -144,7 +130,7 @@ impl<'a> TxnIndexReader<'a> {
     }
 
     /// Fails unless all entries of segment `base` are in order, which a search relies on.
-    pub(super) async fn check_order(self, base: i64) -> Result<(), LogError> {
+    pub(super) async fn check_abort_order(&self, base: i64) -> Result<(), LogError> {
         let (mut next, mut is_ordered) = (base, true);
         let follows = |entry: AbortedTransaction| {
             is_ordered = entry.last_offset >= next;
@@ -152,8 +138,8 @@ impl<'a> TxnIndexReader<'a> {
             is_ordered
         };
         self.visit_txn_index(base, i64::MIN..i64::MAX, follows).await?;
-        let end_offset = self.log.inner.borrow().segment_after(base);
-        match is_ordered && next <= end_offset.unwrap_or(self.log.end_offset()) {
+        let end_offset = self.inner.borrow().segment_after(base);
+        match is_ordered && next <= end_offset.unwrap_or(self.end_offset()) {
             true => Ok(()),
             false => Err(self.invalid_txn_index(base, "entries are out of order".to_owned())),
         }
@@ -162,13 +148,13 @@ impl<'a> TxnIndexReader<'a> {
     /// Passes the entries of segment `base` whose markers are at `offsets` to `visit`, in order,
     /// until it returns false.
     async fn visit_txn_index(
-        self,
+        &self,
         base: i64,
         offsets: Range<i64>,
         mut visit: impl FnMut(AbortedTransaction) -> bool,
     ) -> Result<(), LogError> {
         let (written, pending) = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             match inner.closed_segment(base) {
                 Some(closed) => (closed.txn_index_bytes as usize, Vec::new()),
                 None if inner.state.active.base_offset == base => {
@@ -203,15 +189,15 @@ impl<'a> TxnIndexReader<'a> {
 
     /// Reads the entries with these numbers.
     fn read_txn_index(
-        self,
+        &self,
         base: i64,
         entries: Range<usize>,
-    ) -> LocalBoxFuture<'a, Result<Vec<AbortedTransaction>, LogError>> {
+    ) -> LocalBoxFuture<'_, Result<Vec<AbortedTransaction>, LogError>> {
         Box::pin(async move {
-            let path = self.log.path(base, FileKind::TxnIndex);
-            let key = (self.log.id, base, FileKind::TxnIndex);
+            let path = self.path(base, FileKind::TxnIndex);
+            let key = (self.id, base, FileKind::TxnIndex);
             let file =
-                self.log.store.files.open(key, &path, false).await.map_err(missing_file(&path))?;
+                self.store.files.open(key, &path, false).await.map_err(missing_file(&path))?;
             let (position, len) =
                 ((entries.start * ENTRY_BYTES) as u64, entries.len() * ENTRY_BYTES);
             let bytes =
@@ -223,13 +209,17 @@ impl<'a> TxnIndexReader<'a> {
         })
     }
 
-    fn parse_txn_index(self, base: i64, bytes: &[u8]) -> Result<Vec<AbortedTransaction>, LogError> {
+    fn parse_txn_index(
+        &self,
+        base: i64,
+        bytes: &[u8],
+    ) -> Result<Vec<AbortedTransaction>, LogError> {
         let entries = bytes.chunks(ENTRY_BYTES).map(AbortedTransaction::parse);
         let invalid = || self.invalid_txn_index(base, "invalid transaction index entry".to_owned());
         entries.collect::<Option<_>>().ok_or_else(invalid)
     }
 
-    pub(super) fn invalid_txn_index(self, base: i64, reason: String) -> LogError {
-        LogError::Corrupt { file: self.log.path(base, FileKind::TxnIndex), position: 0, reason }
+    pub(super) fn invalid_txn_index(&self, base: i64, reason: String) -> LogError {
+        LogError::Corrupt { file: self.path(base, FileKind::TxnIndex), position: 0, reason }
     }
 }

@@ -8,8 +8,6 @@ use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
-use super::prepare::DirRecovery;
-use super::producers::SnapshotWriter;
 use super::state::ActiveState;
 use super::time_index::TimestampOffset;
 use super::txn_index::AbortedTransaction;
@@ -60,13 +58,13 @@ impl Log {
             let mut rest = self.inner.borrow().skip_known(batches)?;
             appended.skipped = batches.len() - rest.len();
             if self.inner.borrow().has_new_epoch(rest)? {
-                DirRecovery::of(self).load_epochs().await?;
+                self.load_epochs().await?;
             }
             let now_ms = runtime::time::wall_clock_ms();
             while !rest.is_empty() {
                 let plan = self.inner.borrow().plan(rest, aborted, now_ms)?;
                 if plan.taken == 0 {
-                    SegmentWriter::of(self).roll(now_ms).await?;
+                    self.roll_segment(now_ms).await?;
                     appended.rolled += 1;
                     continue;
                 }
@@ -74,7 +72,7 @@ impl Log {
                 rest = &rest[plan.taken..];
                 appended.batches += plan.taken;
                 appended.bytes += plan.bytes;
-                SegmentWriter::of(self).execute(plan, taken).await?;
+                self.execute_append(plan, taken).await?;
             }
             Ok(appended)
         })
@@ -95,28 +93,22 @@ pub async fn append_copied(
     log.append(batches, aborted).await
 }
 
-/// Writes batches and placeholders to a log, and rolls its active segment.
-#[derive(Clone, Copy)]
-pub(super) struct SegmentWriter<'a> {
-    pub(super) log: &'a Log,
-}
-
-impl<'a> SegmentWriter<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
-    async fn execute(self, mut plan: AppendPlan, batches: &[Bytes]) -> Result<(), LogError> {
-        let before = self.log.inner.borrow().state.active;
+impl Log {
+    async fn execute_append(
+        &self,
+        mut plan: AppendPlan,
+        batches: &[Bytes],
+    ) -> Result<(), LogError> {
+        let before = self.inner.borrow().state.active;
         let position = u64::from(before.log_bytes);
         let mut bufs = std::mem::take(&mut plan.bufs);
-        if self.log.inner.borrow().ahead.as_ref().is_some_and(|ahead| ahead.is_in_file) {
+        if self.inner.borrow().ahead.as_ref().is_some_and(|ahead| ahead.is_in_file) {
             bufs.clear();
         }
-        self.log.write(before.base_offset, FileKind::Log, position, bufs).await?;
-        let flush = self.log.inner.borrow_mut().commit(plan, batches)?;
+        self.write(before.base_offset, FileKind::Log, position, bufs).await?;
+        let flush = self.inner.borrow_mut().commit(plan, batches)?;
         if flush {
-            self.log.flush_indexes().await?;
+            self.flush_indexes().await?;
         }
         Ok(())
     }
@@ -124,27 +116,27 @@ impl<'a> SegmentWriter<'a> {
     /// Closes the active segment and begins a new one at the end of the log. The segment must not
     /// be empty. With batches written ahead, the roll is deferred until they are appended. The
     /// caller holds the lock.
-    pub(super) fn roll(self, now_ms: i64) -> LocalBoxFuture<'a, Result<(), LogError>> {
+    pub(super) fn roll_segment(&self, now_ms: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
-            if self.log.inner.borrow().ahead.is_some() {
-                self.log.inner.borrow_mut().needs_roll = true;
+            if self.inner.borrow().ahead.is_some() {
+                self.inner.borrow_mut().needs_roll = true;
                 return Ok(());
             }
             let (base, end_offset) = {
-                let mut inner = self.log.inner.borrow_mut();
+                let mut inner = self.inner.borrow_mut();
                 let inner = &mut *inner;
                 inner.state.active.add_time_entry(&mut inner.pending);
                 (inner.state.active.base_offset, inner.state.end_offset)
             };
             assert!(end_offset > base, "cannot roll empty segment {base}");
             self.truncate_failed_write(base).await?;
-            self.log.flush_indexes().await?;
+            self.flush_indexes().await?;
             for kind in [FileKind::Index, FileKind::TimeIndex] {
-                self.log.write(base, kind, 0, Vec::new()).await?;
+                self.write(base, kind, 0, Vec::new()).await?;
             }
-            SnapshotWriter::of(self.log).write_snapshot(end_offset, now_ms).await?;
-            SnapshotWriter::of(self.log).remove_loose_snapshot(end_offset).await?;
-            let mut inner = self.log.inner.borrow_mut();
+            self.write_snapshot(end_offset, now_ms).await?;
+            self.remove_loose_snapshot(end_offset).await?;
+            let mut inner = self.inner.borrow_mut();
             let active = inner.state.active;
             let closed = ClosedSegment {
                 base_offset: base,
@@ -164,13 +156,12 @@ impl<'a> SegmentWriter<'a> {
     }
 
     /// Truncates any partial write that a full disk left after the end of the active segment.
-    async fn truncate_failed_write(self, base: i64) -> Result<(), LogError> {
-        let expected = u64::from(self.log.inner.borrow().state.active.log_bytes);
-        let path = self.log.path(base, FileKind::Log);
-        let file =
-            self.log.store.files.open((self.log.id, base, FileKind::Log), &path, true).await?;
+    async fn truncate_failed_write(&self, base: i64) -> Result<(), LogError> {
+        let expected = u64::from(self.inner.borrow().state.active.log_bytes);
+        let path = self.path(base, FileKind::Log);
+        let file = self.store.files.open((self.id, base, FileKind::Log), &path, true).await?;
         match file.len().await.map_err(LogError::io("stat", &path))? > expected {
-            true => DirRecovery::of(self.log).truncate(base, FileKind::Log, expected).await,
+            true => self.truncate_file(base, FileKind::Log, expected).await,
             false => Ok(()),
         }
     }

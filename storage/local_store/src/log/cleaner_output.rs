@@ -10,10 +10,10 @@
 use record::BatchHeader;
 use runtime::Mutant;
 
-use super::compaction::{Compacted, Compactor};
+use super::compaction::Compacted;
 use super::error::LogError;
 use super::partition_log::{ClosedSegment, Log};
-use super::replacement::{Cleaned, SegmentSwap};
+use super::replacement::Cleaned;
 use super::txn_index::AbortedTransaction;
 
 /// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
@@ -103,22 +103,21 @@ impl<'a> CleanerOutput<'a> {
         }
         let group = std::mem::take(&mut self.group);
         let Some(cleaned) = self.cleaned.take() else { return Ok(()) };
-        let swap = SegmentSwap::of(self.log);
         let cleaned =
-            swap.finish_cleaned(cleaned, group[0].base_offset, group[0].written_ms).await?;
+            self.log.finish_cleaned(cleaned, group[0].base_offset, group[0].written_ms).await?;
         self.unfinished = None;
         self.compacted.segments_before += group.len();
         self.compacted.segments_after += 1;
         self.compacted.bytes_before += group.iter().map(|segment| segment.bytes).sum::<u64>();
         self.compacted.bytes_after += cleaned.bytes;
         let _permit = self.log.lock().await?;
-        swap.swap_in(&group, cleaned).await
+        self.log.swap_in(&group, cleaned).await
     }
 
     /// Removes the files of the open group, after an error.
     pub async fn discard(self) {
         if let Some(base) = self.unfinished {
-            SegmentSwap::of(self.log).drop_cleaned(base).await;
+            self.log.drop_cleaned(base).await;
         }
     }
 
@@ -163,7 +162,7 @@ impl<'a> CleanerOutput<'a> {
         if bytes == 0 || Mutant::CleanerDropsUnchangedBatches.is_on() {
             return Ok(());
         }
-        let mut scan = Compactor::of(self.log).scan_closed(segment).await?;
+        let mut scan = self.log.scan_closed(segment).await?;
         while scan.position < bytes
             && let Some((_, batch)) = scan.next_verified().await?
         {

@@ -11,15 +11,12 @@ use std::sync::Arc;
 
 use record::{BatchError, BatchHeader, BatchView, Decompressor, layout};
 
-use super::append::SegmentWriter;
 use super::cleaner_chunks::{Batch, Chunk};
 use super::cleaner_output::CleanerOutput;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
-use super::read::SegmentReader;
 use super::segment_scan::SegmentScan;
-use super::timestamps::TimeSearch;
 use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, empty_batch};
 
 const READ_BYTES: usize = 1 << 20;
@@ -74,7 +71,7 @@ impl Log {
     pub async fn dirty(&self, now_ms: i64) -> Result<Dirty, LogError> {
         let config = self.config();
         if config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX {
-            TimeSearch::of(self).largest_timestamps().await?;
+            self.largest_timestamps().await?;
         }
         let (mut found, oldest) = {
             let _permit = self.lock().await?;
@@ -82,7 +79,7 @@ impl Log {
             self.inner.borrow().dirty_segments(now_ms)
         };
         if let Some(oldest) = oldest.filter(|_| config.max_compaction_lag_ms < i64::MAX) {
-            let first_ms = Compactor::of(self).first_timestamp(&oldest).await.unwrap_or(now_ms);
+            let first_ms = self.first_timestamp(&oldest).await.unwrap_or(now_ms);
             found.overdue |= now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
         }
         Ok(found)
@@ -103,7 +100,7 @@ impl Log {
         let _permit = self.lock().await?;
         self.prepare().await?;
         let is_empty = self.inner.borrow().state.active.log_bytes == 0;
-        if is_empty { Ok(()) } else { SegmentWriter::of(self).roll(now_ms).await }
+        if is_empty { Ok(()) } else { self.roll_segment(now_ms).await }
     }
 
     /// Whether appending `bytes` of batches that end with `last` would close the active segment.
@@ -137,60 +134,48 @@ impl Log {
             self.prepare().await?;
         }
         if self.config().min_compaction_lag_ms > 0 {
-            TimeSearch::of(self).largest_timestamps().await?;
+            self.largest_timestamps().await?;
         }
         loop {
-            let compactor = Compactor::of(self);
-            match compactor.compact_cleanable(now_ms, bounds, map_bytes_max).await {
-                Err(error) if error.is_corruption() && compactor.mark_uncleanable(&error) => {}
+            match self.compact_cleanable(now_ms, bounds, map_bytes_max).await {
+                Err(error) if error.is_corruption() && self.mark_uncleanable(&error) => {}
                 compacted => return compacted,
             }
         }
     }
-}
-
-/// Scans a log's closed segments and rewrites them without obsolete records.
-#[derive(Clone, Copy)]
-pub(super) struct Compactor<'a> {
-    pub(super) log: &'a Log,
-}
-
-impl<'a> Compactor<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
 
     /// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
-    async fn first_timestamp(self, segment: &ClosedSegment) -> Option<i64> {
-        let file = SegmentReader::of(self.log).open_segment(segment.base_offset).await.ok()?;
-        let path = self.log.path(segment.base_offset, FileKind::Log);
+    async fn first_timestamp(&self, segment: &ClosedSegment) -> Option<i64> {
+        let file = self.open_segment(segment.base_offset).await.ok()?;
+        let path = self.path(segment.base_offset, FileKind::Log);
         let mut scan = SegmentScan::new(file, path, 0, segment.bytes, layout::BATCH_OVERHEAD);
         Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
     /// Compacts the segments after the last one known to be corrupt.
     async fn compact_cleanable(
-        self,
+        &self,
         now_ms: i64,
         bounds: CompactionBounds,
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
-        let segments = self.log.inner.borrow().compactible(bounds.stable_offset, now_ms);
-        let (segments, is_corrupt) = self.log.inner.borrow().after_corruption(segments);
+        let segments = self.inner.borrow().compactible(bounds.stable_offset, now_ms);
+        let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
-        let end_offset = self.log.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
+        let end_offset = self.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
         let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
-        let map = self.build_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
+        let map =
+            self.build_offset_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
         let (cleaned_offset, map) = (map.end_offset(), Arc::new(map));
-        let delete_retention_ms = self.log.config().delete_retention_ms;
+        let delete_retention_ms = self.config().delete_retention_ms;
         let mut filter =
             BatchFilter::new(map.clone(), aborted_batches, now_ms, delete_retention_ms);
         if !is_corrupt {
             filter.purge_before(bounds.purge_offset);
         }
         let mapped = &segments[..segments.partition_point(|it| it.base_offset < cleaned_offset)];
-        let mut output = CleanerOutput::new(self.log, &aborted);
+        let mut output = CleanerOutput::new(self, &aborted);
         let cleaned = self.clean(mapped, Filtering { filter, producers }, &mut output).await;
         if map.bytes() > FREED_ON_SHARD_BYTES_MAX {
             runtime::task::compute(move || drop(map)).await;
@@ -199,7 +184,7 @@ impl<'a> Compactor<'a> {
             output.discard().await;
             return Err(error);
         }
-        self.log.inner.borrow_mut().state.cleaned_offset = cleaned_offset;
+        self.inner.borrow_mut().state.cleaned_offset = cleaned_offset;
         Ok(Compacted {
             cleaned_offset,
             is_partial: cleaned_offset < end_offset,
@@ -208,21 +193,21 @@ impl<'a> Compactor<'a> {
     }
 
     pub(super) async fn scan_closed(
-        self,
+        &self,
         segment: &ClosedSegment,
     ) -> Result<SegmentScan, LogError> {
-        SegmentReader::of(self.log).scan(segment.base_offset, 0..segment.bytes, READ_BYTES).await
+        self.scan_segment(segment.base_offset, 0..segment.bytes, READ_BYTES).await
     }
 
     /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.
-    async fn build_map(
-        self,
+    async fn build_offset_map(
+        &self,
         segments: &[ClosedSegment],
         end_offset: i64,
         aborted: &Arc<AbortedBatches>,
         map_bytes_max: usize,
     ) -> Result<OffsetMap, LogError> {
-        let from = self.log.cleaned_offset().max(segments[0].base_offset);
+        let from = self.cleaned_offset().max(segments[0].base_offset);
         let needed = OffsetMap::bytes_for(u64::try_from(end_offset - from).unwrap_or(0));
         let mut keys = KeyCollector {
             map: OffsetMap::allocate(needed.min(map_bytes_max)).await,
@@ -234,7 +219,7 @@ impl<'a> Compactor<'a> {
         let begun = segments.partition_point(|segment| segment.base_offset <= from);
         for segment in &segments[begun - 1..] {
             let mut scan = self.scan_closed(segment).await?;
-            while let Some(chunk) = Chunk::read(self.log, &mut scan).await? {
+            while let Some(chunk) = Chunk::read(self, &mut scan).await? {
                 let collected = chunk.process(keys, KeyCollector::collect).await;
                 keys = collected.map_err(|error| scan.corrupt(error.to_string()))?.0;
                 if keys.is_full {
@@ -248,16 +233,16 @@ impl<'a> Compactor<'a> {
 
     /// Filters every batch of `segments`, and replaces the segments that change.
     async fn clean(
-        self,
+        &self,
         segments: &[ClosedSegment],
         mut filtering: Filtering,
         output: &mut CleanerOutput<'_>,
     ) -> Result<(), LogError> {
         for segment in segments {
-            let end_offset = self.log.inner.borrow().end_of(segment);
+            let end_offset = self.inner.borrow().end_of(segment);
             let mut scan = self.scan_closed(segment).await?;
             let (mut unchanged_bytes, mut has_changed, mut last_batch) = (0, false, None);
-            while let Some(chunk) = Chunk::read(self.log, &mut scan).await? {
+            while let Some(chunk) = Chunk::read(self, &mut scan).await? {
                 let filtered = chunk.process(filtering, Filtering::apply).await;
                 let results;
                 (filtering, results) = filtered.map_err(|error| scan.corrupt(error.to_string()))?;

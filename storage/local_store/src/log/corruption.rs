@@ -35,35 +35,34 @@ use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::{FileKind, SWAP_SUFFIX, with_suffix};
 use super::offset_index;
-use super::prepare::DirRecovery;
+use super::partition_log::Log;
 use super::prepare::{Listing, REBUILD_READ_BYTES};
 use super::read::SEARCH_BYTES;
-use super::read::SegmentReader;
 use super::segment_scan::SegmentScan;
 use super::state::ActiveState;
 use super::txn_index::{ENTRY_BYTES, NO_ENTRY};
 
-impl DirRecovery<'_> {
+impl Log {
     /// Pads the active segment from `found` bytes to the length that the checkpoint records.
     pub(super) async fn pad_segment(
-        self,
+        &self,
         base: i64,
         expected: u64,
         found: u64,
     ) -> Result<(), LogError> {
-        let file = self.log.path(base, FileKind::Log);
+        let file = self.path(base, FileKind::Log);
         tracing::error!(
             file = %file.display(), expected, found,
             "segment is truncated; reads of the lost records fail with CORRUPT_MESSAGE"
         );
-        self.log.write(base, FileKind::Log, 0, Vec::new()).await?;
-        self.truncate(base, FileKind::Log, expected).await
+        self.write(base, FileKind::Log, 0, Vec::new()).await?;
+        self.truncate_file(base, FileKind::Log, expected).await
     }
 
     /// Whether the batch headers from the last index entry on lead to the end of the active
     /// segment. If they do not, batches appended later could not be found.
     pub(super) async fn leads_to_end(
-        self,
+        &self,
         active: &ActiveState,
         end_offset: i64,
     ) -> Result<bool, LogError> {
@@ -71,16 +70,11 @@ impl DirRecovery<'_> {
         let index_bytes = Some(u64::from(active.index_bytes));
         let position = match limit {
             0 => return Ok(true),
-            _ => {
-                SegmentReader::of(self.log)
-                    .index_position(base, index_bytes, end_offset - 1)
-                    .await?
-            }
+            _ => self.index_position(base, index_bytes, end_offset - 1).await?,
         };
         let position = if position < limit { position } else { 0 };
-        let path = self.log.path(base, FileKind::Log);
-        let file =
-            self.log.store.files.open((self.log.id, base, FileKind::Log), &path, false).await?;
+        let path = self.path(base, FileKind::Log);
+        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
         let mut scan = SegmentScan::new(file, path, position, limit, SEARCH_BYTES);
         loop {
             match scan.header().await {
@@ -101,29 +95,29 @@ impl DirRecovery<'_> {
 
     /// Pads the active segment's transaction index to the length that the checkpoint records.
     pub(super) async fn pad_txn_index(
-        self,
+        &self,
         base: i64,
         expected: u64,
         found: u64,
     ) -> Result<(), LogError> {
-        let file = self.log.path(base, FileKind::TxnIndex);
+        let file = self.path(base, FileKind::TxnIndex);
         tracing::warn!(file = %file.display(), expected, found, "transaction index is truncated");
         let entries = found - found % ENTRY_BYTES as u64;
         let mark = vec![Bytes::from_static(&NO_ENTRY)];
-        self.log.write(base, FileKind::TxnIndex, entries, mark).await?;
-        self.truncate(base, FileKind::TxnIndex, expected).await
+        self.write(base, FileKind::TxnIndex, entries, mark).await?;
+        self.truncate_file(base, FileKind::TxnIndex, expected).await
     }
 
     /// Returns the offset after the last in-order batch of a `.log.swap`, and the file's size. If
     /// no segment begins at that offset, writes an invalid header there so that reads fail.
     pub(super) async fn end_of_swap(
-        self,
+        &self,
         base: i64,
         path: &Path,
         bytes: u64,
         listing: &Listing,
     ) -> Result<(i64, u64), LogError> {
-        let active = self.log.inner.borrow().state.active.base_offset;
+        let active = self.inner.borrow().state.active.base_offset;
         let file = File::open(path, &OpenOptions { write: true, ..OpenOptions::READ }).await;
         let file = Rc::new(file.map_err(LogError::io("open", path))?);
         let read_bytes = REBUILD_READ_BYTES;
@@ -157,8 +151,8 @@ impl DirRecovery<'_> {
     }
 
     /// Removes the index entries that point past the end of a `.log.swap`.
-    async fn truncate_swap_index(self, base: i64, log_bytes: u64) -> Result<(), LogError> {
-        let path = with_suffix(&self.log.path(base, FileKind::Index), SWAP_SUFFIX);
+    async fn truncate_swap_index(&self, base: i64, log_bytes: u64) -> Result<(), LogError> {
+        let path = with_suffix(&self.path(base, FileKind::Index), SWAP_SUFFIX);
         // The index already has its final name, or does not exist.
         let Some(bytes) = read_small(&path).await? else { return Ok(()) };
         let count = bytes.len() / offset_index::ENTRY_BYTES;

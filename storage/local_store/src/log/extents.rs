@@ -18,7 +18,6 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{Inner, Log};
 use super::state::ActiveState;
-use super::sync::Syncer;
 
 /// Earlier batches are gathered without yielding, at most about this many bytes per write.
 const EARLIER_WRITE_BYTES: usize = 4 << 20;
@@ -41,28 +40,17 @@ pub(super) struct WrittenAhead {
     pub is_in_file: bool,
 }
 
-/// Writes and reads the extents of a log.
-#[derive(Clone, Copy)]
-pub struct Extents<'a> {
-    log: &'a Log,
-}
-
-impl<'a> Extents<'a> {
-    /// The extents of `log`.
-    pub fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
+impl Log {
     /// The offset and the position after everything that was appended or written ahead.
-    pub fn end(self) -> (i64, u32) {
-        let end = self.log.inner.borrow().written_end();
+    pub fn extents_end(&self) -> (i64, u32) {
+        let end = self.inner.borrow().written_end();
         (end.end_offset, end.active.log_bytes)
     }
 
-    /// Whether [`Extents::write`] may succeed now.
-    pub fn is_open(self) -> bool {
-        let inner = self.log.inner.borrow();
-        !self.awaits_checkpoint()
+    /// Whether [`Log::write_extent`] may succeed now.
+    pub fn accepts_extents(&self) -> bool {
+        let inner = self.inner.borrow();
+        !self.extents_await_checkpoint()
             && !inner.is_full_for_extents
             && !inner.needs_roll
             && inner.failed.is_none()
@@ -70,13 +58,13 @@ impl<'a> Extents<'a> {
     }
 
     /// Whether the active segment is newer than the last checkpoint.
-    pub fn awaits_checkpoint(self) -> bool {
-        let inner = self.log.inner.borrow();
+    pub fn extents_await_checkpoint(&self) -> bool {
+        let inner = self.inner.borrow();
         inner.checkpointed_base != inner.state.active.base_offset
     }
 
     /// Writes and syncs `extent`, which holds whole stamped batches. `earlier` are the committed
-    /// batches before it, from [`Extents::end`] or below; those that the file lacks are written too.
+    /// batches before it, from [`Log::extents_end`] or below; those that the file lacks are written too.
     ///
     /// `refer` then gets the extent's position, and returns whether it has put a reference into the
     /// WAL. Only then are the bytes kept. Returns false, with the log unchanged, if it has not or
@@ -84,45 +72,45 @@ impl<'a> Extents<'a> {
     ///
     /// # Errors
     /// Those of [`Log::append`] and [`Log::sync`]. Nothing refers to the extent then.
-    pub async fn write(
-        self,
+    pub async fn write_extent(
+        &self,
         earlier: &[Bytes],
         extent: Bytes,
         refer: impl FnOnce(SegmentPosition) -> bool,
     ) -> Result<bool, LogError> {
-        let _permit = self.log.lock().await?;
-        self.log.prepare().await?;
-        if !self.is_open() {
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        if !self.accepts_extents() {
             return Ok(false);
         }
-        let start = self.log.inner.borrow().written_end();
+        let start = self.inner.borrow().written_end();
         let is_written = |batch: &Bytes| {
             BatchHeader::parse(batch).is_ok_and(|it| it.base_offset < start.end_offset)
         };
         let earlier = &earlier[earlier.partition_point(is_written)..];
-        let Some(end) = self.plan(start, earlier, &extent)? else {
-            self.log.inner.borrow_mut().is_full_for_extents = true;
+        let Some(end) = self.plan_extent(start, earlier, &extent)? else {
+            self.inner.borrow_mut().is_full_for_extents = true;
             return Ok(false);
         };
         let segment = start.active.base_offset;
         let position = end.active.log_bytes - extent.len() as u32;
-        self.write_and_sync(segment, start.active.log_bytes, earlier, extent).await?;
-        self.log.check()?;
+        self.write_and_sync_extent(segment, start.active.log_bytes, earlier, extent).await?;
+        self.check()?;
         let is_kept = refer(SegmentPosition { segment, position });
         if is_kept {
-            self.log.inner.borrow_mut().ahead = Some(Box::new(end));
+            self.inner.borrow_mut().ahead = Some(Box::new(end));
         }
         Ok(is_kept)
     }
 
     /// The end after these batches; `None` if one of them belongs into the next segment.
-    fn plan(
-        self,
+    fn plan_extent(
+        &self,
         mut end: WrittenAhead,
         earlier: &[Bytes],
         extent: &Bytes,
     ) -> Result<Option<WrittenAhead>, LogError> {
-        let (config, now_ms) = (self.log.config(), runtime::time::wall_clock_ms());
+        let (config, now_ms) = (self.config(), runtime::time::wall_clock_ms());
         let mut indexes = PendingIndexes::default();
         for bytes in earlier.iter().chain([extent]) {
             let mut rest = &bytes[..];
@@ -144,16 +132,15 @@ impl<'a> Extents<'a> {
         Ok(Some(end))
     }
 
-    async fn write_and_sync(
-        self,
+    async fn write_and_sync_extent(
+        &self,
         segment: i64,
         position: u32,
         mut earlier: &[Bytes],
         extent: Bytes,
     ) -> Result<(), LogError> {
-        let path = self.log.path(segment, FileKind::Log);
-        let file =
-            self.log.store.files.open((self.log.id, segment, FileKind::Log), &path, true).await?;
+        let path = self.path(segment, FileKind::Log);
+        let file = self.store.files.open((self.id, segment, FileKind::Log), &path, true).await?;
         let mut position = u64::from(position);
         while !earlier.is_empty() {
             let (mut count, mut bytes) = (0, 0);
@@ -168,20 +155,20 @@ impl<'a> Extents<'a> {
         file.write_all_at(position, extent).await.map_err(LogError::io("write", &path))?;
         // A failed sync may also have lost earlier appends, so it fails the log.
         if !Mutant::ExtentNotSynced.is_on() {
-            file.sync_data().await.map_err(|error| Syncer::of(self.log).fail(&path, &error))?;
+            file.sync_data().await.map_err(|error| self.fail(&path, &error))?;
         }
-        if !self.log.inner.borrow().is_active_name_synced {
-            let dir = self.log.dir();
-            fs::sync_dir(&**dir).await.map_err(|error| Syncer::of(self.log).fail(&dir, &error))?;
-            self.log.inner.borrow_mut().is_active_name_synced = true;
+        if !self.inner.borrow().is_active_name_synced {
+            let dir = self.dir();
+            fs::sync_dir(&**dir).await.map_err(|error| self.fail(&dir, &error))?;
+            self.inner.borrow_mut().is_active_name_synced = true;
         }
         Ok(())
     }
 
     /// Keeps the bytes up to `end`, where the last extent that the WAL refers to ends with
     /// `end_offset`. Must be called after a restart before the log is used.
-    pub fn restore(self, end: SegmentPosition, end_offset: i64) {
-        let mut inner = self.log.inner.borrow_mut();
+    pub fn restore_extent(&self, end: SegmentPosition, end_offset: i64) {
+        let mut inner = self.inner.borrow_mut();
         let state = inner.state;
         if end.segment == state.active.base_offset && end_offset > state.end_offset {
             let active = ActiveState { log_bytes: end.position, ..state.active };
@@ -193,8 +180,8 @@ impl<'a> Extents<'a> {
     ///
     /// # Errors
     /// The file exists but cannot be read.
-    pub async fn read(self, at: SegmentPosition, bytes: usize) -> Result<Bytes, LogError> {
-        let path = self.log.path(at.segment, FileKind::Log);
+    pub async fn read_extent(&self, at: SegmentPosition, bytes: usize) -> Result<Bytes, LogError> {
+        let path = self.path(at.segment, FileKind::Log);
         match File::open(&path, &OpenOptions::READ).await.map_err(LogError::io("open", &path)) {
             Ok(file) => {
                 file.read_at(at.position.into(), bytes).await.map_err(LogError::io("read", &path))

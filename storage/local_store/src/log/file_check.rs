@@ -9,11 +9,11 @@ use super::error::LogError;
 use super::file_names::{self, FileKind, PARTITION_METADATA};
 use super::partition_log::Log;
 
-/// The temporary file with which [`FileCheck::probe`] tests the directory.
+/// The temporary file with which [`Log::probe_files`] tests the directory.
 const PROBE_FILE: &str = "write-probe.tmp";
 const WRITE: OpenOptions = OpenOptions { write: true, ..OpenOptions::READ };
 
-/// The result of a successful [`FileCheck::probe`].
+/// The result of a successful [`Log::probe_files`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     /// The directory and all segment files can be written.
@@ -22,22 +22,11 @@ pub enum Probe {
     Missing,
 }
 
-/// Tests a log's directory and files without changing the log.
-#[derive(Clone, Copy)]
-pub struct FileCheck<'a> {
-    log: &'a Log,
-}
-
-impl<'a> FileCheck<'a> {
-    /// The checks of `log`.
-    pub fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
+impl Log {
     /// Checks that the directory accepts a new file and that every segment file opens for writing.
     /// Costs one sync and one open per file.
-    pub async fn probe(self) -> Result<Probe, LogError> {
-        let dir = self.log.dir();
+    pub async fn probe_files(&self) -> Result<Probe, LogError> {
+        let dir = self.dir();
         let entries = match fs::read_dir(&**dir).await.map_err(LogError::io("list", &dir)) {
             Err(error) if error.is_not_found() => return Ok(Probe::Missing),
             entries => entries?,
@@ -59,25 +48,23 @@ impl<'a> FileCheck<'a> {
 
     /// A cheap check for logs without traffic: opens one file. Missing files are not an error
     /// here; they count as corruption when the log is used.
-    pub async fn open_one(self) -> Result<(), LogError> {
-        let active = self.log.inner.borrow().state.active;
+    pub async fn open_one_file(&self) -> Result<(), LogError> {
+        let active = self.inner.borrow().state.active;
         match active.log_bytes {
-            0 => {
-                open_if_present(&self.log.dir().join(PARTITION_METADATA), &OpenOptions::READ).await
-            }
-            _ => open_if_present(&self.log.path(active.base_offset, FileKind::Log), &WRITE).await,
+            0 => open_if_present(&self.dir().join(PARTITION_METADATA), &OpenOptions::READ).await,
+            _ => open_if_present(&self.path(active.base_offset, FileKind::Log), &WRITE).await,
         }
     }
 
     /// Checks that unsynced appends are in the file that has the active segment's name. Writes to
     /// an open descriptor still succeed after the file was removed, replaced or made read-only,
     /// and a checkpoint must not rely on them. The caller holds the lock.
-    pub(super) async fn verify_active_segment(self) -> Result<(), LogError> {
-        let active = self.log.inner.borrow().state.active;
-        if !self.log.inner.borrow().dirty.contains_key(&(active.base_offset, FileKind::Log)) {
+    pub(super) async fn verify_active_segment(&self) -> Result<(), LogError> {
+        let active = self.inner.borrow().state.active;
+        if !self.inner.borrow().dirty.contains_key(&(active.base_offset, FileKind::Log)) {
             return Ok(());
         }
-        let path = self.log.path(active.base_offset, FileKind::Log);
+        let path = self.path(active.base_offset, FileKind::Log);
         let file = File::open(&path, &WRITE).await.map_err(LogError::io("open", &path))?;
         let found = file.len().await.map_err(LogError::io("stat", &path))?;
         let expected = u64::from(active.log_bytes);

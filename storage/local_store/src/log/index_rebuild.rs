@@ -9,11 +9,10 @@ use futures_util::future::LocalBoxFuture;
 use runtime::fs;
 
 use super::active_segment::PendingIndexes;
-use super::compaction::Compactor;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
-use super::read::{SEARCH_BYTES, SegmentReader};
+use super::read::SEARCH_BYTES;
 use super::segment_check::OffsetCheck;
 use super::state::ActiveState;
 use super::time_index::TimestampOffset;
@@ -86,9 +85,8 @@ pub(super) async fn verified_largest_timestamp(
 /// Whether a batch after the last entry of the offset index has a later timestamp.
 async fn ends_later_than(log: &Log, base: i64, timestamp: i64) -> Result<bool, LogError> {
     let Some((segment, end)) = closed_segment(log, base) else { return Ok(false) };
-    let reader = SegmentReader::of(log);
-    let position = reader.index_position(base, None, end - 1).await?;
-    let mut scan = reader.scan(base, position..segment.bytes, SEARCH_BYTES).await?;
+    let position = log.index_position(base, None, end - 1).await?;
+    let mut scan = log.scan_segment(base, position..segment.bytes, SEARCH_BYTES).await?;
     while let Some(header) = scan.header().await? {
         if header.max_timestamp > timestamp {
             return Ok(true);
@@ -133,7 +131,7 @@ async fn index_segment(
     segment: &ClosedSegment,
     end_offset: i64,
 ) -> Result<(TimestampOffset, PendingIndexes), LogError> {
-    let mut scan = Compactor::of(log).scan_closed(segment).await?;
+    let mut scan = log.scan_closed(segment).await?;
     let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
     let (mut state, mut indexes) = (ActiveState::new(segment.base_offset, 0), Default::default());
     let interval_bytes = log.config().index_interval_bytes;

@@ -14,7 +14,6 @@ use record::layout;
 use runtime::Mutant;
 use runtime::fs;
 
-use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
@@ -57,9 +56,9 @@ impl Log {
             return Err(LogError::Gap { expected: state.end_offset, found: offsets.start });
         }
         if state.active.log_bytes > 0 {
-            SegmentWriter::of(self).roll(now_ms).await?;
+            self.roll_segment(now_ms).await?;
         }
-        let placeholder = SegmentWriter::of(self).write_placeholder(offsets.start).await?;
+        let placeholder = self.write_placeholder(offsets.start).await?;
         let mut inner = self.inner.borrow_mut();
         inner.state.closed_bytes += placeholder.bytes;
         inner.state.end_offset = offsets.end;
@@ -70,21 +69,19 @@ impl Log {
         }
         Ok(())
     }
-}
 
-impl SegmentWriter<'_> {
     /// Writes a placeholder if records are missing between the log start offset and `first`, the
     /// base offset of the first segment.
     pub(super) async fn write_placeholder_before(
-        self,
+        &self,
         first: i64,
     ) -> Result<Option<ClosedSegment>, LogError> {
-        let start = self.log.log_start_offset();
+        let start = self.log_start_offset();
         if start >= first || Mutant::MissingCountsAsDeleted.is_on() {
             return Ok(None);
         }
         tracing::error!(
-            dir = %self.log.dir().display(), offsets = ?(start..first),
+            dir = %self.dir().display(), offsets = ?(start..first),
             "segments are missing: reads of these offsets fail unless another replica has them"
         );
         self.write_placeholder((start - BATCH_OFFSETS_MAX).max(0)).await.map(Some)
@@ -92,12 +89,12 @@ impl SegmentWriter<'_> {
 
     /// Writes a placeholder, durably on return. The caller adds it to the segment list.
     pub(super) async fn write_placeholder(
-        self,
+        &self,
         base_offset: i64,
     ) -> Result<ClosedSegment, LogError> {
-        let path = self.log.path(base_offset, FileKind::Log);
+        let path = self.path(base_offset, FileKind::Log);
         fs::write_atomic(&path, PLACEHOLDER).await.map_err(LogError::io("write", &path))?;
-        self.log.store.files.close_segment(self.log.id, base_offset);
+        self.store.files.close_segment(self.id, base_offset);
         let (bytes, written_ms) = (PLACEHOLDER.len() as u64, runtime::time::wall_clock_ms());
         Ok(ClosedSegment {
             base_offset,
@@ -109,9 +106,9 @@ impl SegmentWriter<'_> {
     }
 
     /// Fails if the log has a placeholder: a timestamp lookup might match a missing record.
-    pub(super) fn fail_if_incomplete(self) -> Result<(), LogError> {
-        let Some(base) = self.log.inner.borrow().first_placeholder() else { return Ok(()) };
+    pub(super) fn fail_if_incomplete(&self) -> Result<(), LogError> {
+        let Some(base) = self.inner.borrow().first_placeholder() else { return Ok(()) };
         let reason = "its batches are missing".to_owned();
-        Err(LogError::Corrupt { file: self.log.path(base, FileKind::Log), position: 0, reason })
+        Err(LogError::Corrupt { file: self.path(base, FileKind::Log), position: 0, reason })
     }
 }

@@ -7,14 +7,13 @@
 use super::error::LogError;
 use super::partition_log::Log;
 use super::state::LogState;
-use super::sync::Syncer;
 
 impl Log {
     /// Closes the log's files and fails every write with [`LogError::Offline`] until
     /// [`Log::reopen`].
     pub fn take_offline(&self) {
         self.inner.borrow_mut().failed = Some(LogError::Offline { dir: self.dir().to_path_buf() });
-        Syncer::of(self).forget_files();
+        self.forget_files();
     }
 
     /// Whether the log is between [`Log::take_offline`] and [`Log::reopen`].
@@ -50,7 +49,7 @@ impl Log {
         let (dir, state) = (self.dir().to_path_buf(), self.synced_state());
         let old = Log::open(&self.store, dir, self.topic_id(), self.config(), state);
         self.inner.swap(&old.inner);
-        Syncer::of(self).forget_files();
+        self.forget_files();
         {
             let (old, mut inner) = (old.inner.borrow(), self.inner.borrow_mut());
             // Reads in flight retry. An odd generation would mean a replacement in progress.

@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use futures_util::future::LocalBoxFuture;
 use runtime::fs::{self, File, OpenOptions};
 
-use super::append::SegmentWriter;
 use super::corruption::{index_batches, read_small};
 use super::error::LogError;
 use super::file_names::{
@@ -25,10 +24,8 @@ use super::partition_log::{ClosedSegment, Log};
 use super::partition_metadata::{self, DirOwner, owner_of_dir};
 use super::producer_snapshot::ProducerEntries;
 use super::producers::Producers;
-use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
 use super::state::{ActiveState, LogState};
-use super::surplus::Surplus;
 
 /// Read size when indexes are rebuilt.
 pub(super) const REBUILD_READ_BYTES: usize = 1 << 20;
@@ -53,17 +50,17 @@ impl Log {
     /// Reconciles the directory with the state, once. The caller holds the lock.
     pub(super) async fn prepare(&self) -> Result<(), LogError> {
         if self.inner.borrow().closed.is_none() {
-            DirRecovery::of(self).reconcile_dir().await?;
+            self.reconcile_dir().await?;
         }
         if self.inner.borrow().needs_roll {
-            SegmentWriter::of(self).roll(runtime::time::wall_clock_ms()).await?;
+            self.roll_segment(runtime::time::wall_clock_ms()).await?;
         }
         Ok(())
     }
 
     /// The log's leader epochs.
     pub async fn leader_epochs(&self) -> Result<LeaderEpochs, LogError> {
-        DirRecovery::of(self).load_epochs().await?;
+        self.load_epochs().await?;
         Ok(self.inner.borrow().epochs.clone().unwrap_or_default())
     }
 }
@@ -83,38 +80,28 @@ pub async fn restore_epochs(log: &Log, mut known: LeaderEpochs) -> Result<bool, 
     Ok(true)
 }
 
-/// Brings a log's directory to the state that its checkpoint records.
-#[derive(Clone, Copy)]
-pub(super) struct DirRecovery<'a> {
-    pub(super) log: &'a Log,
-}
-
-impl<'a> DirRecovery<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
-    fn reconcile_dir(self) -> LocalBoxFuture<'a, Result<(), LogError>> {
+impl Log {
+    fn reconcile_dir(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
-            let dir = self.log.dir();
-            let state = self.log.inner.borrow().state;
-            self.log.inner.borrow_mut().is_active_name_synced = false;
+            let dir = self.dir();
+            let state = self.inner.borrow().state;
+            self.inner.borrow_mut().is_active_name_synced = false;
             if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
                 self.create_dir().await?;
             } else if state.active.log_bytes == 0
                 && state.closed_bytes == 0
-                && !self.log.inner.borrow().made_dir
+                && !self.inner.borrow().made_dir
             {
                 self.take_over_dir().await?;
             } else {
                 self.check_dir_owner().await?;
             }
-            let mut listing = self.list().await?;
-            Surplus::of(self.log).set_aside(&mut listing).await?;
+            let mut listing = self.list_dir().await?;
+            self.set_surplus_aside(&mut listing).await?;
             self.remove_beyond(&state, &mut listing).await?;
             // Padding hides the truncation, so record it now in case a later step fails.
             if self.truncate_active(&state, &listing).await? {
-                let mut inner = self.log.inner.borrow_mut();
+                let mut inner = self.inner.borrow_mut();
                 inner.needs_roll = true;
                 inner.corrupted = Some(state.active.base_offset);
             }
@@ -126,7 +113,7 @@ impl<'a> DirRecovery<'a> {
     /// Claims the directory for a log with no checkpointed data. One that another topic of the same
     /// name has left is moved away. If it is this log's, its name is synced,
     /// since the process that created it may have exited before doing so.
-    async fn take_over_dir(self) -> Result<(), LogError> {
+    async fn take_over_dir(&self) -> Result<(), LogError> {
         match self.move_foreign_dir().await? {
             true => self.sync_parent_dir().await,
             false => self.create_dir().await,
@@ -135,12 +122,12 @@ impl<'a> DirRecovery<'a> {
 
     /// Fails if another topic owns the directory. A deleted log may still receive writes after a
     /// new topic of the same name has taken over the directory.
-    async fn check_dir_owner(self) -> Result<(), LogError> {
-        let dir = self.log.dir();
+    async fn check_dir_owner(&self) -> Result<(), LogError> {
+        let dir = self.dir();
         match owner_of_dir(&dir).await? {
-            DirOwner::Topic(owner) if owner != self.log.topic_id() => {
+            DirOwner::Topic(owner) if owner != self.topic_id() => {
                 let deleted = LogError::Deleted { dir: dir.to_path_buf() };
-                self.log.inner.borrow_mut().failed = Some(deleted.clone());
+                self.inner.borrow_mut().failed = Some(deleted.clone());
                 Err(deleted)
             }
             DirOwner::Unknown => self.restore_owner_file().await,
@@ -149,7 +136,7 @@ impl<'a> DirRecovery<'a> {
     }
 
     /// Writes `partition.metadata` if it was removed; the checkpoint shows who owns the directory.
-    async fn restore_owner_file(self) -> Result<(), LogError> {
+    async fn restore_owner_file(&self) -> Result<(), LogError> {
         let (path, text) = self.owner_file();
         if !fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
             fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
@@ -157,38 +144,38 @@ impl<'a> DirRecovery<'a> {
         Ok(())
     }
 
-    async fn create_dir(self) -> Result<(), LogError> {
-        let dir = self.log.dir();
-        self.log.inner.borrow_mut().began_dir = true;
-        self.log.store.create_log_dir(&dir).await?;
+    async fn create_dir(&self) -> Result<(), LogError> {
+        let dir = self.dir();
+        self.inner.borrow_mut().began_dir = true;
+        self.store.create_log_dir(&dir).await?;
         let (path, text) = self.owner_file();
         fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
         self.sync_parent_dir().await
     }
 
     /// Makes the name of the log's directory durable.
-    async fn sync_parent_dir(self) -> Result<(), LogError> {
-        match self.log.dir().parent() {
+    async fn sync_parent_dir(&self) -> Result<(), LogError> {
+        match self.dir().parent() {
             Some(parent) => fs::sync_dir(parent).await.map_err(LogError::io("sync", parent)),
             None => Ok(()),
         }
     }
 
     /// The path and content of `partition.metadata`.
-    pub(super) fn owner_file(self) -> (PathBuf, String) {
-        let text = partition_metadata::to_file(&self.log.topic_id());
-        (self.log.dir().join(PARTITION_METADATA), text)
+    pub(super) fn owner_file(&self) -> (PathBuf, String) {
+        let text = partition_metadata::to_file(&self.topic_id());
+        (self.dir().join(PARTITION_METADATA), text)
     }
 
     /// Lists the directory, and cleans up after interrupted deletions and compactions.
-    async fn list(self) -> Result<Listing, LogError> {
-        let dir = self.log.dir();
+    async fn list_dir(&self) -> Result<Listing, LogError> {
+        let dir = self.dir();
         let mut listing = Listing::new();
         let mut swaps = Listing::new();
         for entry in fs::read_dir(&**dir).await.map_err(LogError::io("list", &dir))? {
             let path = dir.join(&entry.name);
             if entry.name.ends_with(DELETED_SUFFIX) {
-                self.log.store.reaper.add_file(path, self.log.delete_delay());
+                self.store.reaper.add_file(path, self.delete_delay());
             } else if entry.name.ends_with(CLEANED_SUFFIX) {
                 fs::remove_file(&path).await.map_err(LogError::io("delete", &path))?;
             } else if let Some(name) = entry.name.strip_suffix(SWAP_SUFFIX) {
@@ -198,18 +185,18 @@ impl<'a> DirRecovery<'a> {
             }
         }
         self.finish_compactions(&swaps, &mut listing).await?;
-        self.log.inner.borrow_mut().tidied = true;
+        self.inner.borrow_mut().tidied = true;
         Ok(listing)
     }
 
     /// Finishes compactions that were committed (`.log.swap` is there) and undoes the others.
     async fn finish_compactions(
-        self,
+        &self,
         swaps: &Listing,
         listing: &mut Listing,
     ) -> Result<(), LogError> {
         for ((base, kind), listed) in swaps {
-            let path = with_suffix(&self.log.path(*base, *kind), SWAP_SUFFIX);
+            let path = with_suffix(&self.path(*base, *kind), SWAP_SUFFIX);
             let Some(log) = swaps.get(&(*base, FileKind::Log)) else {
                 fs::remove_file(&path).await.map_err(LogError::io("delete", &path))?;
                 continue;
@@ -224,7 +211,7 @@ impl<'a> DirRecovery<'a> {
                     .filter(|(other, _)| *base < *other && *other < end_offset)
                     .map(|(other, _)| *other)
                     .collect();
-                SegmentSwap::of(self.log).finish_swap(*base, &replaced).await?;
+                self.finish_swap(*base, &replaced).await?;
                 listing.retain(|(other, _), _| !replaced.contains(other));
             }
             listing.insert((*base, *kind), listed);
@@ -233,7 +220,7 @@ impl<'a> DirRecovery<'a> {
     }
 
     /// Removes segments after the active one, segments unknown to the state, and orphaned indexes.
-    async fn remove_beyond(self, state: &LogState, listing: &mut Listing) -> Result<(), LogError> {
+    async fn remove_beyond(&self, state: &LogState, listing: &mut Listing) -> Result<(), LogError> {
         let active = state.active.base_offset;
         // A log that was reset to a higher offset starts at its active segment; earlier files are
         // stale.
@@ -250,7 +237,7 @@ impl<'a> DirRecovery<'a> {
         let to_delete: Vec<(i64, FileKind)> =
             listing.keys().filter(|(base, kind)| !keep(*base, *kind, listing)).copied().collect();
         for (base, kind) in to_delete {
-            let path = self.log.path(base, kind);
+            let path = self.path(base, kind);
             fs::remove_file(&path).await.map_err(LogError::io("delete", &path))?;
             listing.remove(&(base, kind));
         }
@@ -259,7 +246,7 @@ impl<'a> DirRecovery<'a> {
 
     /// Truncates or pads the active segment's files to the checkpointed sizes. Returns whether the
     /// segment is corrupt.
-    async fn truncate_active(self, state: &LogState, listing: &Listing) -> Result<bool, LogError> {
+    async fn truncate_active(&self, state: &LogState, listing: &Listing) -> Result<bool, LogError> {
         let active = &state.active;
         let base = active.base_offset;
         let (mut rebuild, mut is_corrupt) = (false, false);
@@ -272,12 +259,12 @@ impl<'a> DirRecovery<'a> {
             let expected = u64::from(bytes);
             let found = listing.get(&(base, kind)).map_or(0, |listed| listed.bytes);
             let mut kept = expected;
-            if let (FileKind::Log, Some(ahead)) = (kind, &mut self.log.inner.borrow_mut().ahead) {
+            if let (FileKind::Log, Some(ahead)) = (kind, &mut self.inner.borrow_mut().ahead) {
                 kept = u64::from(ahead.active.log_bytes);
                 ahead.is_in_file &= found >= kept;
             }
             if found > kept {
-                self.truncate(base, kind, kept).await?;
+                self.truncate_file(base, kind, kept).await?;
             } else if found < expected {
                 match kind {
                     FileKind::Log => {
@@ -285,11 +272,11 @@ impl<'a> DirRecovery<'a> {
                         is_corrupt = true;
                     }
                     FileKind::TxnIndex => {
-                        self.log.inner.borrow_mut().needs_roll = true;
+                        self.inner.borrow_mut().needs_roll = true;
                         self.pad_txn_index(base, expected, found).await?;
                     }
                     _ => {
-                        let file = self.log.path(base, kind);
+                        let file = self.path(base, kind);
                         tracing::warn!(file = %file.display(), expected, found, "rebuilding index");
                         rebuild = true;
                     }
@@ -302,49 +289,48 @@ impl<'a> DirRecovery<'a> {
         Ok(is_corrupt || !self.leads_to_end(active, state.end_offset).await?)
     }
 
-    pub(super) async fn truncate(
-        self,
+    pub(super) async fn truncate_file(
+        &self,
         base: i64,
         kind: FileKind,
         bytes: u64,
     ) -> Result<(), LogError> {
-        let path = self.log.path(base, kind);
+        let path = self.path(base, kind);
         let options = OpenOptions { write: true, ..OpenOptions::default() };
         let file = File::open(&path, &options).await.map_err(LogError::io("open", &path))?;
         file.set_len(bytes).await.map_err(LogError::io("truncate", &path))?;
-        self.log.inner.borrow_mut().mark_dirty(base, kind);
+        self.inner.borrow_mut().mark_dirty(base, kind);
         Ok(())
     }
 
     /// Rebuilds both indexes of the active segment from its batches (`LogSegment.recover`). Returns
     /// whether the segment is corrupt.
-    async fn rebuild_indexes(self, active: &ActiveState) -> Result<bool, LogError> {
+    async fn rebuild_indexes(&self, active: &ActiveState) -> Result<bool, LogError> {
         let base = active.base_offset;
-        let path = self.log.path(base, FileKind::Log);
-        let file =
-            self.log.store.files.open((self.log.id, base, FileKind::Log), &path, false).await?;
+        let path = self.path(base, FileKind::Log);
+        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
         let limit = u64::from(active.log_bytes);
         let mut scan = SegmentScan::new(file, path, 0, limit, REBUILD_READ_BYTES);
-        let interval = self.log.config().index_interval_bytes;
+        let interval = self.config().index_interval_bytes;
         let (rebuilt, indexes, is_corrupt) = index_batches(&mut scan, active, interval).await?;
         for (kind, bytes) in
             [(FileKind::Index, &indexes.index), (FileKind::TimeIndex, &indexes.time_index)]
         {
-            self.log.write(base, kind, 0, vec![bytes.clone().into()]).await?;
-            self.truncate(base, kind, bytes.len() as u64).await?;
+            self.write(base, kind, 0, vec![bytes.clone().into()]).await?;
+            self.truncate_file(base, kind, bytes.len() as u64).await?;
         }
-        self.log.inner.borrow_mut().state.active = rebuilt;
+        self.inner.borrow_mut().state.active = rebuilt;
         Ok(is_corrupt)
     }
 
     /// Loads the producer snapshot left by a clean shutdown or the last roll.
-    async fn adopt_snapshots(self, state: &LogState, listing: &Listing) -> Result<(), LogError> {
+    async fn adopt_snapshots(&self, state: &LogState, listing: &Listing) -> Result<(), LogError> {
         let end = state.end_offset;
         if !listing.contains_key(&(end, FileKind::Snapshot)) {
             return Ok(());
         }
-        let bytes = read_small(&self.log.path(end, FileKind::Snapshot)).await?.unwrap_or_default();
-        let mut inner = self.log.inner.borrow_mut();
+        let bytes = read_small(&self.path(end, FileKind::Snapshot)).await?.unwrap_or_default();
+        let mut inner = self.inner.borrow_mut();
         if let Some(producers) = ProducerEntries::decode(&bytes) {
             inner.producers = Producers::known(producers);
         }
@@ -354,8 +340,8 @@ impl<'a> DirRecovery<'a> {
         Ok(())
     }
 
-    async fn adopt_closed(self, listing: &Listing) -> Result<(), LogError> {
-        let active = self.log.inner.borrow().state.active.base_offset;
+    async fn adopt_closed(&self, listing: &Listing) -> Result<(), LogError> {
+        let active = self.inner.borrow().state.active.base_offset;
         let mut closed: Vec<ClosedSegment> = listing
             .iter()
             .filter(|((base, kind), _)| *kind == FileKind::Log && *base < active)
@@ -370,8 +356,8 @@ impl<'a> DirRecovery<'a> {
             })
             .collect();
         let first = closed.first().map_or(active, |segment| segment.base_offset);
-        let placeholder = SegmentWriter::of(self.log).write_placeholder_before(first).await?;
-        let mut inner = self.log.inner.borrow_mut();
+        let placeholder = self.write_placeholder_before(first).await?;
+        let mut inner = self.inner.borrow_mut();
         match placeholder {
             Some(placeholder) => closed.insert(0, placeholder),
             None => inner.state.log_start_offset = inner.state.log_start_offset.max(first),
@@ -387,11 +373,11 @@ impl<'a> DirRecovery<'a> {
     }
 
     /// Loads the leader epochs, once. Epochs that start after the end of the log are dropped.
-    pub(super) async fn load_epochs(self) -> Result<(), LogError> {
-        if self.log.inner.borrow().epochs.is_some() {
+    pub(super) async fn load_epochs(&self) -> Result<(), LogError> {
+        if self.inner.borrow().epochs.is_some() {
             return Ok(());
         }
-        let path = self.log.dir().join(LEADER_EPOCH_CHECKPOINT);
+        let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
         let (mut epochs, mut is_corrupt) = (LeaderEpochs::default(), false);
         if let Some(bytes) = read_small(&path).await? {
             let read = LeaderEpochs::from_file(&String::from_utf8_lossy(&bytes));
@@ -401,7 +387,7 @@ impl<'a> DirRecovery<'a> {
         if is_corrupt {
             tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
         }
-        let mut inner = self.log.inner.borrow_mut();
+        let mut inner = self.inner.borrow_mut();
         if inner.epochs.is_none() {
             let changed = is_corrupt
                 | epochs.truncate_from_end(inner.state.end_offset)
@@ -413,11 +399,15 @@ impl<'a> DirRecovery<'a> {
     }
 
     /// Renames a segment file to `.deleted`. The reaper removes it, now or after a restart.
-    pub(super) async fn schedule_deletion(self, base: i64, kind: FileKind) -> Result<(), LogError> {
-        let path = self.log.path(base, kind);
+    pub(super) async fn schedule_deletion(
+        &self,
+        base: i64,
+        kind: FileKind,
+    ) -> Result<(), LogError> {
+        let path = self.path(base, kind);
         let to_delete = with_suffix(&path, DELETED_SUFFIX);
         match fs::rename(&path, &to_delete).await {
-            Ok(()) => self.log.store.reaper.add_file(to_delete, self.log.delete_delay()),
+            Ok(()) => self.store.reaper.add_file(to_delete, self.delete_delay()),
             // Not every segment has every file.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(LogError::io("rename", &path)(error)),

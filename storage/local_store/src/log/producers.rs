@@ -14,7 +14,6 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::Log;
 use super::producer_snapshot::ProducerEntries;
-use super::read::SegmentReader;
 use super::segment_scan::SegmentScan;
 
 /// The maximum number of segment bytes read to rebuild a snapshot.
@@ -72,33 +71,21 @@ impl Log {
             inner.producers = Producers::unknown(now_ms);
         }
     }
-}
-
-/// Writes and removes a log's producer snapshots.
-#[derive(Clone, Copy)]
-pub(super) struct SnapshotWriter<'a> {
-    log: &'a Log,
-}
-
-impl<'a> SnapshotWriter<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
 
     /// Writes the snapshot for `offset`, the log end offset, if the producer state is complete or
     /// cheap to rebuild. The caller holds the lock.
-    pub(super) async fn write_snapshot(self, offset: i64, now_ms: i64) -> Result<(), LogError> {
+    pub(super) async fn write_snapshot(&self, offset: i64, now_ms: i64) -> Result<(), LogError> {
         if !self.expire_producers(now_ms) {
             let Some(found) = self.rebuild_producers().await? else { return Ok(()) };
-            self.log.inner.borrow_mut().producers = Producers::known(found);
+            self.inner.borrow_mut().producers = Producers::known(found);
             self.expire_producers(now_ms);
         }
         self.write_known_producers(offset).await
     }
 
-    /// Like [`SnapshotWriter::write_snapshot`], but never rebuilds the state, which would delay shutdown.
+    /// Like [`Log::write_snapshot`], but never rebuilds the state, which would delay shutdown.
     pub(super) async fn write_last_snapshot(
-        self,
+        &self,
         offset: i64,
         now_ms: i64,
     ) -> Result<(), LogError> {
@@ -109,29 +96,29 @@ impl<'a> SnapshotWriter<'a> {
     }
 
     /// Applies `producer.id.expiration.ms`. Returns whether the remaining state is complete.
-    fn expire_producers(self, now_ms: i64) -> bool {
-        let mut inner = self.log.inner.borrow_mut();
+    fn expire_producers(&self, now_ms: i64) -> bool {
+        let mut inner = self.inner.borrow_mut();
         let oldest = now_ms.saturating_sub(inner.config.producer_id_expiration_ms);
         inner.producers.expire(oldest);
         inner.producers.missing_before_ms.is_none()
     }
 
-    async fn write_known_producers(self, offset: i64) -> Result<(), LogError> {
-        let bytes = self.log.inner.borrow().producers.entries.encode();
-        let path = self.log.path(offset, FileKind::Snapshot);
+    async fn write_known_producers(&self, offset: i64) -> Result<(), LogError> {
+        let bytes = self.inner.borrow().producers.entries.encode();
+        let path = self.path(offset, FileKind::Snapshot);
         let file = File::open(&path, &OpenOptions::REPLACE).await;
         let file = file.map_err(LogError::io("create", &path))?;
         let written = file.write_all_at(0, Bytes::from(bytes)).await;
         written.map_err(LogError::io("write", &path))?;
-        self.log.inner.borrow_mut().mark_dirty(offset, FileKind::Snapshot);
+        self.inner.borrow_mut().mark_dirty(offset, FileKind::Snapshot);
         Ok(())
     }
 
     /// Rebuilds the producer state from the newest snapshot and the segments after it. Returns
     /// `None` if those segments are too large.
-    async fn rebuild_producers(self) -> Result<Option<ProducerEntries>, LogError> {
+    async fn rebuild_producers(&self) -> Result<Option<ProducerEntries>, LogError> {
         let segments = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             let closed = inner.closed.as_ref().expect("the log is prepared");
             let active = &inner.state.active;
             let closed = closed.iter().map(|segment| (segment.base_offset, segment.bytes));
@@ -145,7 +132,7 @@ impl<'a> SnapshotWriter<'a> {
             if bytes > REBUILD_BYTES_MAX {
                 return Ok(None);
             }
-            let path = self.log.path(base, FileKind::Snapshot);
+            let path = self.path(base, FileKind::Snapshot);
             let Some(snapshot) = read_small(&path).await? else { continue };
             if let Some(decoded) = ProducerEntries::decode(&snapshot) {
                 (producers, first) = (decoded, at);
@@ -155,10 +142,8 @@ impl<'a> SnapshotWriter<'a> {
         }
         for (base, bytes) in segments[first..].iter().filter(|(_, bytes)| *bytes > 0) {
             let applied = async {
-                let (file, path) = (
-                    SegmentReader::of(self.log).open_segment(*base).await?,
-                    self.log.path(*base, FileKind::Log),
-                );
+                let (file, path) =
+                    (self.open_segment(*base).await?, self.path(*base, FileKind::Log));
                 let mut scan = SegmentScan::new(file, path, 0, *bytes, REBUILD_READ_BYTES);
                 apply_batches(&mut scan, &mut producers).await
             };
@@ -172,11 +157,11 @@ impl<'a> SnapshotWriter<'a> {
         Ok(Some(producers))
     }
 
-    pub(super) async fn remove_loose_snapshot(self, keep: i64) -> Result<(), LogError> {
-        let loose = self.log.inner.borrow_mut().loose_snapshot.take();
+    pub(super) async fn remove_loose_snapshot(&self, keep: i64) -> Result<(), LogError> {
+        let loose = self.inner.borrow_mut().loose_snapshot.take();
         let Some(offset) = loose.filter(|offset| *offset != keep) else { return Ok(()) };
-        let path = self.log.path(offset, FileKind::Snapshot);
-        self.log.inner.borrow_mut().dirty.remove(&(offset, FileKind::Snapshot));
+        let path = self.path(offset, FileKind::Snapshot);
+        self.inner.borrow_mut().dirty.remove(&(offset, FileKind::Snapshot));
         match runtime::fs::remove_file(&path).await {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(LogError::io("delete", &path)),

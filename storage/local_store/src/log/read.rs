@@ -21,7 +21,6 @@ use super::index_rebuild::rebuild_if_unindexed;
 use super::index_search::offset_entry_for;
 use super::offset_index;
 use super::partition_log::{Hint, Inner, Log};
-use super::replacement::SegmentSwap;
 use super::segment_check::missing_offsets;
 use super::segment_scan::SegmentScan;
 
@@ -92,14 +91,14 @@ impl Log {
     pub fn read(&self, request: ReadRequest) -> LocalBoxFuture<'_, Result<ReadBatches, LogError>> {
         Box::pin(async move {
             let offset = request.offset;
-            SegmentReader::of(self).check_range(offset)?;
+            self.check_range(offset)?;
             loop {
                 if offset >= self.end_offset() {
                     return Ok(ReadBatches { bytes: Bytes::new(), next_offset: offset });
                 }
-                let generation = SegmentSwap::of(self).generation().await?;
-                let place = SegmentReader::of(self).find(offset).await?;
-                let read = SegmentReader::of(self).read_at(&place, offset, &request).await;
+                let generation = self.generation().await?;
+                let place = self.find_segment(offset).await?;
+                let read = self.read_at(&place, offset, &request).await;
                 if self.inner.borrow().generation != generation {
                     // A segment was replaced meanwhile, so the read may mix old and new data.
                     continue;
@@ -108,10 +107,10 @@ impl Log {
                     Ok(Some(batches)) => return Ok(batches),
                     // Every segment's last batch ends where the next segment begins, even after
                     // compaction.
-                    Ok(None) => return Err(SegmentReader::of(self).ends_before(&place, offset)),
+                    Ok(None) => return Err(self.ends_before(&place, offset)),
                     Err(error) if error.is_corruption() => {
                         // The segment was deleted meanwhile, or its files are lost.
-                        SegmentReader::of(self).check_range(offset)?;
+                        self.check_range(offset)?;
                         self.check()?;
                         if self.inner.borrow().has_segment(place.base_offset) {
                             return Err(error);
@@ -122,65 +121,53 @@ impl Log {
             }
         })
     }
-}
 
-/// Finds and reads batches and index entries in a log's segments.
-#[derive(Clone, Copy)]
-pub(super) struct SegmentReader<'a> {
-    pub(super) log: &'a Log,
-}
-
-impl<'a> SegmentReader<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
-    pub(super) fn ends_before(self, place: &Place, offset: i64) -> LogError {
+    pub(super) fn ends_before(&self, place: &Place, offset: i64) -> LogError {
         LogError::Corrupt {
-            file: self.log.path(place.base_offset, FileKind::Log),
+            file: self.path(place.base_offset, FileKind::Log),
             position: place.limit,
             reason: missing_offsets(&(offset..place.end_offset)),
         }
     }
 
-    fn check_range(self, offset: i64) -> Result<(), LogError> {
-        let (log_start_offset, end_offset) = (self.log.log_start_offset(), self.log.end_offset());
+    fn check_range(&self, offset: i64) -> Result<(), LogError> {
+        let (log_start_offset, end_offset) = (self.log_start_offset(), self.end_offset());
         if offset < log_start_offset || offset > end_offset {
             return Err(LogError::OutOfRange { offset, log_start_offset, end_offset });
         }
         Ok(())
     }
 
-    /// Like [`SegmentReader::locate`], for a caller that reads the segment.
-    pub(super) async fn find(self, offset: i64) -> Result<Place, LogError> {
+    /// Like [`Log::locate`], for a caller that reads the segment.
+    pub(super) async fn find_segment(&self, offset: i64) -> Result<Place, LogError> {
         let place = self.locate(offset).await?;
-        rebuild_if_unindexed(self.log, place.base_offset).await?;
+        rebuild_if_unindexed(self, place.base_offset).await?;
         Ok(place)
     }
 
     /// The segment that holds `offset`, which lies before the end.
-    pub(super) async fn locate(self, offset: i64) -> Result<Place, LogError> {
+    pub(super) async fn locate(&self, offset: i64) -> Result<Place, LogError> {
         let needs_listing = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             inner.closed.is_none() && offset < inner.state.active.base_offset
         };
         if needs_listing {
-            let _permit = self.log.lock().await?;
-            self.log.prepare().await?;
+            let _permit = self.lock().await?;
+            self.prepare().await?;
             self.check_range(offset)?;
         }
-        Ok(self.log.inner.borrow().place_of(offset))
+        Ok(self.inner.borrow().place_of(offset))
     }
 
     /// A cursor at the batch that contains `offset` or is the first after it, if there is one.
     pub(super) async fn scan_from(
-        self,
+        &self,
         place: &Place,
         offset: i64,
         read_bytes: usize,
     ) -> Result<Option<(SegmentScan, BatchHeader)>, LogError> {
         let base = place.base_offset;
-        let path = self.log.path(base, FileKind::Log);
+        let path = self.path(base, FileKind::Log);
         let file = self.open_segment(base).await?;
         let scan_at = |position| {
             SegmentScan::new(file.clone(), path.clone(), position, place.limit, read_bytes)
@@ -188,7 +175,7 @@ impl<'a> SegmentReader<'a> {
         let mut scan = scan_at(self.position(base, place.start, offset).await?);
         if matches!(place.start, Start::Exact(_)) && !scan.begins_at(offset).await? {
             // Compaction left a gap here, or the hint is based on a misread batch length.
-            let start = self.log.inner.borrow().start_without_hint(base, offset);
+            let start = self.inner.borrow().start_without_hint(base, offset);
             scan = scan_at(self.position(base, start, offset).await?);
         }
         let began = scan.position;
@@ -200,7 +187,7 @@ impl<'a> SegmentReader<'a> {
             scan_at(passed).verify().await?;
             if passed == began && offset > base {
                 // Or its base offset is corrupt, which only its predecessor reveals.
-                let start = self.log.inner.borrow().start_without_hint(base, offset - 1);
+                let start = self.inner.borrow().start_without_hint(base, offset - 1);
                 let earlier = self.position(base, start, offset - 1).await?;
                 walk_to(&mut scan_at(earlier), place, offset).await?;
             }
@@ -209,18 +196,18 @@ impl<'a> SegmentReader<'a> {
     }
 
     /// A cursor over these bytes of segment `base`.
-    pub(super) async fn scan(
-        self,
+    pub(super) async fn scan_segment(
+        &self,
         base: i64,
         bytes: Range<u64>,
         read_bytes: usize,
     ) -> Result<SegmentScan, LogError> {
-        let (file, path) = (self.open_segment(base).await?, self.log.path(base, FileKind::Log));
+        let (file, path) = (self.open_segment(base).await?, self.path(base, FileKind::Log));
         Ok(SegmentScan::new(file, path, bytes.start, bytes.end, read_bytes))
     }
 
     /// The position in the segment file to start scanning from.
-    async fn position(self, base: i64, start: Start, offset: i64) -> Result<u64, LogError> {
+    async fn position(&self, base: i64, start: Start, offset: i64) -> Result<u64, LogError> {
         match start {
             Start::Exact(position) | Start::From(position) => Ok(position),
             Start::Index(index_bytes) => self.index_position(base, index_bytes, offset).await,
@@ -232,14 +219,14 @@ impl<'a> SegmentReader<'a> {
     /// The index has no checksum, and a wrong entry could silently skip batches. So an entry is
     /// used only if the batch that it points to has its offset.
     pub(super) async fn index_position(
-        self,
+        &self,
         base: i64,
         index_bytes: Option<u64>,
         offset: i64,
     ) -> Result<u64, LogError> {
-        let path = self.log.path(base, FileKind::Index);
-        let key = (self.log.id, base, FileKind::Index);
-        let file = match self.log.store.files.open(key, &path, false).await {
+        let path = self.path(base, FileKind::Index);
+        let key = (self.id, base, FileKind::Index);
+        let file = match self.store.files.open(key, &path, false).await {
             // Without an index the segment is walked from its start.
             Err(error) if error.is_not_found() => return Ok(0),
             file => file?,
@@ -271,7 +258,7 @@ impl<'a> SegmentReader<'a> {
     }
 
     async fn read_at(
-        self,
+        &self,
         place: &Place,
         offset: i64,
         request: &ReadRequest,
@@ -302,7 +289,7 @@ impl<'a> SegmentReader<'a> {
             base_offset: place.base_offset,
             position: scan.position + end as u64,
         };
-        let mut inner = self.log.inner.borrow_mut();
+        let mut inner = self.inner.borrow_mut();
         if inner.has_segment(place.base_offset) {
             inner.add_hint(hint);
         }

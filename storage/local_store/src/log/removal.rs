@@ -21,7 +21,6 @@ use super::file_names::{
 };
 use super::partition_log::Log;
 use super::partition_metadata::{DirOwner, TopicId, owner_of_dir, topic_id_from_file};
-use super::prepare::DirRecovery;
 use super::store::LogStore;
 use super::sync_together::CONCURRENT_LOGS_MAX;
 
@@ -184,29 +183,32 @@ impl LogStore {
     }
 }
 
-impl DirRecovery<'_> {
+impl Log {
     /// Closes the log and renames its directory, if it has one; the name is not durable yet.
     ///
     /// A new topic of the same name may already have renamed it and created its own directory.
-    async fn close_and_rename_dir(self, reason: RenameReason) -> Result<Option<PathBuf>, LogError> {
-        let _permit = self.log.mutation.acquire(1).await;
-        if !self.log.is_offline() {
-            self.log.check()?;
+    async fn close_and_rename_dir(
+        &self,
+        reason: RenameReason,
+    ) -> Result<Option<PathBuf>, LogError> {
+        let _permit = self.mutation.acquire(1).await;
+        if !self.is_offline() {
+            self.check()?;
         }
-        let (dir, own) = (self.log.dir(), self.log.topic_id());
-        let began = self.log.inner.borrow().began_dir;
-        self.log.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
-        self.log.store.files.close_log(self.log.id);
+        let (dir, own) = (self.dir(), self.topic_id());
+        let began = self.inner.borrow().began_dir;
+        self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
+        self.store.files.close_log(self.id);
         rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
     }
 
     /// Moves the directory at this log's path away unless it is the log's own. It is deleted only if
     /// it is empty or its topic was deleted. Returns whether the log's own directory exists.
-    pub(super) async fn move_foreign_dir(self) -> Result<bool, LogError> {
-        let (dir, store) = (self.log.dir(), &self.log.store);
+    pub(super) async fn move_foreign_dir(&self) -> Result<bool, LogError> {
+        let (dir, store) = (self.dir(), &self.store);
         loop {
             let (found, is_obsolete) = match owner_of_dir(&dir).await {
-                Ok(DirOwner::Topic(id)) if id == self.log.topic_id() => return Ok(true),
+                Ok(DirOwner::Topic(id)) if id == self.topic_id() => return Ok(true),
                 Ok(DirOwner::Topic(id)) => (
                     Some(id),
                     store.is_deleted_topic.get().is_some_and(|is_deleted| is_deleted(id)),
@@ -223,7 +225,7 @@ impl DirRecovery<'_> {
             // The shard that hosted the other topic may rename it meanwhile.
             if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
                 sync_parents(std::iter::once(&*renamed)).await?;
-                store.follow_rename(renamed, reason, self.log.delete_delay());
+                store.follow_rename(renamed, reason, self.delete_delay());
                 return Ok(false);
             }
         }
@@ -253,9 +255,7 @@ async fn close_and_rename(
     let mut failed = None;
     let mut dirs = Vec::with_capacity(logs.len());
     for together in logs.chunks(CONCURRENT_LOGS_MAX) {
-        let renamed =
-            join_all(together.iter().map(|log| DirRecovery::of(log).close_and_rename_dir(reason)))
-                .await;
+        let renamed = join_all(together.iter().map(|log| log.close_and_rename_dir(reason))).await;
         for (log, renamed) in together.iter().zip(renamed) {
             match renamed {
                 Ok(Some(dir)) => dirs.push((dir, log.delete_delay())),

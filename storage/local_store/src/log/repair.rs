@@ -20,10 +20,9 @@ use record::BatchHeader;
 use runtime::fs;
 use runtime::sync::Permit;
 
-use super::append::SegmentWriter;
 use super::error::LogError;
 use super::partition_log::{ClosedSegment, Log};
-use super::replacement::{Cleaned, SegmentSwap};
+use super::replacement::Cleaned;
 use super::txn_index::AbortedTransaction;
 
 /// Consecutive batches from another replica.
@@ -61,7 +60,7 @@ impl Log {
         self.prepare().await?;
         let active = self.inner.borrow().state.active;
         if active.base_offset == base_offset && active.log_bytes > 0 {
-            SegmentWriter::of(self).roll(runtime::time::wall_clock_ms()).await?;
+            self.roll_segment(runtime::time::wall_clock_ms()).await?;
         }
         let mut inner = self.inner.borrow_mut();
         let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
@@ -119,15 +118,15 @@ impl Repair<'_> {
             while !offsets.is_empty() {
                 let written = self.rewrite_segment(&segment, &mut offsets, &mut source).await;
                 if written.is_err() {
-                    SegmentSwap::of(log).drop_cleaned(segment.base_offset).await;
+                    log.drop_cleaned(segment.base_offset).await;
                 }
                 let (replaced, written) = (segment, written?);
                 let _permit = log.lock().await?;
                 if !offsets.is_empty() {
-                    segment = SegmentWriter::of(log).write_placeholder(offsets.start).await?;
+                    segment = log.write_placeholder(offsets.start).await?;
                     log.inner.borrow_mut().replace(&[], segment);
                 }
-                SegmentSwap::of(log).swap_in(&[replaced], written).await?;
+                log.swap_in(&[replaced], written).await?;
                 log.inner.borrow_mut().indexes.distrust_before(*end_offset);
                 bytes += written.bytes;
             }
@@ -182,6 +181,6 @@ impl Repair<'_> {
                 offsets.start = written_to;
             }
         }
-        Ok(SegmentSwap::of(log).finish_cleaned(fresh, base, segment.written_ms).await?)
+        Ok(log.finish_cleaned(fresh, base, segment.written_ms).await?)
     }
 }

@@ -21,7 +21,6 @@ use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, with_suffix};
 use super::partition_log::{ClosedSegment, Inner, Log};
-use super::prepare::DirRecovery;
 use super::state::ActiveState;
 
 /// A segment is written in pieces of about this size.
@@ -40,33 +39,23 @@ pub(super) struct Cleaned {
     pub indexes: PendingIndexes,
 }
 
-/// Replaces closed segments of a log in crash-safe steps.
-#[derive(Clone, Copy)]
-pub(super) struct SegmentSwap<'a> {
-    log: &'a Log,
-}
-
-impl<'a> SegmentSwap<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
+impl Log {
     /// Writes the buffered batches and the indexes. All `.cleaned` files are durable on return.
     pub(super) async fn finish_cleaned(
-        self,
+        &self,
         mut cleaned: Cleaned,
         base: i64,
         written_ms: i64,
     ) -> Result<ClosedSegment, LogError> {
         cleaned.flush().await?;
-        self.log.check()?;
+        self.check()?;
         cleaned.active.add_time_entry(&mut cleaned.indexes);
         let synced = cleaned.log.sync_data().await;
         synced.map_err(LogError::io("sync", &cleaned.path))?;
         let PendingIndexes { index, time_index, txn_index } = cleaned.indexes;
         let txn_index_bytes = txn_index.len() as u64;
         for (kind, bytes) in INDEXES.into_iter().zip([index, time_index, txn_index]) {
-            let old = self.log.path(base, kind);
+            let old = self.path(base, kind);
             // An empty transaction index is only needed to replace an existing one.
             if kind == FileKind::TxnIndex
                 && bytes.is_empty()
@@ -91,63 +80,63 @@ impl<'a> SegmentSwap<'a> {
 
     /// Removes the `.cleaned` files of a group. They are as large as a segment, and on a full disk
     /// they would use the space that retention needs before it can free any.
-    pub(super) async fn drop_cleaned(self, base: i64) {
-        if self.log.check().is_err() {
+    pub(super) async fn drop_cleaned(&self, base: i64) {
+        if self.check().is_err() {
             return; // If this log was deleted, a recreated one may use the same file names.
         }
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
-            let path = with_suffix(&self.log.path(base, kind), CLEANED_SUFFIX);
+            let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
             let to_delete = with_suffix(&path, DELETED_SUFFIX);
             // A file that cannot be renamed is removed the next time the log is prepared.
             if fs::rename(&path, &to_delete).await.is_ok() {
-                self.log.store.reaper.add_file(to_delete, Duration::ZERO);
+                self.store.reaper.add_file(to_delete, Duration::ZERO);
             }
         }
     }
 
     /// Replaces `group` with the cleaned segment. The caller holds the lock.
     pub(super) async fn swap_in(
-        self,
+        &self,
         group: &[ClosedSegment],
         cleaned: ClosedSegment,
     ) -> Result<(), LogError> {
         let base = cleaned.base_offset;
         for kind in INDEXES {
-            let path = self.log.path(base, kind);
+            let path = self.path(base, kind);
             rename(&with_suffix(&path, CLEANED_SUFFIX), &with_suffix(&path, SWAP_SUFFIX)).await?;
         }
         // This file must exist, or the group would be deleted without a replacement.
-        let path = with_suffix(&self.log.path(base, FileKind::Log), CLEANED_SUFFIX);
-        let swap = with_suffix(&self.log.path(base, FileKind::Log), SWAP_SUFFIX);
+        let path = with_suffix(&self.path(base, FileKind::Log), CLEANED_SUFFIX);
+        let swap = with_suffix(&self.path(base, FileKind::Log), SWAP_SUFFIX);
         fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
         self.sync_own_dir().await?;
         let others: Vec<i64> = group[1..].iter().map(|segment| segment.base_offset).collect();
-        let mut replacement = Replacement::begin(self.log);
-        self.log.inner.borrow_mut().replace(group, cleaned);
+        let mut replacement = Replacement::begin(self);
+        self.inner.borrow_mut().replace(group, cleaned);
         self.finish_swap(base, &others).await?;
         replacement.done = true;
         Ok(())
     }
 
     /// Waits until no replacement is in progress, and returns the generation, which is then even.
-    pub(super) async fn generation(self) -> Result<u64, LogError> {
+    pub(super) async fn generation(&self) -> Result<u64, LogError> {
         loop {
-            let generation = self.log.inner.borrow().generation;
+            let generation = self.inner.borrow().generation;
             if generation.is_multiple_of(2) {
                 return Ok(generation);
             }
             // The replacing task holds the lock.
-            drop(self.log.lock().await?);
+            drop(self.lock().await?);
         }
     }
 
     /// Renames the `.swap` files to segment `base`, replacing it and the segments in `others`.
-    pub(super) async fn finish_swap(self, base: i64, others: &[i64]) -> Result<(), LogError> {
+    pub(super) async fn finish_swap(&self, base: i64, others: &[i64]) -> Result<(), LogError> {
         for other in others {
             for kind in FileKind::ALL {
-                DirRecovery::of(self.log).schedule_deletion(*other, kind).await?;
+                self.schedule_deletion(*other, kind).await?;
             }
-            self.log.store.files.close_segment(self.log.id, *other);
+            self.store.files.close_segment(self.id, *other);
         }
         // Only `.log.swap` marks these segments as replaced, so their deletion must be durable
         // before it is renamed.
@@ -155,22 +144,22 @@ impl<'a> SegmentSwap<'a> {
             self.sync_own_dir().await?;
         }
         for kind in INDEXES {
-            let path = self.log.path(base, kind);
+            let path = self.path(base, kind);
             rename(&with_suffix(&path, SWAP_SUFFIX), &path).await?;
         }
-        let path = self.log.path(base, FileKind::Log);
+        let path = self.path(base, FileKind::Log);
         let swap = with_suffix(&path, SWAP_SUFFIX);
         if fs::exists(&swap).await.map_err(LogError::io("stat", &swap))? {
             // Renaming over the old file would free all its blocks at once, on its last close.
-            DirRecovery::of(self.log).schedule_deletion(base, FileKind::Log).await?;
+            self.schedule_deletion(base, FileKind::Log).await?;
             rename(&swap, &path).await?;
         }
-        self.log.store.files.close_segment(self.log.id, base);
+        self.store.files.close_segment(self.id, base);
         self.sync_own_dir().await
     }
 
-    pub(super) async fn sync_own_dir(self) -> Result<(), LogError> {
-        let dir = self.log.dir();
+    pub(super) async fn sync_own_dir(&self) -> Result<(), LogError> {
+        let dir = self.dir();
         fs::sync_dir(&**dir).await.map_err(LogError::io("sync", &dir))
     }
 }

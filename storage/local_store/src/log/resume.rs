@@ -10,9 +10,7 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::offset_index;
 use super::partition_log::Log;
-use super::read::SegmentReader;
 use super::read::{Place, ReadRequest};
-use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
 
 /// Index entries that one search tries; the caller searches again from where it ended.
@@ -42,14 +40,12 @@ impl Log {
     /// Those of [`Log::read`], except corruption.
     pub async fn resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
         loop {
-            let generation = SegmentSwap::of(self).generation().await?;
-            if offset >= self.end_offset()
-                || SegmentReader::of(self).first_header(offset).await?.is_some()
-            {
+            let generation = self.generation().await?;
+            if offset >= self.end_offset() || self.first_header(offset).await?.is_some() {
                 return Ok(ResumePoint::at(offset));
             }
-            let place = SegmentReader::of(self).find(offset).await?;
-            let found = match SegmentReader::of(self).search_valid_batch(&place, offset).await {
+            let place = self.find_segment(offset).await?;
+            let found = match self.search_valid_batch(&place, offset).await {
                 Err(error) if error.is_corruption() => Ok(ResumePoint::at(place.end_offset)),
                 found => found,
             };
@@ -58,12 +54,14 @@ impl Log {
             }
         }
     }
-}
 
-impl SegmentReader<'_> {
-    async fn search_valid_batch(self, place: &Place, offset: i64) -> Result<ResumePoint, LogError> {
+    async fn search_valid_batch(
+        &self,
+        place: &Place,
+        offset: i64,
+    ) -> Result<ResumePoint, LogError> {
         let base = place.base_offset;
-        let (file, path) = (self.open_segment(base).await?, self.log.path(base, FileKind::Log));
+        let (file, path) = (self.open_segment(base).await?, self.path(base, FileKind::Log));
         let mut entries = self.index_entries(base).await?;
         let after = entries.partition_point(|(last_offset, _)| *last_offset <= offset);
         let mut start = after.checked_sub(1).map_or(0, |nth| entries[nth].1);
@@ -96,10 +94,10 @@ impl SegmentReader<'_> {
     }
 
     /// Last offset and position of each indexed batch of a segment.
-    async fn index_entries(self, base: i64) -> Result<Vec<(i64, u64)>, LogError> {
-        let stored = read_small(&self.log.path(base, FileKind::Index)).await?;
+    async fn index_entries(&self, base: i64) -> Result<Vec<(i64, u64)>, LogError> {
+        let stored = read_small(&self.path(base, FileKind::Index)).await?;
         let mut bytes = stored.unwrap_or_default().to_vec();
-        let inner = self.log.inner.borrow();
+        let inner = self.inner.borrow();
         if base == inner.state.active.base_offset {
             bytes.truncate(inner.state.active.index_bytes as usize - inner.pending.index.len());
             bytes.extend_from_slice(&inner.pending.index);
@@ -112,12 +110,10 @@ impl SegmentReader<'_> {
     }
 
     /// The header of the batch that a read of `offset` returns; `None` if the read hits corruption.
-    async fn first_header(self, offset: i64) -> Result<Option<BatchHeader>, LogError> {
+    async fn first_header(&self, offset: i64) -> Result<Option<BatchHeader>, LogError> {
         let request =
             ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        unless_corrupt(
-            self.log.read(request).await.map(|read| BatchHeader::parse(&read.bytes).ok()),
-        )
+        unless_corrupt(self.read(request).await.map(|read| BatchHeader::parse(&read.bytes).ok()))
     }
 }
 

@@ -2,21 +2,17 @@
 //!
 //! Two steps, so that replicas can agree on the log start offset in between:
 //!
-//! 1. [`Retention::expired_until`] applies `retention.bytes` and `retention.ms` to whole segments,
+//! 1. [`Log::expired_until`] applies `retention.bytes` and `retention.ms` to whole segments,
 //!    oldest first, and returns the resulting log start offset. It changes nothing.
-//! 2. [`Retention::delete_segments`] deletes the segments that lie wholly before the log start
+//! 2. [`Log::delete_segments`] deletes the segments that lie wholly before the log start
 //!    offset, once a durable checkpoint has that offset. The active segment is rolled first.
 //!
 //! A crash therefore never restores a log start offset whose segments are gone. Deleting is a
 //! rename; the `reaper` frees the bytes later.
 
-use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{Inner, Log};
-use super::prepare::DirRecovery;
-use super::replacement::SegmentSwap;
-use super::timestamps::TimeSearch;
 
 /// The result of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,23 +34,10 @@ struct Candidate {
     is_active: bool,
 }
 
-/// Advances the start of a log, and deletes the segments before it.
-#[derive(Clone, Copy)]
-pub struct Retention<'a> {
-    log: &'a Log,
-}
-
 impl Log {
-    /// The retention of this log.
-    pub fn retention(&self) -> Retention<'_> {
-        Retention { log: self }
-    }
-}
-
-impl Retention<'_> {
     /// Both steps of retention, for a log that decides its start offset alone. The new start offset
     /// takes effect with the next checkpoint.
-    pub async fn run(self, now_ms: i64) -> Result<Retained, LogError> {
+    pub async fn apply_retention(&self, now_ms: i64) -> Result<Retained, LogError> {
         if let Some(start) = self.expired_until(now_ms).await? {
             self.request_log_start(start);
         }
@@ -62,16 +45,16 @@ impl Retention<'_> {
     }
 
     /// The log start offset under `retention.bytes` and `retention.ms`, if a segment has expired.
-    pub async fn expired_until(self, now_ms: i64) -> Result<Option<i64>, LogError> {
-        if !self.log.inner.borrow().may_have_expired(now_ms) {
+    pub async fn expired_until(&self, now_ms: i64) -> Result<Option<i64>, LogError> {
+        if !self.inner.borrow().may_have_expired(now_ms) {
             return Ok(None);
         }
         // Compaction may take minutes, and other logs must not wait for it.
-        let Some(_maintenance) = self.log.maintenance.try_acquire(1) else { return Ok(None) };
-        TimeSearch::of(self.log).largest_timestamps().await?;
-        let _permit = self.log.lock().await?;
-        self.log.prepare().await?;
-        let inner = self.log.inner.borrow();
+        let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
+        self.largest_timestamps().await?;
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let inner = self.inner.borrow();
         let candidates = inner.candidates(now_ms);
         let live = &candidates[inner.count_before_start(&candidates)..];
         Ok(live[..inner.count_expired(live, now_ms)].last().map(|last| last.end_offset))
@@ -79,19 +62,19 @@ impl Retention<'_> {
 
     /// Deletes the segments before the log start offset that the last checkpoint
     /// ([`Log::mark_checkpointed`]) no longer needs. The others wait for the next checkpoint.
-    pub async fn delete_segments(self, now_ms: i64) -> Result<Retained, LogError> {
-        let log_start_offset = self.log.log_start_offset();
+    pub async fn delete_segments(&self, now_ms: i64) -> Result<Retained, LogError> {
+        let log_start_offset = self.log_start_offset();
         let unchanged = Retained { log_start_offset, ..Retained::default() };
-        if !self.log.inner.borrow().may_have_deletable() {
+        if !self.inner.borrow().may_have_deletable() {
             return Ok(unchanged);
         }
-        let Some(_maintenance) = self.log.maintenance.try_acquire(1) else { return Ok(unchanged) };
-        let permit = self.log.lock().await?;
-        self.log.prepare().await?;
-        let candidates = self.log.inner.borrow().candidates(now_ms);
-        let mut count = self.log.inner.borrow().count_before_start(&candidates);
+        let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(unchanged) };
+        let permit = self.lock().await?;
+        self.prepare().await?;
+        let candidates = self.inner.borrow().candidates(now_ms);
+        let mut count = self.inner.borrow().count_before_start(&candidates);
         if candidates[..count].last().is_some_and(|last| last.is_active) {
-            match SegmentWriter::of(self.log).roll(now_ms).await {
+            match self.roll_segment(now_ms).await {
                 // Still delete the closed segments: they may be the only way to free space.
                 Err(error) if error.is_disk_full() => count -= 1,
                 rolled => rolled?,
@@ -100,7 +83,7 @@ impl Retention<'_> {
         let to_delete = &candidates[..count];
         let mut retained = Retained::default();
         let (base, start) = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             (inner.checkpointed_base, inner.checkpointed_start)
         };
         drop(permit);
@@ -108,39 +91,39 @@ impl Retention<'_> {
             |to_delete: &&Candidate| to_delete.base_offset < base && to_delete.end_offset <= start;
         for segment in to_delete.iter().take_while(is_free) {
             // Lock per segment, so that writers can run in between.
-            let _permit = self.log.lock().await?;
+            let _permit = self.lock().await?;
             self.delete_segment(segment).await?;
             retained.deleted_segments += 1;
             retained.deleted_bytes += segment.bytes;
         }
-        retained.log_start_offset = self.log.log_start_offset();
+        retained.log_start_offset = self.log_start_offset();
         retained.waits_for_checkpoint = retained.deleted_segments < to_delete.len();
         Ok(retained)
     }
 
     /// Advances the log start offset to `offset`, capped at the log end offset, with the next
     /// checkpoint, as retention does.
-    pub fn request_log_start(self, offset: i64) {
-        let mut inner = self.log.inner.borrow_mut();
+    pub fn request_log_start(&self, offset: i64) {
+        let mut inner = self.inner.borrow_mut();
         inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
     }
 
     /// The log start offset that the next checkpoint will record.
-    pub fn next_start_offset(self) -> i64 {
-        self.log.inner.borrow().state_to_checkpoint().log_start_offset
+    pub fn next_start_offset(&self) -> i64 {
+        self.inner.borrow().state_to_checkpoint().log_start_offset
     }
 
-    async fn delete_segment(self, segment: &Candidate) -> Result<(), LogError> {
+    async fn delete_segment(&self, segment: &Candidate) -> Result<(), LogError> {
         let base = segment.base_offset;
         // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
-            DirRecovery::of(self.log).schedule_deletion(base, kind).await?;
+            self.schedule_deletion(base, kind).await?;
         }
         // Renames may become durable in any order. Without this sync, a power loss could restore
         // this segment but not the next one, leaving a gap.
-        SegmentSwap::of(self.log).sync_own_dir().await?;
-        self.log.store.files.close_segment(self.log.id, base);
-        let mut inner = self.log.inner.borrow_mut();
+        self.sync_own_dir().await?;
+        self.store.files.close_segment(self.id, base);
+        let mut inner = self.inner.borrow_mut();
         let inner = &mut *inner;
         if let Some(closed) = &mut inner.closed {
             closed.retain(|other| other.base_offset != base);

@@ -11,7 +11,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 use runtime::fs::{File, OpenOptions};
 
-use super::aborted::TxnIndexReader;
 use super::active_segment::PendingIndexes;
 use super::corruption::read_small;
 use super::error::LogError;
@@ -19,8 +18,6 @@ use super::file_names::FileKind;
 use super::index_check::IndexCheck;
 use super::index_rebuild::replace_indexes;
 use super::partition_log::Log;
-use super::read::SegmentReader;
-use super::replacement::SegmentSwap;
 use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
 use super::segment_scan::SegmentScan;
 use super::txn_index_check::{Mismatch, TxnIndexCheck};
@@ -153,7 +150,7 @@ impl SegmentScrub<'_> {
             step.rebuilt_indexes = self.replace_indexes(rebuilt).await?;
         }
         if let Some(mismatch) = cursor.mismatch {
-            let generation = SegmentSwap::of(self.log).generation().await?;
+            let generation = self.log.generation().await?;
             step.rebuilt_indexes |= self.is_current()
                 && rebuild_txn_index(self.log, self.base_offset, mismatch, generation).await?;
         }
@@ -174,8 +171,7 @@ impl SegmentScrub<'_> {
         }
         let (mut position, mut indexes) = (0, None);
         if self.offsets.start > base {
-            position =
-                SegmentReader::of(log).index_position(base, None, self.offsets.start).await?;
+            position = log.index_position(base, None, self.offsets.start).await?;
         } else if self.is_closed {
             let (index, time_index) =
                 (self.read(FileKind::Index).await?, self.read(FileKind::TimeIndex).await?);
@@ -188,10 +184,9 @@ impl SegmentScrub<'_> {
         let last_scrub = log.inner.borrow_mut().indexes.last_scrub.take();
         let continued = last_scrub.filter(|last| last.0 == self.offsets.start);
         let (mut txn_index, mut mismatch) = (continued.map(|it| it.1).unwrap_or_default(), None);
-        let reader = TxnIndexReader::of(log);
         let listed = async {
-            reader.check_order(base).await?;
-            reader.txn_entries(base, self.offsets.clone()).await
+            log.check_abort_order(base).await?;
+            log.txn_entries(base, self.offsets.clone()).await
         };
         match listed.await {
             Err(error) if error.is_corruption() => {

@@ -13,8 +13,8 @@ use runtime::fs::File;
 
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::partition_log::Log;
 use super::read::SEARCH_BYTES;
-use super::read::SegmentReader;
 
 /// Checks that the batches of one segment ascend, stay within its offsets and reach its end.
 pub(super) struct OffsetCheck {
@@ -65,20 +65,20 @@ pub(super) fn missing_file(path: &Path) -> impl FnOnce(LogError) -> LogError {
     }
 }
 
-impl SegmentReader<'_> {
+impl Log {
     /// Opens the `.log` file of a segment that holds batches.
-    pub(super) async fn open_segment(self, base_offset: i64) -> Result<Rc<File>, LogError> {
-        let path = self.log.path(base_offset, FileKind::Log);
-        let key = (self.log.id, base_offset, FileKind::Log);
-        self.log.store.files.open(key, &path, false).await.map_err(missing_file(&path))
+    pub(super) async fn open_segment(&self, base_offset: i64) -> Result<Rc<File>, LogError> {
+        let path = self.path(base_offset, FileKind::Log);
+        let key = (self.id, base_offset, FileKind::Log);
+        self.store.files.open(key, &path, false).await.map_err(missing_file(&path))
     }
 
     /// Fails if the records just before the segment at `base_offset` are missing.
-    pub(super) async fn check_predecessor(self, base_offset: i64) -> Result<(), LogError> {
-        if base_offset <= self.log.log_start_offset() {
+    pub(super) async fn check_predecessor(&self, base_offset: i64) -> Result<(), LogError> {
+        if base_offset <= self.log_start_offset() {
             return Ok(());
         }
-        let place = self.find(base_offset - 1).await?;
+        let place = self.find_segment(base_offset - 1).await?;
         match self.scan_from(&place, base_offset - 1, SEARCH_BYTES).await? {
             Some(_) => Ok(()),
             None => Err(self.ends_before(&place, base_offset - 1)),

@@ -7,7 +7,7 @@ use record::BatchHeader;
 
 use super::error::LogError;
 use super::partition_log::Log;
-use super::read::{ReadRequest, SegmentReader};
+use super::read::ReadRequest;
 
 const STRETCH_BYTES: usize = 256 << 10;
 /// No marker is larger, even with a delete horizon.
@@ -70,9 +70,8 @@ async fn read_batches(log: &Log, from: i64, offset: i64) -> Result<Stretch, LogE
 /// Whether the corrupt `offsets` are exactly one batch that resembles a marker neither in its
 /// header nor in its record. One fault does not disguise both and leave the next batch intact.
 async fn is_one_data_batch(log: &Log, offsets: &Range<i64>) -> Result<bool, LogError> {
-    let reader = SegmentReader::of(log);
-    let place = reader.find(offsets.start).await?;
-    let found = reader.scan_from(&place, offsets.start, MARKER_BYTES_MAX).await?;
+    let place = log.find_segment(offsets.start).await?;
+    let found = log.scan_from(&place, offsets.start, MARKER_BYTES_MAX).await?;
     let Some((mut scan, header)) = found else { return Ok(false) };
     if header.is_control() || header.records_count <= 0 || header.next_offset() != offsets.end {
         return Ok(false);

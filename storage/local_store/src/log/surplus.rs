@@ -24,7 +24,6 @@ use runtime::fs::{self, File, OpenOptions};
 
 use super::corruption::read_small;
 use super::error::LogError;
-use super::extents::Extents;
 use super::file_names::{
     self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX, segment_path,
 };
@@ -39,12 +38,6 @@ use super::store::LogStore;
 
 const COPY_BYTES: usize = 1 << 20;
 
-/// Protects the surplus records of a log.
-#[derive(Clone, Copy)]
-pub struct Surplus<'a> {
-    log: &'a Log,
-}
-
 impl LogStore {
     /// Declares that logs may hold extents, and that a smaller batch never begins a run of them.
     pub fn expect_extents(&self, batch_bytes_min: usize) {
@@ -52,63 +45,58 @@ impl LogStore {
     }
 }
 
-impl<'a> Surplus<'a> {
-    /// The surplus of `log`.
-    pub fn of(log: &'a Log) -> Self {
-        Self { log }
-    }
-
+impl Log {
     /// Declares that records from `offset` on exist nowhere else, unless they are extents.
     /// Neither do those that differ from the `replayed` batches, which the WAL has up to there.
     /// Takes effect when the directory is next reconciled.
-    pub fn begins_at(self, offset: i64, replayed: &[Bytes]) {
-        let end = self.log.end_offset();
+    pub fn surplus_begins_at(&self, offset: i64, replayed: &[Bytes]) {
+        let end = self.end_offset();
         let headers = replayed.iter().filter_map(|batch| BatchHeader::parse(batch).ok());
         let headers = headers.filter(|header| header.base_offset >= end);
-        let mut inner = self.log.inner.borrow_mut();
+        let mut inner = self.inner.borrow_mut();
         inner.replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
         inner.surplus_from = Some(offset);
         inner.is_surplus_replicated = false;
     }
 
-    /// Like [`Surplus::begins_at`], for records that other replicas are expected to have.
-    pub fn may_begin_at(self, offset: i64, replayed: &[Bytes]) {
-        self.begins_at(offset, replayed);
-        self.log.inner.borrow_mut().is_surplus_replicated = true;
+    /// Like [`Log::surplus_begins_at`], for records that other replicas are expected to have.
+    pub fn surplus_may_begin_at(&self, offset: i64, replayed: &[Bytes]) {
+        self.surplus_begins_at(offset, replayed);
+        self.inner.borrow_mut().is_surplus_replicated = true;
     }
 
     /// Sets any surplus aside now, because the directory is about to be deleted.
-    pub async fn secure(self) -> Result<(), LogError> {
-        let dir = self.log.dir();
-        let is_unchecked = self.log.inner.borrow().surplus_from.is_some();
+    pub async fn secure_surplus(&self) -> Result<(), LogError> {
+        let dir = self.dir();
+        let is_unchecked = self.inner.borrow().surplus_from.is_some();
         if is_unchecked && fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
-            let _permit = self.log.lock().await?;
-            self.log.prepare().await?;
+            let _permit = self.lock().await?;
+            self.prepare().await?;
         }
         Ok(())
     }
 
     /// Moves any surplus to a stray directory, and out of `listing`. The caller holds the lock.
-    pub(super) async fn set_aside(self, listing: &mut Listing) -> Result<(), LogError> {
-        let Some(from) = self.log.inner.borrow().surplus_from else { return Ok(()) };
+    pub(super) async fn set_surplus_aside(&self, listing: &mut Listing) -> Result<(), LogError> {
+        let Some(from) = self.inner.borrow().surplus_from else { return Ok(()) };
         let from = self.first_replaced(listing).await?.unwrap_or(from);
-        let from = from.max(Extents::of(self.log).end().0);
-        if self.exists(from, listing).await? && !Mutant::NewerRecordsTruncated.is_on() {
-            self.keep(from, listing).await?;
+        let from = from.max(self.extents_end().0);
+        if self.has_surplus(from, listing).await? && !Mutant::NewerRecordsTruncated.is_on() {
+            self.keep_surplus(from, listing).await?;
         }
-        let mut inner = self.log.inner.borrow_mut();
+        let mut inner = self.inner.borrow_mut();
         inner.surplus_from = None;
         inner.replayed = Box::default();
         Ok(())
     }
 
     /// The offset of the first valid batch in the files at which the WAL has another one.
-    async fn first_replaced(self, listing: &Listing) -> Result<Option<i64>, LogError> {
+    async fn first_replaced(&self, listing: &Listing) -> Result<Option<i64>, LogError> {
         let (active, mut next, replayed) = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             (inner.state.active, inner.state.end_offset, inner.replayed.clone())
         };
-        let dir = self.log.dir();
+        let dir = self.dir();
         let Some(&(last, _)) = replayed.last() else { return Ok(None) };
         for (&(base, kind), listed) in listing {
             let start = if base == active.base_offset { u64::from(active.log_bytes) } else { 0 };
@@ -137,8 +125,8 @@ impl<'a> Surplus<'a> {
         Ok(None)
     }
 
-    async fn exists(self, from: i64, listing: &Listing) -> Result<bool, LogError> {
-        let (active, dir) = (self.log.inner.borrow().state.active, self.log.dir());
+    async fn has_surplus(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
+        let (active, dir) = (self.inner.borrow().state.active, self.dir());
         let Some((&(last, _), listed)) = listing.iter().rfind(|(it, _)| it.1 == FileKind::Log)
         else {
             return Ok(false);
@@ -154,7 +142,7 @@ impl<'a> Surplus<'a> {
         if last_batch_of(&dir, last).await?.is_none_or(|batch| batch.next_offset() <= from) {
             return Ok(false);
         }
-        let is_replicated = self.log.inner.borrow().is_surplus_replicated;
+        let is_replicated = self.inner.borrow().is_surplus_replicated;
         Ok(is_replicated
             || last > active.base_offset
             || !self.is_unreferenced_extent(from, listing).await?)
@@ -162,38 +150,38 @@ impl<'a> Surplus<'a> {
 
     /// The segment with surplus records that compaction has put in the active one's place, if the
     /// active one is gone or has not grown.
-    async fn compacted_into(self, from: i64, listing: &Listing) -> Result<Option<i64>, LogError> {
-        let active = self.log.inner.borrow().state.active;
+    async fn compacted_into(&self, from: i64, listing: &Listing) -> Result<Option<i64>, LogError> {
+        let active = self.inner.borrow().state.active;
         let found =
             listing.iter().rfind(|(it, _)| it.1 == FileKind::Log && it.0 <= active.base_offset);
         let Some((&(base, _), listed)) = found else { return Ok(None) };
         if base == active.base_offset && listed.bytes > u64::from(active.log_bytes) {
             return Ok(None);
         }
-        let last = last_batch_of(&self.log.dir(), base).await?;
+        let last = last_batch_of(&self.dir(), base).await?;
         Ok(last.filter(|batch| batch.next_offset() > from).map(|_| base))
     }
 
     /// Whether the active segment ends, from `from` on, with batches that were only written ahead.
     /// Only committed batches get index entries and producer snapshots.
-    async fn is_unreferenced_extent(self, from: i64, listing: &Listing) -> Result<bool, LogError> {
-        let Some(bytes_min) = self.log.store.extent_batch_bytes_min.get() else { return Ok(false) };
-        let base = self.log.inner.borrow().state.active.base_offset;
-        let indexed = last_index_entry(&self.log.dir(), base).await?;
+    async fn is_unreferenced_extent(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
+        let Some(bytes_min) = self.store.extent_batch_bytes_min.get() else { return Ok(false) };
+        let base = self.inner.borrow().state.active.base_offset;
+        let indexed = last_index_entry(&self.dir(), base).await?;
         if indexed.is_some_and(|(offset, _)| offset >= from)
             || listing.keys().any(|(offset, kind)| *kind == FileKind::Snapshot && *offset > from)
         {
             return Ok(false);
         }
-        let follows_extent = self.log.inner.borrow().ahead.is_some();
+        let follows_extent = self.inner.borrow().ahead.is_some();
         let first = self.first_in_active(from).await?;
         Ok(first.is_some_and(|(_, batch)| follows_extent || batch.size >= bytes_min))
     }
 
     /// The position and the header of the batch at `from`, if it follows the checkpointed ones.
-    async fn first_in_active(self, from: i64) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        let active = self.log.inner.borrow().state.active;
-        let mut scan = scan(&self.log.dir(), active.base_offset, active.log_bytes.into()).await?;
+    async fn first_in_active(&self, from: i64) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let active = self.inner.borrow().state.active;
+        let mut scan = scan(&self.dir(), active.base_offset, active.log_bytes.into()).await?;
         while let Some(header) = valid_header(&mut scan).await? {
             if header.next_offset() > from {
                 return Ok((header.base_offset == from).then_some((scan.position, header)));
@@ -203,10 +191,10 @@ impl<'a> Surplus<'a> {
         Ok(None)
     }
 
-    async fn keep(self, from: i64, listing: &mut Listing) -> Result<(), LogError> {
-        let dir = self.log.dir();
-        let _in_progress = Rc::clone(&self.log.store.setting_aside);
-        let is_replicated = self.log.inner.borrow().is_surplus_replicated;
+    async fn keep_surplus(&self, from: i64, listing: &mut Listing) -> Result<(), LogError> {
+        let dir = self.dir();
+        let _in_progress = Rc::clone(&self.store.setting_aside);
+        let is_replicated = self.inner.borrow().is_surplus_replicated;
         let suffix = if is_replicated { UNCONFIRMED_DIR_SUFFIX } else { STRAY_DIR_SUFFIX };
         let stray = unique_path(&dir, suffix);
         if let Err(error) = self.copy_active(from, listing, &stray).await {
@@ -215,19 +203,19 @@ impl<'a> Surplus<'a> {
             return Err(error);
         }
         if is_replicated {
-            self.log.store.report_unconfirmed_stray(&stray);
+            self.store.report_unconfirmed_stray(&stray);
         } else {
             tracing::error!(
                 dir = %dir.display(), offset = from,
                 "the partition's files are newer than the WAL, which was put back to a backup or \
                  has lost writes; the partition continues at this offset without its later records"
             );
-            self.log.store.report_stray(&stray);
+            self.store.report_stray(&stray);
         }
-        let active = self.log.inner.borrow().state.active.base_offset;
+        let active = self.inner.borrow().state.active.base_offset;
         let later = listing.keys().filter(|(base, kind)| *base > active && *kind == FileKind::Log);
         for (base, kind) in later.copied().collect::<Vec<_>>() {
-            let path = self.log.path(base, kind);
+            let path = self.path(base, kind);
             let renamed = fs::rename(&path, segment_path(&stray, base, kind)).await;
             renamed.map_err(LogError::io("rename", &path))?;
             listing.remove(&(base, kind));
@@ -239,9 +227,14 @@ impl<'a> Surplus<'a> {
     }
 
     /// Durably creates `stray`, with what a truncation would take from the active segment.
-    async fn copy_active(self, from: i64, listing: &Listing, stray: &Path) -> Result<(), LogError> {
-        self.log.store.create_log_dir(stray).await?;
-        let active = self.log.inner.borrow().state.active;
+    async fn copy_active(
+        &self,
+        from: i64,
+        listing: &Listing,
+        stray: &Path,
+    ) -> Result<(), LogError> {
+        self.store.create_log_dir(stray).await?;
+        let active = self.inner.borrow().state.active;
         let bytes = listing.get(&(active.base_offset, FileKind::Log)).map_or(0, |it| it.bytes);
         let next = (active.base_offset + 1, FileKind::Log);
         let next = listing.range(next..).find(|(it, _)| it.1 == FileKind::Log).map(|(it, _)| it.0);
@@ -249,16 +242,16 @@ impl<'a> Surplus<'a> {
             // Compaction may have moved the batches since the checkpoint.
             let first = self.first_in_active(from).await?;
             let (position, base) = first.map_or((0, active.base_offset), |(at, _)| (at, from));
-            let source = self.log.path(active.base_offset, FileKind::Log);
+            let source = self.path(active.base_offset, FileKind::Log);
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, position, &target).await.map_err(LogError::io("write", &target))?;
         }
         if let Some(base) = self.compacted_into(from, listing).await? {
-            let source = self.log.path(base, FileKind::Log);
+            let source = self.path(base, FileKind::Log);
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, 0, &target).await.map_err(LogError::io("write", &target))?;
         }
-        finish_stray(stray, &self.log.topic_id()).await
+        finish_stray(stray, &self.topic_id()).await
     }
 }
 

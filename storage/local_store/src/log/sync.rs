@@ -13,10 +13,8 @@ use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::error::LogError;
-use super::file_check::FileCheck;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
-use super::producers::SnapshotWriter;
 use super::state::LogState;
 
 /// A log's writes that are not synced yet.
@@ -50,9 +48,9 @@ impl Log {
                 if !self.is_dirty() && !self.inner.borrow().dir_dirty {
                     return Ok(Unsynced::of(self).made_durable());
                 }
-                FileCheck::of(self).verify_active_segment().await?;
+                self.verify_active_segment().await?;
                 self.flush_indexes().await?;
-                Syncer::of(self).write_epochs().await?;
+                self.write_epochs().await?;
                 Unsynced::of(self)
             };
             for (base, kind) in unsynced.files.keys() {
@@ -61,11 +59,11 @@ impl Log {
                 let is_active =
                     (*base, *kind) == (unsynced.state.active.base_offset, FileKind::Log);
                 let _permit = if is_active { Some(self.lock().await?) } else { None };
-                Syncer::of(self).sync_file(*base, *kind).await?;
+                self.sync_file(*base, *kind).await?;
             }
             if unsynced.names {
                 let dir = self.dir();
-                fs::sync_dir(&**dir).await.map_err(|error| Syncer::of(self).fail(&dir, &error))?;
+                fs::sync_dir(&**dir).await.map_err(|error| self.fail(&dir, &error))?;
             }
             Ok(unsynced.made_durable())
         })
@@ -80,7 +78,7 @@ impl Log {
 
     /// Whether [`Log::close`] writes files that [`Log::sync`] does not.
     pub fn needs_closing(&self) -> bool {
-        Syncer::of(self).needs_shutdown_files()
+        self.needs_shutdown_files()
     }
 
     /// Closes the log for a clean shutdown. Everything is durable afterwards, and the files match
@@ -89,46 +87,34 @@ impl Log {
     pub async fn close(&self) -> Result<LogState, LogError> {
         {
             let _permit = self.lock().await?;
-            Syncer::of(self).write_shutdown_files().await?;
+            self.write_shutdown_files().await?;
         }
         let state = self.sync().await?;
-        Syncer::of(self).forget_files();
+        self.forget_files();
         Ok(state)
-    }
-}
-
-/// Makes a log's files durable, alone or together with other logs.
-#[derive(Clone, Copy)]
-pub(super) struct Syncer<'a> {
-    pub(super) log: &'a Log,
-}
-
-impl<'a> Syncer<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
     }
 
     /// The first step of [`Log::sync`] or [`Log::close`] when one `syncfs` does the rest.
-    pub(super) async fn write_out(self, closes: bool) -> Result<Unsynced<'a>, LogError> {
-        let _permit = self.log.lock().await?;
-        FileCheck::of(self.log).verify_active_segment().await?;
+    pub(super) async fn write_out(&self, closes: bool) -> Result<Unsynced<'_>, LogError> {
+        let _permit = self.lock().await?;
+        self.verify_active_segment().await?;
         if closes {
             self.write_shutdown_files().await?;
         }
-        self.log.flush_indexes().await?;
+        self.flush_indexes().await?;
         let epochs = self.write_pending_epochs().await?;
-        let mut unsynced = Unsynced::of(self.log);
+        let mut unsynced = Unsynced::of(self);
         unsynced.epochs = epochs;
         Ok(unsynced)
     }
 
-    async fn sync_file(self, base: i64, kind: FileKind) -> Result<(), LogError> {
-        let path = self.log.path(base, kind);
+    async fn sync_file(&self, base: i64, kind: FileKind) -> Result<(), LogError> {
+        let path = self.path(base, kind);
         let file = if kind == FileKind::Snapshot {
             let options = OpenOptions { write: true, ..OpenOptions::default() };
             File::open(&path, &options).await.map(Rc::new).map_err(LogError::io("open", &path))
         } else {
-            self.log.store.files.open((self.log.id, base, kind), &path, false).await
+            self.store.files.open((self.id, base, kind), &path, false).await
         };
         match file {
             _ if Mutant::CheckpointWithoutSync.is_on() => Ok(()),
@@ -139,36 +125,36 @@ impl<'a> Syncer<'a> {
         }
     }
 
-    pub(super) fn fail(self, path: &std::path::Path, error: &std::io::Error) -> LogError {
+    pub(super) fn fail(&self, path: &std::path::Path, error: &std::io::Error) -> LogError {
         let failed = LogError::Failed { file: path.to_path_buf(), message: error.to_string() };
-        self.log.inner.borrow_mut().failed.get_or_insert(failed).clone()
+        self.inner.borrow_mut().failed.get_or_insert(failed).clone()
     }
 
-    async fn write_epochs(self) -> Result<(), LogError> {
+    async fn write_epochs(&self) -> Result<(), LogError> {
         let Some(text) = self.unsaved_epochs() else { return Ok(()) };
-        let path = self.log.dir().join(LEADER_EPOCH_CHECKPOINT);
+        let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
         fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
-        self.log.inner.borrow_mut().epochs_dirty = false;
+        self.inner.borrow_mut().epochs_dirty = false;
         Ok(())
     }
 
     /// Writes the leader epochs to a temporary file. They stay dirty until it is renamed.
-    async fn write_pending_epochs(self) -> Result<Option<PendingEpochs>, LogError> {
+    async fn write_pending_epochs(&self) -> Result<Option<PendingEpochs>, LogError> {
         let Some(text) = self.unsaved_epochs() else { return Ok(None) };
-        let path = self.log.dir().join(LEADER_EPOCH_CHECKPOINT);
+        let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
         let written = fs::write_temp_file(&path, text.as_bytes()).await;
         let path = written.map_err(LogError::io("write", &path))?;
         Ok(Some(PendingEpochs { text, path }))
     }
 
-    fn unsaved_epochs(self) -> Option<String> {
-        let inner = self.log.inner.borrow();
+    fn unsaved_epochs(&self) -> Option<String> {
+        let inner = self.inner.borrow();
         inner.epochs.as_ref().filter(|_| inner.epochs_dirty).map(|epochs| epochs.to_file())
     }
 
     /// Whether closing the log writes files.
-    pub(super) fn needs_shutdown_files(self) -> bool {
-        let inner = self.log.inner.borrow();
+    pub(super) fn needs_shutdown_files(&self) -> bool {
+        let inner = self.inner.borrow();
         let active = &inner.state.active;
         let lacks_time = active.max_timestamp.timestamp > active.last_time_entry.timestamp;
         active.log_bytes > 0 && (inner.closed.is_some() || lacks_time)
@@ -176,31 +162,31 @@ impl<'a> Syncer<'a> {
 
     /// Writes the files of a clean shutdown, unless the log is untouched. The caller holds the
     /// lock.
-    async fn write_shutdown_files(self) -> Result<(), LogError> {
+    async fn write_shutdown_files(&self) -> Result<(), LogError> {
         if !self.needs_shutdown_files() {
             return Ok(());
         }
         // The log may have hibernated since it was last prepared.
-        self.log.prepare().await?;
+        self.prepare().await?;
         let state = {
-            let mut inner = self.log.inner.borrow_mut();
+            let mut inner = self.inner.borrow_mut();
             let inner = &mut *inner;
             let before = inner.state;
             inner.state.active.add_time_entry(&mut inner.pending);
             before
         };
-        self.log.flush_indexes().await?;
+        self.flush_indexes().await?;
         for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            self.log.write(state.active.base_offset, kind, 0, Vec::new()).await?;
+            self.write(state.active.base_offset, kind, 0, Vec::new()).await?;
         }
         let now_ms = runtime::time::wall_clock_ms();
-        SnapshotWriter::of(self.log).write_last_snapshot(state.end_offset, now_ms).await?;
-        SnapshotWriter::of(self.log).remove_loose_snapshot(state.end_offset).await
+        self.write_last_snapshot(state.end_offset, now_ms).await?;
+        self.remove_loose_snapshot(state.end_offset).await
     }
 
     /// Closes the log's file descriptors.
-    pub(super) fn forget_files(self) {
-        self.log.store.files.close_log(self.log.id);
+    pub(super) fn forget_files(&self) {
+        self.store.files.close_log(self.id);
     }
 }
 
@@ -219,7 +205,7 @@ impl<'a> Unsynced<'a> {
     pub async fn place_epochs(&mut self) -> Result<bool, LogError> {
         let Some(PendingEpochs { text, path }) = self.epochs.take() else { return Ok(false) };
         let _permit = self.log.lock().await?;
-        let unsaved = Syncer::of(self.log).unsaved_epochs();
+        let unsaved = self.log.unsaved_epochs();
         if unsaved.is_none() {
             // A concurrent sync has already written them.
             return Ok(false);
@@ -230,7 +216,7 @@ impl<'a> Unsynced<'a> {
             fs::rename(&path, &place).await.map_err(LogError::io("rename", &path))?;
             self.log.inner.borrow_mut().epochs_dirty = false;
         } else {
-            Syncer::of(self.log).write_epochs().await?;
+            self.log.write_epochs().await?;
         }
         Ok(true)
     }

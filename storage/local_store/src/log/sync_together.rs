@@ -28,10 +28,8 @@ use runtime::fs;
 
 use super::error::LogError;
 use super::partition_log::Log;
-use super::prepare::DirRecovery;
 use super::state::LogState;
 use super::store::LogStore;
-use super::sync::Syncer;
 use super::sync::Unsynced;
 use super::volumes::{Volume, VolumeLogs};
 
@@ -69,9 +67,8 @@ impl LogStore {
     ) -> LocalBoxFuture<'a, Result<Vec<Result<LogState, LogError>>, LogError>> {
         Box::pin(async move {
             let closes = leave == Leave::Closed;
-            let needs_work = |log: &&Rc<Log>| {
-                Syncer::of(log).needs_sync() || (closes && Syncer::of(log).needs_shutdown_files())
-            };
+            let needs_work =
+                |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_shutdown_files());
             let mut results = Vec::with_capacity(logs.len());
             for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
                 let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
@@ -83,7 +80,7 @@ impl LogStore {
                 };
                 let synced = match synced {
                     Err(error) if self.has_several_drives.get() => {
-                        let result = |log: &Rc<Log>| match Syncer::of(log).needs_sync() {
+                        let result = |log: &Rc<Log>| match log.needs_sync() {
                             true => Err(error.clone()),
                             false => log.check().map(|()| log.synced_state()),
                         };
@@ -103,7 +100,7 @@ impl LogStore {
         logs: &[Rc<Log>],
         closes: bool,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
-        let mut written = run_concurrently(logs, |log| Syncer::of(log).write_out(closes)).await;
+        let mut written = run_concurrently(logs, |log| log.write_out(closes)).await;
         if !Mutant::WrittenOutNotSynced.is_on() {
             volume.sync().await?;
         }
@@ -125,7 +122,7 @@ impl LogStore {
         let mut states = Vec::with_capacity(logs.len());
         for (log, unsynced) in logs.iter().zip(written) {
             if closes {
-                Syncer::of(log).forget_files();
+                log.forget_files();
             }
             states.push(unsynced.map(Unsynced::made_durable));
             runtime::task::yield_if_needed().await;
@@ -137,8 +134,7 @@ impl LogStore {
     /// several syncs for each. Existing directories are left unchanged. A directory that cannot be
     /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
-        let new: Vec<Rc<Log>> =
-            logs.iter().filter(|log| Syncer::of(log).is_new()).cloned().collect();
+        let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
         for VolumeLogs { volume, logs, .. } in self.by_volume(&new) {
             if let Some(volume) = volume.filter(|_| logs.len() >= self.syncfs_logs_min)
                 && let Err(error) = Self::make_dirs_on(&volume, logs).await
@@ -153,14 +149,14 @@ impl LogStore {
 
     async fn make_dirs_on(volume: &Volume, new: Vec<Rc<Log>>) -> Result<(), LogError> {
         volume.check()?;
-        let begun = run_concurrently(&new, |log| Syncer::of(log).begin_dir()).await;
+        let begun = run_concurrently(&new, |log| log.begin_dir()).await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
         volume.sync().await?;
-        let finished = run_concurrently(&made, |log| Syncer::of(log).finish_dir()).await;
+        let finished = run_concurrently(&made, |log| log.finish_dir()).await;
         volume.sync().await?;
         for (log, finished) in made.iter().zip(finished) {
             log.inner.borrow_mut().made_dir = finished.is_ok();
@@ -169,38 +165,38 @@ impl LogStore {
     }
 }
 
-impl Syncer<'_> {
+impl Log {
     /// Whether the log has unsynced writes.
-    fn needs_sync(self) -> bool {
-        self.log.is_dirty() || self.log.inner.borrow().dir_dirty
+    fn needs_sync(&self) -> bool {
+        self.is_dirty() || self.inner.borrow().dir_dirty
     }
 
     /// Whether the log is empty and its directory has not been listed.
-    fn is_new(self) -> bool {
-        let inner = self.log.inner.borrow();
+    fn is_new(&self) -> bool {
+        let inner = self.inner.borrow();
         inner.closed.is_none() && inner.state.active.log_bytes == 0 && inner.state.closed_bytes == 0
     }
 
     /// Creates the directory and a temporary `partition.metadata`. Returns false if the directory
     /// exists.
-    async fn begin_dir(self) -> Result<bool, LogError> {
-        let _permit = self.log.lock().await?;
-        let dir = self.log.dir();
+    async fn begin_dir(&self) -> Result<bool, LogError> {
+        let _permit = self.lock().await?;
+        let dir = self.dir();
         if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             return Ok(false);
         }
-        self.log.inner.borrow_mut().began_dir = true;
-        self.log.store.create_log_dir(&dir).await?;
-        let (path, text) = DirRecovery::of(self.log).owner_file();
+        self.inner.borrow_mut().began_dir = true;
+        self.store.create_log_dir(&dir).await?;
+        let (path, text) = self.owner_file();
         let written = fs::write_temp_file(&path, text.as_bytes()).await;
         written.map_err(LogError::io("write", &path))?;
         Ok(true)
     }
 
     /// Renames the temporary `partition.metadata` into place.
-    async fn finish_dir(self) -> Result<(), LogError> {
-        let _permit = self.log.lock().await?;
-        let (path, _) = DirRecovery::of(self.log).owner_file();
+    async fn finish_dir(&self) -> Result<(), LogError> {
+        let _permit = self.lock().await?;
+        let (path, _) = self.owner_file();
         // Retention or the cleaner may have prepared the directory since `begin_dir`.
         if fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
             return Ok(());

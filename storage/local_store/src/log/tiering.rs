@@ -1,6 +1,5 @@
 //! What tiered storage needs from a log: the segments that await their upload, and a roll.
 
-use super::append::SegmentWriter;
 use super::error::LogError;
 use super::partition_log::Log;
 use super::state::ActiveState;
@@ -56,6 +55,6 @@ impl Log {
         if self.inner.borrow().state.active.log_bytes == 0 {
             return Ok(());
         }
-        SegmentWriter::of(self).roll(runtime::time::wall_clock_ms()).await
+        self.roll_segment(runtime::time::wall_clock_ms()).await
     }
 }

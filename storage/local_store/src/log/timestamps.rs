@@ -3,14 +3,11 @@
 use bytes::Bytes;
 use record::{BatchError, BatchHeader, BatchView, Decompressor};
 
-use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_rebuild::{rebuild_if_unindexed, verified_largest_timestamp};
 use super::index_search::time_entry_for;
 use super::partition_log::Log;
-use super::read::SegmentReader;
-use super::replacement::SegmentSwap;
 use super::time_index::{self, TimestampOffset};
 
 /// The largest batch, before and after decompression, that a shard searches itself.
@@ -33,55 +30,39 @@ impl Log {
         &self,
         timestamp: i64,
     ) -> Result<Option<TimestampHit>, LogError> {
-        TimeSearch::of(self)
-            .unless_replaced(async || {
-                for (base, largest) in TimeSearch::of(self).largest_timestamps().await? {
-                    if largest.timestamp >= timestamp
-                        && let Some(hit) =
-                            TimeSearch::of(self).search_segment(base, timestamp).await?
-                    {
-                        return Ok(Some(hit));
-                    }
+        self.unless_replaced(async || {
+            for (base, largest) in self.largest_timestamps().await? {
+                if largest.timestamp >= timestamp
+                    && let Some(hit) = self.search_segment(base, timestamp).await?
+                {
+                    return Ok(Some(hit));
                 }
-                Ok(None)
-            })
-            .await
+            }
+            Ok(None)
+        })
+        .await
     }
 
     /// The first record with the largest timestamp of the log; `None` if no record has one.
     pub async fn offset_of_max_timestamp(&self) -> Result<Option<TimestampHit>, LogError> {
-        TimeSearch::of(self)
-            .unless_replaced(async || TimeSearch::of(self).find_max_timestamp().await)
-            .await
-    }
-}
-
-/// Searches a log's time indexes and records by timestamp.
-#[derive(Clone, Copy)]
-pub(super) struct TimeSearch<'a> {
-    log: &'a Log,
-}
-
-impl<'a> TimeSearch<'a> {
-    pub(super) fn of(log: &'a Log) -> Self {
-        Self { log }
+        self.unless_replaced(async || self.find_max_timestamp().await).await
     }
 
     /// Searches again if compaction replaced a segment meanwhile.
     async fn unless_replaced<T>(
-        self,
+        &self,
         search: impl AsyncFn() -> Result<T, LogError>,
     ) -> Result<T, LogError> {
         loop {
-            let generation = SegmentSwap::of(self.log).generation().await?;
+            let generation = self.generation().await?;
             let found = search().await;
-            if self.log.inner.borrow().generation == generation {
-                return SegmentWriter::of(self.log).fail_if_incomplete().and(found);
+            if self.inner.borrow().generation == generation {
+                return self.fail_if_incomplete().and(found);
             }
         }
     }
 
-    async fn find_max_timestamp(self) -> Result<Option<TimestampHit>, LogError> {
+    async fn find_max_timestamp(&self) -> Result<Option<TimestampHit>, LogError> {
         let mut best: Option<(i64, TimestampOffset)> = None;
         for (base, largest) in self.largest_timestamps().await? {
             if largest.timestamp >= 0
@@ -91,19 +72,19 @@ impl<'a> TimeSearch<'a> {
             }
         }
         let Some((_, largest)) = best else { return Ok(None) };
-        let from = largest.offset.max(self.log.log_start_offset());
+        let from = largest.offset.max(self.log_start_offset());
         let exactly = |header: &BatchHeader| header.max_timestamp == largest.timestamp;
         self.scan_records(from, exactly, move |timestamp, _| timestamp == largest.timestamp).await
     }
 
     /// Base offset and largest timestamp of each segment, oldest first.
-    pub(super) async fn largest_timestamps(self) -> Result<Vec<(i64, TimestampOffset)>, LogError> {
-        if self.log.inner.borrow().closed.is_none() {
-            let _permit = self.log.lock().await?;
-            self.log.prepare().await?;
+    pub(super) async fn largest_timestamps(&self) -> Result<Vec<(i64, TimestampOffset)>, LogError> {
+        if self.inner.borrow().closed.is_none() {
+            let _permit = self.lock().await?;
+            self.prepare().await?;
         }
         let unknown: Vec<i64> = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             let closed = inner.closed.iter().flatten();
             closed
                 .filter(|segment| segment.max_timestamp.is_none())
@@ -111,14 +92,14 @@ impl<'a> TimeSearch<'a> {
                 .collect()
         };
         for base in unknown {
-            rebuild_if_unindexed(self.log, base).await?;
+            rebuild_if_unindexed(self, base).await?;
             let Some(last) = self.last_time_entry(base).await? else { continue };
-            let last = verified_largest_timestamp(self.log, base, last).await?;
-            if let Some(segment) = self.log.inner.borrow_mut().closed_segment_mut(base) {
+            let last = verified_largest_timestamp(self, base, last).await?;
+            if let Some(segment) = self.inner.borrow_mut().closed_segment_mut(base) {
                 segment.max_timestamp = Some(last);
             }
         }
-        let inner = self.log.inner.borrow();
+        let inner = self.inner.borrow();
         let closed = inner.closed.iter().flatten();
         let closed =
             closed.filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?)));
@@ -127,13 +108,13 @@ impl<'a> TimeSearch<'a> {
     }
 
     /// The last entry of a closed segment's time index; `None` if the segment is gone.
-    async fn last_time_entry(self, base: i64) -> Result<Option<TimestampOffset>, LogError> {
+    async fn last_time_entry(&self, base: i64) -> Result<Option<TimestampOffset>, LogError> {
         let none = TimestampOffset { timestamp: -1, offset: base };
-        let path = self.log.path(base, FileKind::TimeIndex);
-        let key = (self.log.id, base, FileKind::TimeIndex);
-        let file = match self.log.store.files.open(key, &path, false).await {
+        let path = self.path(base, FileKind::TimeIndex);
+        let key = (self.id, base, FileKind::TimeIndex);
+        let file = match self.store.files.open(key, &path, false).await {
             Err(error) if error.is_not_found() => {
-                return Ok(self.log.inner.borrow().has_segment(base).then_some(none));
+                return Ok(self.inner.borrow().has_segment(base).then_some(none));
             }
             file => file?,
         };
@@ -146,16 +127,16 @@ impl<'a> TimeSearch<'a> {
     }
 
     async fn search_segment(
-        self,
+        &self,
         base: i64,
         timestamp: i64,
     ) -> Result<Option<TimestampHit>, LogError> {
         let indexed = self.time_index_offset(base, timestamp).await?;
         if indexed == base {
             // The first matching record may have been in a missing segment.
-            SegmentReader::of(self.log).check_predecessor(base).await?;
+            self.check_predecessor(base).await?;
         }
-        let log_start_offset = self.log.log_start_offset();
+        let log_start_offset = self.log_start_offset();
         let from = indexed.max(log_start_offset).max(base);
         let late = |header: &BatchHeader| header.max_timestamp >= timestamp;
         self.scan_records(from, late, move |found, offset| {
@@ -165,9 +146,9 @@ impl<'a> TimeSearch<'a> {
     }
 
     /// A lower bound for the offset of the first record with at least this timestamp.
-    async fn time_index_offset(self, base: i64, timestamp: i64) -> Result<i64, LogError> {
+    async fn time_index_offset(&self, base: i64, timestamp: i64) -> Result<i64, LogError> {
         let index_bytes = {
-            let inner = self.log.inner.borrow();
+            let inner = self.inner.borrow();
             let active = &inner.state.active;
             if active.base_offset == base {
                 let pending = &inner.pending.time_index;
@@ -179,9 +160,9 @@ impl<'a> TimeSearch<'a> {
                 None
             }
         };
-        let path = self.log.path(base, FileKind::TimeIndex);
-        let key = (self.log.id, base, FileKind::TimeIndex);
-        let file = match self.log.store.files.open(key, &path, false).await {
+        let path = self.path(base, FileKind::TimeIndex);
+        let key = (self.id, base, FileKind::TimeIndex);
+        let file = match self.store.files.open(key, &path, false).await {
             Err(error) if error.is_not_found() => return Ok(base),
             file => file?,
         };
@@ -196,18 +177,16 @@ impl<'a> TimeSearch<'a> {
     /// The first record, from `offset` to the end of its segment, whose batch passes `batch_fits`
     /// and whose timestamp and offset pass `record_fits`.
     async fn scan_records(
-        self,
+        &self,
         offset: i64,
         batch_fits: impl Fn(&BatchHeader) -> bool,
         record_fits: impl Fn(i64, i64) -> bool + Copy + Send + 'static,
     ) -> Result<Option<TimestampHit>, LogError> {
-        if offset >= self.log.end_offset() {
+        if offset >= self.end_offset() {
             return Ok(None);
         }
-        let place = SegmentReader::of(self.log).find(offset).await?;
-        let Some((mut scan, _)) =
-            SegmentReader::of(self.log).scan_from(&place, offset, SCAN_BYTES).await?
-        else {
+        let place = self.find_segment(offset).await?;
+        let Some((mut scan, _)) = self.scan_from(&place, offset, SCAN_BYTES).await? else {
             return Ok(None);
         };
         while let Some(header) = scan.header().await? {

@@ -13,7 +13,6 @@ use std::ops::Range;
 
 use runtime::fs;
 
-use super::append::SegmentWriter;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -87,7 +86,7 @@ async fn close_segment(log: &Log, base: i64, generation: u64) -> Result<Option<i
     }
     let active = log.inner.borrow().state.active;
     if active.base_offset == base && active.log_bytes > 0 {
-        SegmentWriter::of(log).roll(runtime::time::wall_clock_ms()).await?;
+        log.roll_segment(runtime::time::wall_clock_ms()).await?;
     }
     let inner = log.inner.borrow();
     if inner.needs_roll && inner.state.active.base_offset == base {

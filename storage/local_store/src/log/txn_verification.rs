@@ -14,10 +14,8 @@ use std::ops::Range;
 
 use runtime::Mutant;
 
-use super::aborted::TxnIndexReader;
 use super::error::LogError;
 use super::partition_log::{HINTS, Log};
-use super::read::SegmentReader;
 use super::stretch::{Content, Stretch, batches_of};
 use super::txn_index_check::{Mismatch, TxnIndexCheck};
 
@@ -140,12 +138,11 @@ impl Window {
         offsets: Range<i64>,
         bytes: &[u8],
     ) -> Result<Option<Mismatch>, LogError> {
-        let index = TxnIndexReader::of(log);
         let listed = async {
             if self.ordered_segment != Some(base) {
-                index.check_order(base).await?;
+                log.check_abort_order(base).await?;
             }
-            index.txn_entries(base, offsets.clone()).await
+            log.txn_entries(base, offsets.clone()).await
         };
         let listed = match listed.await {
             Err(error) if error.is_corruption() => return Ok(Some(Mismatch::at(offsets.start))),
@@ -195,7 +192,7 @@ pub(super) async fn verify(log: &Log, range: &Range<i64>) -> Result<Verdict, Log
         let Stretch { offsets, content } = Stretch::read(log, window.next).await?;
         match content {
             Content::Batches(bytes) => {
-                let base = SegmentReader::of(log).locate(offsets.start).await?.base_offset;
+                let base = log.locate(offsets.start).await?.base_offset;
                 if let Some(mismatch) = window.accept(log, base, offsets, &bytes).await? {
                     return Ok(Verdict::Invalid(base, mismatch));
                 }

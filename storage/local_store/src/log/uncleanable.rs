@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::aborted::TxnIndexReader;
-use super::compaction::Compactor;
 use super::error::LogError;
 use super::partition_log::{ClosedSegment, Inner, Log};
 use super::segment_check::OffsetCheck;
@@ -37,27 +35,24 @@ impl Log {
         }
         Ok(())
     }
-}
 
-impl Compactor<'_> {
     /// Returns the aborted transactions of `segments`, which end at `end_offset`, and the result
-    /// of [`Compactor::scan_producers`].
+    /// of [`Log::scan_producers`].
     pub(super) async fn scan_transactions(
-        self,
+        &self,
         segments: &[ClosedSegment],
         end_offset: i64,
         now_ms: i64,
     ) -> Result<(Vec<AbortedTransaction>, BTreeMap<i64, i64>), LogError> {
-        let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
+        let active_since_ms = now_ms.saturating_sub(self.config().producer_id_expiration_ms);
         let scan = async || {
-            let aborted =
-                self.log.aborted_transactions(segments[0].base_offset, end_offset).await?;
+            let aborted = self.aborted_transactions(segments[0].base_offset, end_offset).await?;
             let producers = self.scan_producers(segments, &aborted, active_since_ms).await?;
             Ok::<_, LogError>((aborted, producers))
         };
         match scan().await {
             // If a trusted index is at fault, the second lookup rebuilds it.
-            Err(error) if error.is_corruption() => self.log.inner.borrow_mut().forget_indexes(),
+            Err(error) if error.is_corruption() => self.inner.borrow_mut().forget_indexes(),
             scanned => return scanned,
         }
         scan().await
@@ -68,18 +63,18 @@ impl Compactor<'_> {
     /// corruption. So is a segment that ends before the next one begins: merging the two would hide
     /// the missing records permanently.
     async fn scan_producers(
-        self,
+        &self,
         segments: &[ClosedSegment],
         aborted: &[AbortedTransaction],
         active_since_ms: i64,
     ) -> Result<BTreeMap<i64, i64>, LogError> {
         let (mut last, mut index) = (BTreeMap::new(), TxnIndexCheck::default());
         // The outcome of deleted records does not matter: they supersede only deleted ones.
-        let log_start = self.log.log_start_offset();
+        let log_start = self.log_start_offset();
         index.list(&aborted[aborted.partition_point(|it| it.last_offset < log_start)..]);
         for segment in segments {
             let mut scan = self.scan_closed(segment).await?;
-            let end_offset = self.log.inner.borrow().end_of(segment);
+            let end_offset = self.inner.borrow().end_of(segment);
             let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
             while let Some(header) = scan.header().await? {
                 offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
@@ -89,8 +84,7 @@ impl Compactor<'_> {
                 };
                 if header.last_offset() >= log_start {
                     index.accept(&header, &marker).map_err(|mismatch| {
-                        let index = TxnIndexReader::of(self.log);
-                        index.invalid_txn_index(segment.base_offset, mismatch.reason())
+                        self.invalid_txn_index(segment.base_offset, mismatch.reason())
                     })?;
                 }
                 if header.has_producer_id() && header.max_timestamp >= active_since_ms {
@@ -110,8 +104,8 @@ impl Compactor<'_> {
 
     /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
     /// closed segment, or if compaction already skips that segment.
-    pub(super) fn mark_uncleanable(self, error: &LogError) -> bool {
-        let mut inner = self.log.inner.borrow_mut();
+    pub(super) fn mark_uncleanable(&self, error: &LogError) -> bool {
+        let mut inner = self.inner.borrow_mut();
         let Some(base) = error.corrupt_segment().filter(|base| inner.is_closed(*base)) else {
             return false;
         };

@@ -210,9 +210,8 @@ fn plan(
     if let Some(shard) = shard {
         check_shard(image, &target, shard)?;
     }
-    let is_target = |group| {
-        image.voters(group) == target && shard.is_none_or(|it| it == image.slots().slot_of(group))
-    };
+    let is_target =
+        |group| image.voters(group) == target && shard.is_none_or(|it| it == image.slot_of(group));
     if is_target(from) {
         return Ok((id, Plan::Cancel));
     }
@@ -236,7 +235,7 @@ fn plan(
 
 /// Validates the shard that Millrace's tagged field names ([`protocol::balancing`]).
 fn check_shard(image: &Image, target: &[NodeId], shard: usize) -> Result<(), ApiError> {
-    let shards = image.slots().count(target);
+    let shards = image.slot_count(target);
     let message = if image.format_version() < FormatVersion::V5 {
         needs_version_5("A move between shards")
     } else if shard >= shards {

@@ -111,7 +111,7 @@ fn a_reassignment_is_listed_until_it_is_cancelled() {
     assert_eq!(listed(&image, Some(&[0, 1, 9])), [first]);
     let id = PartitionId { topic: TOPIC, index: 0 };
     let moving = *image.reassignment_of(id).expect("a reassignment");
-    assert!(image.slots().fits(image.group_of(id).expect("placed"), moving.to));
+    assert!(image.share_shards(image.group_of(id).expect("placed"), moving.to));
     let codes = alter(&mut image, "t", true, &[(0, None), (1, None), (2, None)]);
     assert_eq!(codes, [Done, NoReassignmentInProgress, Done]);
     assert_eq!(listed(&image, None), []);
