@@ -260,7 +260,7 @@ fn move_topic(drive: &Drive, topic: &str, partitions: &[i32]) -> Result<()> {
     let chosen: Vec<_> = chosen.map(|index| (topic.to_owned(), index)).collect();
     let there: BTreeSet<_> = current(&target).map(key).collect();
     LogDirs::of(&mut client).start_moves(drive.node, &chosen, &target.path)?;
-    wait_for_moves(&mut client, drive.node, &chosen)?;
+    wait_for_relocations(&mut client, drive.node, &chosen)?;
     let arrived: BTreeSet<_> = current(&drive.describe(&mut client)?.0).map(key).collect();
     if let Some((_, index)) = chosen.iter().find(|it| !arrived.contains(it)) {
         bail!("the move of {topic}-{index} was cancelled; the log of node {} says why", drive.node);
@@ -280,7 +280,7 @@ fn empty(drive: &Drive) -> Result<()> {
         LogDirs::of(&mut client).start_moves(drive.node, &partitions, &to)?;
     }
     let leaving: Vec<_> = own.replicas.iter().map(key).collect();
-    wait_for_moves(&mut client, drive.node, &leaving)?;
+    wait_for_relocations(&mut client, drive.node, &leaving)?;
     wait_until_released(&mut client, drive)?;
     drive.report("emptied", leaving.len())
 }
@@ -348,7 +348,11 @@ fn plan(own: &LogDir, others: &[LogDir]) -> Result<BTreeMap<String, Vec<(String,
 }
 
 /// Waits until none of these partitions is being moved on the node.
-fn wait_for_moves(client: &mut Client, node: i32, partitions: &[(String, i32)]) -> Result<()> {
+fn wait_for_relocations(
+    client: &mut Client,
+    node: i32,
+    partitions: &[(String, i32)],
+) -> Result<()> {
     let (partitions, mut noted) = (BTreeSet::from_iter(partitions), Instant::now());
     loop {
         let dirs = describe_node(client, node)?;

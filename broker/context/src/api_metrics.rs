@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::{BucketCounters, Buckets, Counter};
+use crate::{Counter, HistogramBuckets, HistogramCounters};
 
 /// Counters that are exported with the label `api`. Only the owning shard writes them.
 #[derive(Debug, Default)]
 pub struct ApiMetrics {
     /// Kafka's name of the API.
     pub name: &'static str,
-    latency: BucketCounters,
+    latency: HistogramCounters,
     throttle_us: Counter,
     /// Access checks that failed.
     pub denials: Counter,
@@ -29,7 +29,7 @@ pub struct ApiStats {
     /// The responses that had each error code, by its name.
     pub errors: Vec<(String, u64)>,
     /// Time from receiving a request to its response.
-    pub latency: Buckets,
+    pub latency: HistogramBuckets,
     /// Throttle time imposed on clients.
     pub throttled: Duration,
     /// Access checks that failed.

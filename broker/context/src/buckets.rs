@@ -4,39 +4,42 @@ use std::time::Duration;
 
 use crate::Counter;
 
-const BUCKETS: usize = Buckets::BOUNDS_US.len() + 1;
+const BUCKETS: usize = HistogramBuckets::BOUNDS_US.len() + 1;
 
 /// A histogram with a single writer, its shard.
 #[derive(Debug, Default)]
-pub struct BucketCounters {
+pub struct HistogramCounters {
     counts: [Counter; BUCKETS],
     sum_us: Counter,
 }
 
-impl BucketCounters {
+impl HistogramCounters {
     /// Adds one observation; only the owning shard calls it.
     pub fn record(&self, took: Duration) {
         let us = took.as_micros() as u64;
-        self.counts[Buckets::index_of(us)].add(1);
+        self.counts[HistogramBuckets::index_of(us)].add(1);
         self.sum_us.add(us);
     }
 
     /// The observations so far.
-    pub fn get(&self) -> Buckets {
-        Buckets { counts: self.counts.each_ref().map(Counter::get), sum_us: self.sum_us.get() }
+    pub fn get(&self) -> HistogramBuckets {
+        HistogramBuckets {
+            counts: self.counts.each_ref().map(Counter::get),
+            sum_us: self.sum_us.get(),
+        }
     }
 }
 
 /// The observations of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Buckets {
+pub struct HistogramBuckets {
     /// The observations between the previous bound and each bound, then those above all bounds.
     pub counts: [u64; BUCKETS],
     /// The sum of all observations.
     pub sum_us: u64,
 }
 
-impl Buckets {
+impl HistogramBuckets {
     /// Upper bounds, in microseconds; from below a synced write on a fast disk to a long poll.
     pub const BOUNDS_US: [u64; 18] = [
         50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
@@ -54,12 +57,12 @@ impl Buckets {
     }
 
     /// The observations of both histograms.
-    pub fn merged(&self, other: &Buckets) -> Buckets {
+    pub fn merged(&self, other: &HistogramBuckets) -> HistogramBuckets {
         self.combine(other, u64::wrapping_add)
     }
 
     /// The observations made after `older` was read.
-    pub fn since(&self, older: &Buckets) -> Buckets {
+    pub fn since(&self, older: &HistogramBuckets) -> HistogramBuckets {
         self.combine(older, u64::saturating_sub)
     }
 
@@ -78,9 +81,9 @@ impl Buckets {
         (self.count() > 0).then(|| Duration::from_micros(lower_us))
     }
 
-    fn combine(&self, other: &Buckets, op: fn(u64, u64) -> u64) -> Buckets {
+    fn combine(&self, other: &HistogramBuckets, op: fn(u64, u64) -> u64) -> HistogramBuckets {
         let counts = std::array::from_fn(|at| op(self.counts[at], other.counts[at]));
-        Buckets { counts, sum_us: op(self.sum_us, other.sum_us) }
+        HistogramBuckets { counts, sum_us: op(self.sum_us, other.sum_us) }
     }
 }
 
@@ -90,7 +93,7 @@ mod tests {
 
     #[test]
     fn quantiles_of_a_window_ignore_earlier_observations() {
-        let counters = BucketCounters::default();
+        let counters = HistogramCounters::default();
         counters.record(Duration::from_secs(100));
         let older = counters.get();
         assert_eq!(older.quantile(0.5), Some(Duration::from_secs(30)));

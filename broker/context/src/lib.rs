@@ -26,7 +26,7 @@ mod space_plan;
 
 pub use addresses::{Addresses, ListenError, host_name};
 pub use api_metrics::{ApiMetrics, ApiStats};
-pub use buckets::{BucketCounters, Buckets};
+pub use buckets::{HistogramBuckets, HistogramCounters};
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,

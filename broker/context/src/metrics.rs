@@ -15,7 +15,7 @@ use metadata::{Image, NodeId};
 use runtime::load::Load;
 
 use crate::snapshot::{FollowerLag, ShardStats, Snapshot, SnapshotExchange};
-use crate::{ApiMetrics, ApiStats, BucketCounters};
+use crate::{ApiMetrics, ApiStats, HistogramCounters};
 
 /// A counter or gauge with a single writer, its shard.
 #[derive(Debug, Default)]
@@ -104,7 +104,7 @@ macro_rules! shard_metrics {
             /// The load of the shard's thread. Set once the shard has its layers.
             pub load: OnceLock<Arc<Load>>,
             /// The latency of durable WAL writes.
-            pub wal_sync: BucketCounters,
+            pub wal_sync: HistogramCounters,
             /// The lag of the followers of the Raft groups that the shard leads.
             pub follower_lag: Mutex<BTreeMap<NodeId, FollowerLag>>,
         }

@@ -60,7 +60,7 @@ pub use nodes::{Peering, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};
 pub use placement::{
-    Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, raise_replication,
+    Placer, PlannedHandover, left_over_groups, place_partitions, plan_handovers, raise_replication,
     replica_lists,
 };
 pub use protected_topics::{ProtectedTopicError, ProtectedTopics, SCHEMAS_TOPIC};

@@ -66,7 +66,7 @@ pub struct StoredLog {
     /// The records before the local log.
     pub cold_log: Option<Box<dyn ColdLog>>,
     /// How often the replica has moved between shards of this node.
-    pub shard_moves: u64,
+    pub handovers: u64,
 }
 
 /// Where a read of a partition finds its bytes.
@@ -94,7 +94,7 @@ pub struct PartitionState {
     transactions: Transactions,
     tail: TailCache,
     epochs: LeaderEpochs,
-    shard_moves: u64,
+    handovers: u64,
     purge: Purge,
     cold_log: Option<Box<dyn ColdLog>>,
     /// The leader epoch in the metadata image, even if another node leads.
@@ -124,7 +124,7 @@ impl PartitionState {
             epochs,
             producers,
             cold_log,
-            shard_moves,
+            handovers,
         } = stored;
         assert!(
             log_start_offset <= end,
@@ -140,7 +140,7 @@ impl PartitionState {
             tail: TailCache::default(),
             epochs,
             lifecycle: Lifecycle::Follower,
-            shard_moves,
+            handovers,
             purge: Purge::default(),
             cold_log,
             known_epoch: 0,
@@ -162,7 +162,7 @@ impl PartitionState {
             epochs: self.cold_end().map(|_| self.epochs.clone()).unwrap_or_default(),
             producers: ProducerStates::default(),
             cold_log: self.cold_log().map(ColdLog::duplicate),
-            shard_moves: self.shard_moves,
+            handovers: self.handovers,
         };
         PartitionState {
             // Images update a partition only when they change it.
@@ -386,7 +386,7 @@ impl PartitionState {
 
     /// Records that another shard of this node has taken the replica over.
     pub fn count_shard_move(&mut self) {
-        self.shard_moves += 1;
+        self.handovers += 1;
     }
 
     /// Records the leader epoch from the metadata image, whichever node leads. Wakes waiting

@@ -36,7 +36,7 @@ impl Letter {
 }
 
 /// The keys and values of source records, by offset.
-type Copies = BTreeMap<i64, (Option<Vec<u8>>, Option<Vec<u8>>)>;
+type SourceRecords = BTreeMap<i64, (Option<Vec<u8>>, Option<Vec<u8>>)>;
 
 /// Builds a batch from the first of `letters`, and truncates them to those that it contains.
 pub(crate) async fn build(
@@ -46,7 +46,7 @@ pub(crate) async fn build(
     bytes_max: usize,
 ) -> Result<Bytes, Failure> {
     let bytes_max = bytes_max.min(BATCH_BYTES_MAX);
-    let mut copies = Copies::new();
+    let mut copies = SourceRecords::new();
     if copies_record {
         match acquire::read(hosted, letters[0].offset, READ_BYTES_MAX, false).await {
             Ok(read) if read.is_loading => return Err(Failure::Retriable),
@@ -104,8 +104,13 @@ fn emptied(value: Option<&[u8]>) -> Option<Vec<u8>> {
 }
 
 /// Copies about `bytes_max` of the letters' records, and truncates the letters to those examined.
-fn copy(hosted: &Hosted, read: &Read, letters: &mut Vec<Letter>, bytes_max: usize) -> Copies {
-    let (mut copies, mut bytes, mut examined) = (Copies::new(), 0, letters[0].offset);
+fn copy(
+    hosted: &Hosted,
+    read: &Read,
+    letters: &mut Vec<Letter>,
+    bytes_max: usize,
+) -> SourceRecords {
+    let (mut copies, mut bytes, mut examined) = (SourceRecords::new(), 0, letters[0].offset);
     let mut scratch = hosted.shard.scratch.borrow_mut();
     let batches =
         read.records.iter().flat_map(|chunk| record::batches(chunk).map_while(Result::ok));

@@ -40,7 +40,7 @@ impl Changes {
         if state.advance_log_start(offset) {
             partition.log.delete_before(state.log_start_offset());
             drop(state);
-            self.observers.notify(|it| it.log_start_moved(partition.id));
+            self.observers.notify(|it| it.log_start_advanced(partition.id));
         }
     }
 

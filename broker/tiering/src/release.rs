@@ -73,7 +73,7 @@ impl Releaser {
         for name in names {
             let is_usable = match bucket.read_index(dir, name).await {
                 Ok(Some(index)) => may_release(partition, bucket, dir, &index).await,
-                Ok(None) => self.is_better_copy(partition, bucket, dir, name).await,
+                Ok(None) => self.is_better_upload(partition, bucket, dir, name).await,
                 Err(error) => Err(error),
             };
             lost = is_usable.map(|is_usable| (!is_usable).then_some(name));
@@ -150,7 +150,7 @@ impl Releaser {
 
     /// Whether the parts of a segment without an index are complete, while a new upload would not be.
     /// Reads rebuild its index.
-    async fn is_better_copy(
+    async fn is_better_upload(
         &self,
         partition: &Rc<Partition>,
         bucket: &Bucket,

@@ -62,7 +62,7 @@ pub(crate) struct Retention {
 
 impl ReplicaObserver for Retention {
     /// Schedules the deletion of the segments before the new log start offset.
-    fn log_start_moved(self: Rc<Self>, id: PartitionId) {
+    fn log_start_advanced(self: Rc<Self>, id: PartitionId) {
         self.queue.moved.borrow_mut().insert(id);
         self.queue.wake.notify_one();
     }

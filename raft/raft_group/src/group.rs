@@ -54,7 +54,7 @@ pub(crate) struct Unwritten {
 }
 
 /// Entries that are being copied to the end of the stream.
-pub(crate) struct Copying {
+pub(crate) struct Rewriting {
     /// The first frame that is needed until the copies are durable.
     pub needed: WalPosition,
     /// The position of the last copy.
@@ -100,7 +100,7 @@ pub(crate) struct Group {
     /// No member needs entries up to this index, according to the leader's last heartbeat.
     pub(crate) leader_unneeded: u64,
     /// Copies of entries that are not durable yet.
-    pub(crate) copying: Option<Copying>,
+    pub(crate) rewriting: Option<Rewriting>,
     /// A snapshot whose frame is not durable yet.
     pub(crate) installing: Option<Installing>,
     /// Ticks since snapshot offers were last repeated.
@@ -180,7 +180,7 @@ impl Group {
             generation: 0,
             checkpointed: start.index,
             leader_unneeded: 0,
-            copying: None,
+            rewriting: None,
             installing: None,
             offer_ticks: 0,
             leaderless_ticks: 0,
@@ -218,16 +218,16 @@ impl Group {
             generation: self.generation,
         };
         let tag = FrameKind::Origin.tag(self.id, origin.start.term, origin.start.index);
-        let sealed = seal_copy(wal, tag, &origin.encode(), None)?;
+        let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
         self.push_unwritten(Unwritten::at(sealed.position, sealed.frame.len()), out);
         self.origin = Some(sealed.position);
-        self.copy_entries(start_index + 1, wal, out)
+        self.rewrite_entries(start_index + 1, wal, out)
     }
 
     /// Copies the entries after `index`, which are not in segments, to the end of the stream.
     /// Otherwise an entry without a majority would pin everything that the shard's other groups
     /// write later.
-    pub fn copy_forward<W: FrameLog>(
+    pub fn rewrite_forward<W: FrameLog>(
         &mut self,
         index: RaftIndex,
         wal: &W,
@@ -238,17 +238,17 @@ impl Group {
         let Some(needed) = log.whole_entry(first).map(|entry| entry.position) else {
             return Ok(());
         };
-        if self.copying.is_some() || self.installing.is_some() {
+        if self.rewriting.is_some() || self.installing.is_some() {
             return Ok(());
         }
-        self.copy_entries(first, wal, out)?;
+        self.rewrite_entries(first, wal, out)?;
         let last = self.unwritten.back().expect("a copy was sealed").position;
-        self.copying = Some(Copying { needed, last });
+        self.rewriting = Some(Rewriting { needed, last });
         Ok(())
     }
 
     /// Seals copies of the entries from `first` on, and points the log at them.
-    fn copy_entries<W: FrameLog>(
+    fn rewrite_entries<W: FrameLog>(
         &mut self,
         first: u64,
         wal: &W,
@@ -258,7 +258,7 @@ impl Group {
             let log = &mut self.raft.raft_log.store;
             let entry = log.entry(index).expect("no gaps").clone();
             let tag = FrameKind::Copy(entry.kind).tag(self.id, Term(entry.term), RaftIndex(index));
-            let sealed = seal_copy(wal, tag, &entry.payload, entry.checksum)?;
+            let sealed = seal_rewrite(wal, tag, &entry.payload, entry.checksum)?;
             let written = Unwritten::at(sealed.position, sealed.frame.len());
             log.replace(
                 index,
@@ -466,7 +466,7 @@ impl Unwritten {
 }
 
 /// Seals a frame with a copy of `payload`.
-pub(crate) fn seal_copy<W: FrameLog>(
+pub(crate) fn seal_rewrite<W: FrameLog>(
     wal: &W,
     tag: local_store::wal::FrameTag,
     payload: &[u8],

@@ -22,7 +22,7 @@ use runtime::Mutant;
 use crate::apply::{Committed, Event, Leadership, MembershipChange, Outbox};
 use crate::conf_change::ConfChange;
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_copy};
+use crate::group::{Group, Unwritten, seal_rewrite};
 use crate::group_confirmation::LeaderCheck;
 use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
@@ -93,8 +93,8 @@ impl Group {
         if self.origin.is_some_and(|origin| origin < durable_end) {
             self.origin = None;
         }
-        if self.copying.as_ref().is_some_and(|copying| copying.last < durable_end) {
-            self.copying = None;
+        if self.rewriting.as_ref().is_some_and(|rewriting| rewriting.last < durable_end) {
+            self.rewriting = None;
         }
         if self.installing.as_ref().is_some_and(|it| it.origin < durable_end) {
             self.installing = None;
@@ -140,7 +140,7 @@ impl Group {
         let hard_state = self.needs_hard_state(&now).then_some(now);
         if let Some(now) = hard_state {
             let tag = FrameKind::HardState.tag(self.id, now.term, now.commit);
-            add(&seal_copy(wal, tag, &now.encode(), None)?);
+            add(&seal_rewrite(wal, tag, &now.encode(), None)?);
             self.framed = now;
         }
         let log = &mut self.raft.raft_log;
@@ -154,7 +154,7 @@ impl Group {
                 None => {
                     let (term, index) = (Term(entry.term), RaftIndex(entry.index));
                     let tag = FrameKind::Entry(kind).tag(self.id, term, index);
-                    seal_copy(wal, tag, &entry.data, checksum_of(entry))?
+                    seal_rewrite(wal, tag, &entry.data, checksum_of(entry))?
                 }
             };
             add(&frame);

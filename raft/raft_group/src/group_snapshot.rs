@@ -20,7 +20,7 @@ use raft::prelude::Snapshot;
 
 use crate::apply::{Event, MembershipChange, Outbox, SnapshotOffer};
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_copy};
+use crate::group::{Group, Unwritten, seal_rewrite};
 use crate::group_state::{HardState, LogStart, Membership, Origin};
 use crate::{FrameLog, GroupCheckpoint, GroupError, RaftIndex, ReplicaId, StepError, Term};
 
@@ -161,7 +161,7 @@ impl<'a> SnapshotTransfer<'a> {
         // members, but their frames have been released.
         let before = self.group.checkpoint(self.group.checkpointed)?;
         let next = self.group.raft.raft_log.store.position_after(before.start.index);
-        let copied = self.group.copying.as_ref().map(|copying| copying.needed);
+        let copied = self.group.rewriting.as_ref().map(|rewriting| rewriting.needed);
         let needed = [next, copied].into_iter().flatten().min();
         // A group that was just created here still needs its first frame.
         Ok((before, self.group.origin.or(needed)))
@@ -188,7 +188,7 @@ impl<'a> SnapshotTransfer<'a> {
             generation: self.group.generation,
         };
         let tag = FrameKind::Origin.tag(self.group.id, start.term, start.index);
-        let sealed = seal_copy(wal, tag, &origin.encode(), None)?;
+        let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
         let unwritten = Unwritten::at(sealed.position, sealed.frame.len());
         self.group.push_unwritten(Unwritten { hard_state: Some(hard_state), ..unwritten }, out);
         self.group.framed = hard_state;

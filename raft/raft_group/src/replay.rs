@@ -213,9 +213,9 @@ impl StreamReplay {
                 if kind == EntryKind::ConfChange {
                     ConfChange::decode(&payload).map_err(bad_state)?;
                 }
-                let is_copy = matches!(frame, FrameKind::Copy(_));
+                let is_rewrite = matches!(frame, FrameKind::Copy(_));
                 let entry = LogEntry { term: tag.major, kind, payload, checksum: None, position };
-                group.put(raft_group, RaftIndex(tag.minor), entry, is_copy)?;
+                group.put(raft_group, RaftIndex(tag.minor), entry, is_rewrite)?;
             }
         }
         Ok(())
@@ -288,7 +288,7 @@ impl Replayed {
         raft_group: RaftGroupId,
         index: RaftIndex,
         entry: LogEntry,
-        is_copy: bool,
+        is_rewrite: bool,
     ) -> Result<(), RecoveryError> {
         let covered = self.covers(entry.position);
         let Some(start) = &self.start else {
@@ -297,7 +297,7 @@ impl Replayed {
         let (term, position) = (Term(entry.term), entry.position);
         if index <= start.index {
             // Already truncated. An original entry replaced everything after it; a copy did not.
-            if !is_copy {
+            if !is_rewrite {
                 self.entries.clear();
                 self.gap = None;
             }

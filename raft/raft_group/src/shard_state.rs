@@ -12,7 +12,7 @@ use slog::Logger;
 
 use crate::apply::{Event, Leadership, Outbox};
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_copy};
+use crate::group::{Group, Unwritten, seal_rewrite};
 use crate::group_state::{HardState, LogStart, Membership};
 use crate::options::{FOLLOWED_SHARE, PEER_LOG_BYTES_MIN, RaftOptions};
 use crate::raft_logger::raft_logger;
@@ -148,7 +148,7 @@ impl ShardState {
         let group = self.groups.get_mut(&id).filter(|group| group.removed.is_none());
         let group = group.ok_or(GroupError::UnknownGroup(id))?;
         let tag = FrameKind::Removed.tag(id, group.term(), RaftIndex(group.delivered));
-        let sealed = seal_copy(wal, tag, &[], None)?;
+        let sealed = seal_rewrite(wal, tag, &[], None)?;
         group.window = None;
         group.removed = Some(sealed.position);
         group.push_unwritten(Unwritten::at(sealed.position, 0), &mut self.out);
@@ -160,7 +160,8 @@ impl ShardState {
         if self.groups.contains_key(&id) {
             return Err(GroupError::Exists(id));
         }
-        let sealed = seal_copy(wal, FrameKind::Removed.tag(id, Term(0), RaftIndex(0)), &[], None)?;
+        let sealed =
+            seal_rewrite(wal, FrameKind::Removed.tag(id, Term(0), RaftIndex(0)), &[], None)?;
         self.out.queued_frames += 1;
         self.out.unowned_frames += 1;
         self.out.last_sealed = Some(sealed.position);
@@ -324,7 +325,7 @@ impl ShardState {
             let checkpoint = group.checkpoint(index)?;
             let log = &group.raft.raft_log.store;
             let first = log.position_after(checkpoint.start.index);
-            let original = group.copying.as_ref().map(|copying| copying.needed);
+            let original = group.rewriting.as_ref().map(|rewriting| rewriting.needed);
             for needed in [first, original].into_iter().flatten() {
                 release_before = release_before.min(needed);
             }
@@ -350,7 +351,7 @@ impl ShardState {
             let needed = group.raft.raft_log.store.position_after(done.start.index);
             if needed.is_some_and(|needed| needed.file + FILES_BEHIND_MAX < wal.durable_end().file)
             {
-                group.copy_forward(done.start.index, wal, &mut self.out)?;
+                group.rewrite_forward(done.start.index, wal, &mut self.out)?;
             }
         }
         Ok(())

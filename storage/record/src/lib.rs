@@ -10,9 +10,9 @@ pub mod append;
 pub mod builder;
 pub mod codec;
 pub mod control;
-pub mod copied;
 pub mod header;
 pub mod layout;
+pub mod mirrored;
 pub mod patch;
 pub mod records;
 

@@ -64,9 +64,9 @@ impl RequestContext {
         let Some(quota) = image.security().quotas().for_address(self.connection.peer.ip()) else {
             return Some(Duration::ZERO);
         };
-        let delay = self.charge_bucket(&quota, 1.0);
+        let delay = self.charge_quota_bucket(&quota, 1.0);
         if delay > CONNECTION_DELAY_MAX {
-            self.charge_bucket(&quota, -1.0);
+            self.charge_quota_bucket(&quota, -1.0);
             return None;
         }
         Some(delay)
@@ -107,7 +107,7 @@ impl RequestContext {
     }
 
     pub(super) fn debt(&self, kind: QuotaKind, amount: f64) -> Duration {
-        let debt = self.with_quota(kind, |quota| self.charge_bucket(quota, amount));
+        let debt = self.with_quota(kind, |quota| self.charge_quota_bucket(quota, amount));
         match (kind, debt.unwrap_or_default()) {
             // A pause of the whole process must not silence a client for many times as long.
             (QuotaKind::RequestPercentage, debt) => debt.min(self.config().access.quota_window),
@@ -123,7 +123,7 @@ impl RequestContext {
         self.shard.image().security().quotas().for_client(kind, user, client_id).as_ref().map(f)
     }
 
-    fn charge_bucket(&self, quota: &Quota<'_>, amount: f64) -> Duration {
+    fn charge_quota_bucket(&self, quota: &Quota<'_>, amount: f64) -> Duration {
         let now = Duration::from_nanos(Instant::now().as_nanos());
         self.shard.node.quota_buckets.charge(quota, amount, self.burst_time(quota.kind), now)
     }

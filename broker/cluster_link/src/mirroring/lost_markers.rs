@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::FetchResponse;
-use record::copied::{PRODUCER_ID_MIN, is_gap, stored_producer_id};
+use record::mirrored::{PRODUCER_ID_MIN, is_gap, stored_producer_id};
 use record::{BatchView, EndTxnMarker};
 use replica::{ActiveProducer, Partitions};
 

@@ -114,7 +114,7 @@ impl Position {
             (true, true) => true,
             (true, false) if header.base_offset != ours.base_offset => false,
             (true, false) if is_compacted(header) || is_compacted(ours) => true,
-            (true, false) => record::copied::stored_crc(theirs.bytes())? == ours.crc,
+            (true, false) => record::mirrored::stored_crc(theirs.bytes())? == ours.crc,
         };
         if is_same {
             Ok(())

@@ -1,7 +1,7 @@
 //! Metrics, telemetry and quota windows.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{METRICS, MOVE_WINDOW, PLUGIN};
+use super::reasons::{METRICS, PLUGIN, RELOCATION_WINDOW};
 use crate::key::{Key, class, int, list, long, string};
 use crate::key_format::KeyFormat::V1;
 use crate::validator::Validator::AtLeast;
@@ -25,11 +25,11 @@ pub(super) const KEYS: &[Key] = &[
     int("quota.window.num", V1).default("11").valid(AtLeast(1)).low()
         .applied("An idle client can save up its quotas for one window fewer than this, and at least for one."),
     int("alter.log.dirs.replication.quota.window.num", V1).default("11").valid(AtLeast(1)).low()
-        .no_effect(MOVE_WINDOW),
+        .no_effect(RELOCATION_WINDOW),
     int("quota.window.size.seconds", V1).default("1").valid(AtLeast(1)).low()
         .applied("Length of a quota window, and the longest that request_percentage throttles one response."),
     int("alter.log.dirs.replication.quota.window.size.seconds", V1).default("1").valid(AtLeast(1)).low()
-        .no_effect(MOVE_WINDOW),
+        .no_effect(RELOCATION_WINDOW),
     class("client.quota.callback.class", V1).low()
         .no_effect(PLUGIN),
 ];

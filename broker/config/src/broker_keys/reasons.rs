@@ -29,7 +29,7 @@ pub const FLUSH: &str = "syncing is controlled by millrace.durability: data is s
 pub const CLEANER: &str = "compaction is paced by its shard, not by I/O buffers and rates";
 pub const PREALLOCATE: &str = "segments are written in large pieces from the WAL and need no \
                                preallocation";
-pub const MOVE_WINDOW: &str = "moves between directories are paced continuously";
+pub const RELOCATION_WINDOW: &str = "moves between directories are paced continuously";
 pub const FAILOVER_AT_ONCE: &str = "leadership leaves a failed directory without the controller";
 pub const ONE_LEVEL: &str = "the LZ4 library has one level";
 pub const PACED: &str = "background work is paced by its shard";

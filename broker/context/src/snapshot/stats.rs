@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::Buckets;
+use crate::HistogramBuckets;
 
 /// The topics and groups of this node.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +147,7 @@ pub struct ShardStats {
     /// Replicas owned.
     pub partitions: u64,
     /// Latency of durable WAL writes.
-    pub wal_sync: Buckets,
+    pub wal_sync: HistogramBuckets,
 }
 
 #[cfg(test)]

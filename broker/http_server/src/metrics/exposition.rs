@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::fmt::{Display, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use context::Buckets;
+use context::HistogramBuckets;
 
 /// A group id may have 32 KiB, and appears in many series.
 const LABEL_BYTES_MAX: usize = 255;
@@ -61,10 +61,10 @@ impl Exposition {
         name: &str,
         help: &str,
         rows: &[(String, T)],
-        buckets: impl Fn(&T) -> Buckets,
+        buckets: impl Fn(&T) -> HistogramBuckets,
     ) {
         self.header(name, "histogram", help);
-        let bounds = Buckets::BOUNDS_US.map(|us| match us % 1_000_000 {
+        let bounds = HistogramBuckets::BOUNDS_US.map(|us| match us % 1_000_000 {
             0 => format!("{}.0", us / 1_000_000),
             _ => (us as f64 / 1e6).to_string(),
         });

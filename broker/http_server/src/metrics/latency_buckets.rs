@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use context::Buckets;
+use context::HistogramBuckets;
 use hdrhistogram::Histogram;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -22,12 +22,13 @@ pub struct LatencyBuckets {
 impl LatencyBuckets {
     /// Converts a histogram of microseconds. The sum has its precision: two significant digits.
     pub fn of(histogram: &Histogram<u32>) -> LatencyBuckets {
-        let bounds = Buckets::BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
+        let bounds =
+            HistogramBuckets::BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
         let mut buckets: Vec<(f64, u64)> = bounds.map(|bound| (bound, 0)).collect();
         let (mut sum_us, mut count) = (0, 0);
         for step in histogram.iter_recorded() {
             let (us, times) = (step.value_iterated_to(), step.count_since_last_iteration());
-            buckets[Buckets::index_of(us)].1 += times;
+            buckets[HistogramBuckets::index_of(us)].1 += times;
             sum_us += us * times;
             count += times;
         }

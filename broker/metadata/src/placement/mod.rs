@@ -18,4 +18,4 @@ mod tests;
 pub use placer::{Placer, left_over_groups, place_partitions};
 pub use raise::raise_replication;
 pub use replica_lists::replica_lists;
-pub use shard_plan::{ShardMove, plan_shard_moves};
+pub use shard_plan::{PlannedHandover, plan_handovers};

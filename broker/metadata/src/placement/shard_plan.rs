@@ -13,7 +13,7 @@ const PASSES_MAX: usize = 8;
 
 /// A partition that changes its shard and keeps its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShardMove {
+pub struct PlannedHandover {
     /// The partition.
     pub id: PartitionId,
     /// Its present group.
@@ -23,7 +23,7 @@ pub struct ShardMove {
 }
 
 /// Leaves out partitions that are being reassigned or that have a replica on a fenced node.
-pub fn plan_shard_moves(image: &Image) -> Vec<ShardMove> {
+pub fn plan_handovers(image: &Image) -> Vec<PlannedHandover> {
     let mut placer = Placer::new(image);
     let mut planned: Vec<Vec<RaftGroupId>> =
         image.topics().map(|topic| topic.partitions.iter().map(|it| it.group).collect()).collect();
@@ -51,7 +51,7 @@ pub fn plan_shard_moves(image: &Image) -> Vec<ShardMove> {
             let (id, from) = (PartitionId { topic: topic.id, index }, partition.group);
             let slot = hosting_shard(to, image.slot_count(image.voters(from))).index();
             if slot != image.slot_of(from) {
-                moves.push(ShardMove { id, from, slot });
+                moves.push(PlannedHandover { id, from, slot });
             }
         }
     }

@@ -236,9 +236,9 @@ fn led_by_shard(image: &Image, prefix: &str, node: NodeId) -> Vec<usize> {
 
 /// Completes the planned moves between shards, and returns their number.
 fn spread(image: &mut Image) -> usize {
-    let moves = plan_shard_moves(image);
+    let moves = plan_handovers(image);
     let (mut placer, mut begun, mut finished) = (Placer::new(image), Vec::new(), Vec::new());
-    for &ShardMove { id: PartitionId { topic, index }, from, slot } in &moves {
+    for &PlannedHandover { id: PartitionId { topic, index }, from, slot } in &moves {
         let to = placer.place_in_slot(from, image.voters(from), slot).unwrap();
         begun.push(MetadataRecord::BeginReassignment { topic, index, to, id: 1 });
         let partition = PartitionRecord { group: to, epoch_base: 0 };

@@ -60,8 +60,8 @@ impl PartitionState {
     }
 
     /// How often the replica has moved between shards of this node.
-    pub fn shard_moves(&self) -> u64 {
-        self.shard_moves
+    pub fn handovers(&self) -> u64 {
+        self.handovers
     }
 
     /// How far tombstones and markers may have been removed.

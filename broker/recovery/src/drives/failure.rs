@@ -60,7 +60,7 @@ impl DriveFailures {
                 self.take_replicas_offline().await;
                 self.log_store.note_strays_changed();
             }
-            self.move_spills().await;
+            self.restart_spills().await;
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -97,14 +97,14 @@ impl DriveFailures {
 
     /// Restarts the spill logs of failed drives on other drives, at their last sync. The WAL has
     /// what follows, and other replicas have what precedes.
-    async fn move_spills(&self) {
+    async fn restart_spills(&self) {
         let mut partitions = self.spills.partitions();
-        partitions.retain(|partition| self.must_move_spill(partition));
+        partitions.retain(|partition| self.must_restart_spill(partition));
         if partitions.is_empty() {
             return;
         }
         let _lock = self.maintenance.acquire(1).await;
-        for partition in partitions.iter().filter(|partition| self.must_move_spill(partition)) {
+        for partition in partitions.iter().filter(|partition| self.must_restart_spill(partition)) {
             let synced = partition.flush_log().synced_state().end_offset;
             match self.membership.has_other_replicas(partition.id) {
                 true => self.spills.restart(partition, synced),
@@ -116,7 +116,7 @@ impl DriveFailures {
 
     /// The only replica of a partition keeps a spill log with records for as long as it need not
     /// write to it, because the drive may come back.
-    fn must_move_spill(&self, partition: &Partition) -> bool {
+    fn must_restart_spill(&self, partition: &Partition) -> bool {
         let Some(spill) = partition.files.spill().filter(|it| !it.drive.is_online()) else {
             return false;
         };

@@ -178,7 +178,7 @@ impl Applier {
                     partition.log.delete_before(to);
                 }
                 drop(state);
-                self.observers.notify(|it| it.log_start_moved(partition.id));
+                self.observers.notify(|it| it.log_start_advanced(partition.id));
                 true
             }
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::format::offline_checkpoint::OfflineCheckpoint;
 use crate::format::replica_drives::{DRIVES_TAG, ReplicaDrives};
 
-const SHARD_MOVES_TAG: u16 = 6;
+const HANDOVERS_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
 const PURGE_TAG: u16 = 20;
 
@@ -20,9 +20,9 @@ pub(crate) struct PartitionExtra {
     pub epochs: Vec<(i32, i64)>,
     /// [`ProducerStates::snapshot`] at the end of the segments.
     pub producers: Vec<u8>,
-    /// [`PartitionState::shard_moves`]; omitted while it is 0.
+    /// [`PartitionState::handovers`]; omitted while it is 0.
     #[serde(skip)]
-    pub shard_moves: u64,
+    pub handovers: u64,
     /// [`PartitionState::added_by`]; a tagged field.
     #[serde(skip)]
     pub added_by: Option<u64>,
@@ -46,7 +46,7 @@ impl PartitionExtra {
         PartitionExtra {
             epochs: epochs.collect(),
             producers: state.producers().snapshot(end),
-            shard_moves: state.shard_moves(),
+            handovers: state.handovers(),
             added_by: state.added_by(),
             drives: None,
             sections: state.cold_log().map(ColdLog::encode).unwrap_or_default(),
@@ -59,8 +59,8 @@ impl PartitionExtra {
         if let Some(drives) = &self.drives {
             extensions = extensions.with(DRIVES_TAG, drives);
         }
-        if self.shard_moves > 0 {
-            extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
+        if self.handovers > 0 {
+            extensions = extensions.with(HANDOVERS_TAG, &self.handovers);
         }
         if let Some(reassignment) = &self.added_by {
             extensions = extensions.with(ADDED_BY_TAG, reassignment);
@@ -73,7 +73,7 @@ impl PartitionExtra {
 
     pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
         let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
-        extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
+        extra.handovers = extensions.take(HANDOVERS_TAG)?.unwrap_or(0);
         extra.added_by = extensions.take(ADDED_BY_TAG)?;
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.purge = extensions.take(PURGE_TAG)?;
@@ -88,8 +88,8 @@ impl PartitionExtra {
     }
 
     /// The moves between shards in the blob of an online or offline replica.
-    pub fn shard_moves_of(blob: &[u8]) -> u64 {
-        PartitionExtra::decode_any(blob).map_or(0, |extra| extra.shard_moves)
+    pub fn handovers_of(blob: &[u8]) -> u64 {
+        PartitionExtra::decode_any(blob).map_or(0, |extra| extra.handovers)
     }
 
     /// Checks that a partition can be opened from the blob of an online or offline replica.
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn the_moves_between_shards_are_field_6() {
-        let extra = PartitionExtra { shard_moves: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
+        let extra = PartitionExtra { handovers: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
         assert_eq!(extra.encode(), [GOLDEN, &[6, 1, 3]].concat());
-        assert_eq!(PartitionExtra::shard_moves_of(&extra.encode()), 3);
+        assert_eq!(PartitionExtra::handovers_of(&extra.encode()), 3);
     }
 
     #[test]

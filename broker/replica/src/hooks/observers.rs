@@ -39,7 +39,7 @@ pub trait ReplicaObserver {
     fn snapshot_offered(self: Rc<Self>, offer: &raft_group::SnapshotOffer) {}
 
     /// A partition's log start offset has moved; the segments before it are still there.
-    fn log_start_moved(self: Rc<Self>, id: metadata::PartitionId) {}
+    fn log_start_advanced(self: Rc<Self>, id: metadata::PartitionId) {}
 
     /// The shard has written its share of the disk reserve since the last such event.
     fn space_consumed(self: Rc<Self>) {}

@@ -162,7 +162,7 @@ impl LogOpener {
             epochs,
             producers,
             cold_log: self.decode_cold_log(extra.sections),
-            shard_moves: extra.shard_moves,
+            handovers: extra.handovers,
         };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);

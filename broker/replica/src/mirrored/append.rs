@@ -2,7 +2,7 @@
 //!
 //! Lives on: the shard that leads the partition. It writes ordinary batch and log start items, so
 //! replicas, recovery and catch-up need not know that a batch was mirrored. Batches get this
-//! cluster's leader epoch and producer ids (`record::copied`); timestamp, size and sequence rules
+//! cluster's leader epoch and producer ids (`record::mirrored`); timestamp, size and sequence rules
 //! do not apply.
 //!
 //! An append names the log end offset that it expects, which makes retries and failovers harmless:
@@ -18,7 +18,7 @@ use context::Images;
 use metadata::{Offset, PartitionId};
 use raft_group::{Durability, ProposeError, WindowFull};
 use record::BatchRejection;
-use record::copied;
+use record::mirrored;
 use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
@@ -233,7 +233,7 @@ impl MirroredAppender {
         };
         let source = view(batch);
         let (header, mut head) =
-            (copied::stored_header(&source.header), copied::stored_head(&source));
+            (mirrored::stored_header(&source.header), mirrored::stored_head(&source));
         record::stamp(&mut head, header.base_offset, state.leader_epoch());
         let item = entry::item_header(ItemKind::Batch, false, partition.id, batch.len());
         match window.append_all(&[&item, &head, source.records_bytes()]) {

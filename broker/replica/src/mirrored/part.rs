@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use metadata::PartitionId;
-use record::copied::CopiedError;
+use record::mirrored::MirroredBatchError;
 
 use crate::acks::append_error::AppendError;
 
@@ -37,7 +37,7 @@ pub enum MirroredAppendError {
     Writable,
     /// A batch is corrupt or out of order. Nothing was appended.
     #[error(transparent)]
-    Batch(#[from] CopiedError),
+    Batch(#[from] MirroredBatchError),
     /// The offsets jump too far. Nothing was appended.
     #[error("the gap from offset {from} to {to} exceeds the limit of {ADVANCE_MAX} offsets")]
     GapTooLarge {

@@ -5,7 +5,7 @@
 //! catch-up from a compacted replica. Compaction and retention remove them like any other batch.
 
 use bytes::Bytes;
-use record::{BatchHeader, BatchView, copied};
+use record::{BatchHeader, BatchView, mirrored};
 use runtime::task::yield_if_slice_used;
 
 use crate::format::empty_batch::{GAP_MAX, without_records};
@@ -26,7 +26,7 @@ impl AppendPlan {
             AppendPlan { batches: Vec::new(), end, end_max: end.saturating_add(ADVANCE_MAX) };
         let (mut rest, mut source_end) = (append.batches.clone(), 0);
         while !rest.is_empty() {
-            let header = copied::check(&rest, source_end)?;
+            let header = mirrored::check(&rest, source_end)?;
             source_end = header.next_offset();
             plan.add(&header, rest.split_to(header.size))?;
             yield_if_slice_used().await;
@@ -36,11 +36,11 @@ impl AppendPlan {
     }
 
     fn add(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), MirroredAppendError> {
-        if header.last_offset() < self.end || copied::is_gap(header, &batch) {
+        if header.last_offset() < self.end || mirrored::is_gap(header, &batch) {
             return Ok(());
         }
         let batch = match header.base_offset < self.end {
-            true => copied::trim(&view(&batch), self.end)?,
+            true => mirrored::trim(&view(&batch), self.end)?,
             false => batch,
         };
         if view(&batch).header.records_count > 0 {

@@ -121,7 +121,7 @@ impl Partition {
             Wake::None => {}
             Wake::Fetches => waiters.wake_fetches(),
             Wake::Committed(high_watermark) => waiters.advanced(high_watermark),
-            Wake::LogStart(offset) => waiters.log_start_moved(offset),
+            Wake::LogStart(offset) => waiters.log_start_advanced(offset),
             Wake::All => waiters.close(),
         }
     }

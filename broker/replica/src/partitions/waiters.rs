@@ -150,7 +150,7 @@ impl Waiters {
     }
 
     /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
-    pub(super) fn log_start_moved(&mut self, offset: i64) {
+    pub(super) fn log_start_advanced(&mut self, offset: i64) {
         self.log_start.retain(|(to, _)| *to > offset);
         self.wake_fetches();
     }

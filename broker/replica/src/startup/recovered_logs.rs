@@ -50,7 +50,7 @@ impl RecoveredLogs {
 /// segment may be deleted as soon as the roll is checkpointed.
 fn is_newer(one: &LogCheckpoint, other: &LogCheckpoint) -> bool {
     let age = |LogCheckpoint { state: log, blob }: &LogCheckpoint| {
-        let moves = PartitionExtra::shard_moves_of(blob);
+        let moves = PartitionExtra::handovers_of(blob);
         (moves, log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
     };
     age(one) > age(other)

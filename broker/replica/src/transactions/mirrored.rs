@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use record::copied::PRODUCER_ID_MIN;
+use record::mirrored::PRODUCER_ID_MIN;
 
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;

@@ -26,14 +26,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const THROTTLE_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
 #[derive(Debug)]
-struct Bucket {
+struct QuotaBucket {
     tokens: TokenBucket,
     full_at: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Stripe {
-    buckets: BTreeMap<u64, Bucket>,
+    buckets: BTreeMap<u64, QuotaBucket>,
     next_sweep: Duration,
 }
 
@@ -81,7 +81,7 @@ impl QuotaBuckets {
             stripe = lock(chosen);
         }
         let capacity = (quota.limit * burst.as_secs_f64()).min(f64::MAX);
-        let full = Bucket { tokens: TokenBucket::holding(capacity), full_at: now };
+        let full = QuotaBucket { tokens: TokenBucket::holding(capacity), full_at: now };
         let bucket = stripe.buckets.entry(chosen).or_insert(full);
         bucket.tokens.refill(quota.limit, capacity, now);
         // A refund beyond the capacity is dropped by the next refill.

@@ -114,7 +114,7 @@ impl Log {
     /// name has left is moved away. If it is this log's, its name is synced,
     /// since the process that created it may have exited before doing so.
     async fn take_over_dir(&self) -> Result<(), LogError> {
-        match self.move_foreign_dir().await? {
+        match self.set_foreign_dir_aside().await? {
             true => self.sync_parent_dir().await,
             false => self.create_dir().await,
         }

@@ -26,7 +26,7 @@ const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
 
 /// The progress of one file.
 #[derive(Clone, Copy)]
-struct FileCopy {
+struct FileProgress {
     /// The bytes to copy and the time of the last write, as of the last pass.
     version: (u64, i64),
     /// [`None`] if the file has to be created or replaced.
@@ -37,7 +37,7 @@ struct FileCopy {
 pub struct Relocation {
     log: Rc<Log>,
     future: PathBuf,
-    files: BTreeMap<String, FileCopy>,
+    files: BTreeMap<String, FileProgress>,
     /// The files that this pass has yet to copy.
     queue: VecDeque<String>,
     /// The log's generation at the last pass.
@@ -107,7 +107,7 @@ impl Relocation {
                 remaining += len - copied.unwrap_or(0);
                 self.queue.push_back(entry.name.clone());
             }
-            self.files.insert(entry.name, FileCopy { version, copied });
+            self.files.insert(entry.name, FileProgress { version, copied });
         }
         for name in before.keys() {
             let path = self.future.join(name);
@@ -122,7 +122,7 @@ impl Relocation {
     /// Copies the next bytes, and returns their number; `None` at the end of the pass.
     pub async fn step(&mut self) -> Result<Option<u64>, LogError> {
         let Some(name) = self.queue.front().cloned() else { return Ok(None) };
-        let FileCopy { version: (len, _), copied } = self.files[&name];
+        let FileProgress { version: (len, _), copied } = self.files[&name];
         let (from, to) = (self.log.dir().join(&name), self.future.join(&name));
         let position = copied.unwrap_or(0);
         let wanted = (len - position).min(STEP_BYTES);

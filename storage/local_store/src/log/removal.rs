@@ -204,7 +204,7 @@ impl Log {
 
     /// Moves the directory at this log's path away unless it is the log's own. It is deleted only if
     /// it is empty or its topic was deleted. Returns whether the log's own directory exists.
-    pub(super) async fn move_foreign_dir(&self) -> Result<bool, LogError> {
+    pub(super) async fn set_foreign_dir_aside(&self) -> Result<bool, LogError> {
         let (dir, store) = (self.dir(), &self.store);
         loop {
             let (found, is_obsolete) = match owner_of_dir(&dir).await {

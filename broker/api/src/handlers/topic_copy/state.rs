@@ -14,7 +14,7 @@ use protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
-use record::copied::PRODUCER_ID_MIN;
+use record::mirrored::PRODUCER_ID_MIN;
 
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::outcome::{ApiError, Outcome, fields, invalid, wire};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster::MoveReport;
 use context::Sharded;
 use futures_util::future::join_all;
-use metadata::{FormatVersion, Image, ShardMove, plan_shard_moves};
+use metadata::{FormatVersion, Image, PlannedHandover, plan_handovers};
 use protocol::balancing::{Query, set_result};
 use protocol::messages::ListPartitionReassignmentsResponse;
 use protocol::{ErrorCode, StrBytes};
@@ -69,8 +69,9 @@ async fn moving(shard: &Rc<ApiShard>) -> usize {
 }
 
 fn shard_plan(image: &Image) -> Vec<MoveReport> {
-    let report = |it: ShardMove| MoveReport::new(image, it.id, image.voters(it.from), it.slot);
-    plan_shard_moves(image).into_iter().take(SHARD_MOVES_MAX).filter_map(report).collect()
+    let report =
+        |it: PlannedHandover| MoveReport::new(image, it.id, image.voters(it.from), it.slot);
+    plan_handovers(image).into_iter().take(SHARD_MOVES_MAX).filter_map(report).collect()
 }
 
 fn json(value: &impl Serialize) -> Bytes {

@@ -5,10 +5,10 @@
 
 mod contents;
 mod damage;
-mod narrow_link;
 pub mod restore;
 mod rollback;
 mod site;
+mod slow_connection;
 pub mod sole_replica;
 mod store;
 mod workload;

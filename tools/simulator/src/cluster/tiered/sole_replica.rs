@@ -19,8 +19,8 @@ use runtime::time::{sleep, timeout, wall_clock_ms};
 
 use super::contents::{Contents, Isolation, fetch, offset_of};
 use super::damage::Damage;
-use super::narrow_link::NarrowLink;
 use super::restore::{self, Expected};
+use super::slow_connection::NarrowLink;
 use super::workload::EARLIEST_LOCAL;
 use crate::cluster::client::Client;
 use crate::cluster::features::Feature;

@@ -11,7 +11,7 @@ use remote_log::{ObjectStore, Response, StoreError};
 use runtime::random::below;
 use runtime::time::sleep;
 
-use super::narrow_link::NarrowLink;
+use super::slow_connection::NarrowLink;
 
 /// How the store behaves at the moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -24,7 +24,7 @@ const OFFSET_END: i64 = 1 << 62;
 
 /// Why batches of another cluster cannot be stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CopiedError {
+pub enum MirroredBatchError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]
@@ -36,11 +36,11 @@ pub enum CopiedError {
 }
 
 /// Checks the batch at the start of `bytes`, which must begin at `offset_min` or later.
-pub fn check(bytes: &[u8], offset_min: i64) -> Result<BatchHeader, CopiedError> {
+pub fn check(bytes: &[u8], offset_min: i64) -> Result<BatchHeader, MirroredBatchError> {
     let header = validate(bytes)?;
     let offset = header.base_offset;
     if !(offset_min..OFFSET_END).contains(&offset) {
-        return Err(CopiedError::Order { after: offset_min - 1, found: offset });
+        return Err(MirroredBatchError::Order { after: offset_min - 1, found: offset });
     }
     let is_valid = match (header.is_transactional(), header.is_control()) {
         _ if header.records_count == 0 => true,
@@ -52,7 +52,7 @@ pub fn check(bytes: &[u8], offset_min: i64) -> Result<BatchHeader, CopiedError> 
                 && (EndTxnMarker::of(bytes).is_some() || has_unknown_control_type(bytes))
         }
     };
-    if is_valid { Ok(header) } else { Err(CopiedError::Transaction { offset }) }
+    if is_valid { Ok(header) } else { Err(MirroredBatchError::Transaction { offset }) }
 }
 
 fn has_unknown_control_type(batch: &[u8]) -> bool {
@@ -109,7 +109,7 @@ pub fn stored_crc(bytes: &[u8]) -> Result<u32, BatchError> {
 }
 
 /// Rebuilds a data batch so that it begins at `offset`, which lies inside it.
-pub fn trim(batch: &BatchView<'_>, offset: i64) -> Result<Bytes, CopiedError> {
+pub fn trim(batch: &BatchView<'_>, offset: i64) -> Result<Bytes, MirroredBatchError> {
     let header = batch.header;
     let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = header;
     let is_stamped = header.timestamp_type() == TimestampType::LogAppendTime;
@@ -178,12 +178,15 @@ mod tests {
 
     #[test]
     fn batches_out_of_order_and_transactions_without_a_producer_are_rejected() {
-        assert_eq!(check(&batch(false), 101), Err(CopiedError::Order { after: 100, found: 100 }));
+        assert_eq!(
+            check(&batch(false), 101),
+            Err(MirroredBatchError::Order { after: 100, found: 100 })
+        );
         let mut builder = BatchBuilder::new().transactional(true);
         builder.push(1, None, None, &[]).unwrap();
         assert_eq!(
             check(builder.finish().unwrap(), 0),
-            Err(CopiedError::Transaction { offset: 0 })
+            Err(MirroredBatchError::Transaction { offset: 0 })
         );
     }
 }
