@@ -1,4 +1,13 @@
-//! Decodes the percent-encoding of URLs (RFC 3986). A `+` stays as it is.
+//! The percent-encoding of URLs (RFC 3986). Decoding keeps a `+`.
+
+/// Escapes every byte but letters, digits, `-`, `_` and `.`: for a path segment or a query value.
+pub fn encode(text: impl AsRef<[u8]>) -> String {
+    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.as_ref().iter().map(escape).collect()
+}
 
 /// Returns `None` if an escape is malformed or the result is not UTF-8.
 pub fn decode(text: &str) -> Option<String> {
@@ -30,6 +39,11 @@ fn decode_bytes(text: &str) -> (Vec<u8>, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn delimiters_and_bytes_beyond_ascii_are_escaped() {
+        assert_eq!(encode("a-1_./ %é"), "a-1_.%2F%20%25%C3%A9");
+    }
 
     #[test]
     fn only_the_lossy_decoder_accepts_malformed_escapes_and_invalid_utf8() {

@@ -1,6 +1,6 @@
 //! `millrace schema list|get|register|check|delete|compatibility`.
 
-use super::rest::{RegistryFlags, Rejected, Rest, percent_encode, subject_path, text};
+use super::rest::{RegistryFlags, Rejected, Rest, subject_path, text};
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{self, done, json, lines, table};
@@ -159,7 +159,8 @@ impl Target {
 
 fn list(target: &Target, subject: Option<&str>, deleted: bool) -> Result<()> {
     let rest = target.rest()?;
-    let prefix = percent_encode(subject.unwrap_or(if rest.has_context() { "" } else { ":*:" }));
+    let prefix =
+        encoding::percent::encode(subject.unwrap_or(if rest.has_context() { "" } else { ":*:" }));
     if let Some(subject) = subject {
         // Fails if there is no such subject.
         rest.get(&format!("{}/versions?deleted={deleted}", subject_path(subject)))?;
@@ -256,7 +257,9 @@ fn delete(target: &Target, subject: &str, version: Option<Version>, permanent: b
 }
 
 fn compatibility(target: &Target, subject: Option<&str>, level: Option<String>) -> Result<()> {
-    let scope = subject.map(|subject| format!("/{}", percent_encode(subject))).unwrap_or_default();
+    let scope = subject
+        .map(|subject| format!("/{}", encoding::percent::encode(subject)))
+        .unwrap_or_default();
     let (rest, path) = (target.rest()?, format!("/config{scope}"));
     if let Some(level) = level {
         rest.call("PUT", &path, Some(&json!({"compatibility": level})))?;

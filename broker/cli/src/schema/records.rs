@@ -1,6 +1,6 @@
 //! Converts keys and values between JSON and Confluent's wire format, with schemas of the registry.
 
-use super::rest::{Rejected, Rest, percent_encode, subject_path};
+use super::rest::{Rejected, Rest, subject_path};
 use crate::output::{note, printable};
 use anyhow::{Context, Result};
 use registry_log::{Framed, SchemaId};
@@ -76,7 +76,9 @@ impl SchemaDecoder {
 
 fn id_path(id: SchemaId, subject: &str) -> String {
     match id {
-        SchemaId::Number(id) => format!("/schemas/ids/{id}?subject={}", percent_encode(subject)),
+        SchemaId::Number(id) => {
+            format!("/schemas/ids/{id}?subject={}", encoding::percent::encode(subject))
+        }
         SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
     }
 }

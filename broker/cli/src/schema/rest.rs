@@ -179,13 +179,5 @@ pub fn text(value: &Value) -> &str {
 }
 
 pub fn subject_path(subject: &str) -> String {
-    format!("/subjects/{}", percent_encode(subject))
-}
-
-pub fn percent_encode(text: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    format!("/subjects/{}", encoding::percent::encode(subject))
 }

@@ -1,6 +1,5 @@
 //! Connects a node to the object store of tiered storage. Runs before the shards start.
 
-use std::fmt::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -79,11 +78,6 @@ fn file_url(dir: &Path) -> String {
         // Resolves `..`, which a key must not contain.
         clean = clean.canonicalize().unwrap_or(clean);
     }
-    clean.as_os_str().as_bytes().iter().fold("file://".to_owned(), |mut url, byte| {
-        let _ = match byte.is_ascii_alphanumeric() || b"/-._".contains(byte) {
-            true => write!(url, "{}", char::from(*byte)),
-            false => write!(url, "%{byte:02X}"),
-        };
-        url
-    })
+    let segments = clean.as_os_str().as_bytes().split(|byte| *byte == b'/');
+    format!("file://{}", Vec::from_iter(segments.map(encoding::percent::encode)).join("/"))
 }
