@@ -96,7 +96,7 @@ pub use reassignment::{
 };
 pub use registration::StartError;
 pub use replica_events::ReplicaEvents;
-pub use replica_reads::{CHUNK_BYTES, ReadBatches};
+pub use replica_reads::{CHUNK_BYTES, CheckpointedEnds, ReadBatches};
 pub use shard::ClusterShard;
 pub use startup::Startup;
 pub use upgrade::FormatUpgrades;

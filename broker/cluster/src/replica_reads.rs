@@ -9,6 +9,16 @@ use crate::{Method, PeerCall, RawBytes};
 /// (benchmark scenario 20).
 pub const CHUNK_BYTES: usize = 128 << 10;
 
+/// Asks where the checkpointed segments of these partitions end, or have their first known hole.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CheckpointedEnds(pub Vec<PartitionId>);
+
+impl PeerCall for CheckpointedEnds {
+    const METHOD: Method = Method::CheckpointedEnds;
+    /// An offline or unknown partition has no end.
+    type Response = Vec<Option<i64>>;
+}
+
 /// A request for the committed batches from an offset on. The response is empty at the end of the
 /// log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

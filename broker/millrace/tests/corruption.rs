@@ -21,12 +21,12 @@ const KEYS: u32 = 35;
 const FAST_SCRUB: [&str; 2] =
     ["millrace.scrub.interval.ms=200", "millrace.scrub.bytes.per.second=67108864"];
 
-fn dir(cluster: &Cluster, node: usize) -> PathBuf {
+pub fn dir(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.home(node).join("data/t-0")
 }
 
 /// Writes four segments and waits until these nodes have flushed them; returns their content.
-fn fill(cluster: &Cluster, nodes: &[usize]) -> Vec<u8> {
+pub fn fill(cluster: &Cluster, nodes: &[usize]) -> Vec<u8> {
     write_large(&cluster.bootstrap(), 0..KEYS);
     eventually("the replicas have flushed all records", || {
         let stored = stored_bytes(&dir(cluster, nodes[0]));

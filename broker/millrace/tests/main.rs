@@ -20,6 +20,7 @@ mod configs;
 mod console;
 mod consumer_groups;
 mod coordinators;
+mod corrupt_removals;
 mod corruption;
 mod drives;
 mod durability;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches};
 use context::ShardContext;
-use local_store::log::{ReadRequest, RepairChunk};
+use local_store::log::{Corruption, ReadRequest, RepairChunk};
 use metadata::PartitionId;
 use replica::{Checkpointer, DiskState, Partition, Partitions, ReplicaObserver, SegmentErrors};
 use rpc::PeerId;
@@ -147,7 +147,11 @@ impl Repairer {
                             CopyError::Corrupt { .. } => self.stuck.borrow_mut().insert(partition),
                             _ => self.stuck.borrow_mut().remove(&partition),
                         };
-                        let partition = self.partitions.get(partition).map(|it| it.name());
+                        let partition = self.partitions.get(partition);
+                        if let (Some(partition), CopyError::Corrupt { .. }) = (&partition, &error) {
+                            partition.log.note_corruption(base_offset, Corruption::Everywhere);
+                        }
+                        let partition = partition.map(|it| it.name());
                         if !matches!(error, CopyError::Corrupt { .. }) {
                             tracing::warn!(partition, base_offset, %error, "failed to repair a segment; will retry");
                         } else if !std::mem::replace(&mut attempts.is_reported, true) {

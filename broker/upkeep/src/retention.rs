@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use local_store::log::LogError;
+use local_store::log::{Corruption, LogError, keep_segments};
 use local_store::wal::Wal;
 use metadata::PartitionId;
 use replica::{
@@ -200,7 +200,10 @@ impl Retention {
             return false;
         }
         let now_ms = wall_clock_ms();
-        let retained = partition.log.delete_segments(now_ms).await;
+        let retained = match keep_unrepairable_segments(partition).await {
+            Ok(()) => partition.log.delete_segments(now_ms).await,
+            Err(error) => Err(error),
+        };
         self.segment_errors.repair_if_corrupt(partition);
         let _lock = self.maintenance.acquire(1).await;
         let mut waits = false;
@@ -225,6 +228,19 @@ impl Retention {
         }
         waits
     }
+}
+
+/// Keeps the corrupt segments that are released to the cold log, which lacks some of their records.
+async fn keep_unrepairable_segments(partition: &Partition) -> Result<(), LogError> {
+    let earliest = partition.state.borrow().earliest_offset();
+    let released = partition.state.borrow().log_start_offset();
+    for offsets in partition.log.segments_with(Corruption::Everywhere) {
+        let first = offsets.start.max(earliest);
+        if first < offsets.end.min(released) {
+            keep_segments(&partition.log, first..first + 1).await?;
+        }
+    }
+    Ok(())
 }
 
 fn warn_not_deleted(partition: &Partition, error: &LogError) {

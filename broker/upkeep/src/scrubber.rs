@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
-use local_store::log::{LogError, SegmentScrub, restore_epochs};
+use local_store::log::{Corruption, LogError, SegmentScrub, restore_epochs};
 use replica::{Backlog, Checkpointer, Membership, Observers, Partition, Partitions};
 use runtime::Mutant;
 use runtime::task::{self, Class};
@@ -189,6 +189,7 @@ impl Scrubber {
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
+        partition.log.note_corruption(base_offset, Corruption::Found);
         self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
     }
 }

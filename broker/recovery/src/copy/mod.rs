@@ -38,7 +38,7 @@ pub(crate) use partition::PartitionCopier;
 pub use partition::RemoteLogSource;
 pub(crate) use skip_delays::SkipDelays;
 pub(crate) use skipped_entries::SkippedEntries;
-pub(crate) use source::{CheckpointedEnds, CopySource, FindAborted, FindResumePoint};
+pub(crate) use source::{CopySource, FindAborted, FindResumePoint};
 pub(crate) use state::PartitionCopy;
 pub use state::RemoteMark;
 pub(crate) use throttle::{CopyThrottle, may_be_throttled};

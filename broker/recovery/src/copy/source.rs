@@ -6,7 +6,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::messages::{CORRUPT, THROTTLED, UNAVAILABLE, encode};
-use cluster::{CHUNK_BYTES, ClusterShard, Method, PeerCall, RawBytes, ReadBatches};
+use cluster::{
+    CHUNK_BYTES, CheckpointedEnds, ClusterShard, Method, PeerCall, RawBytes, ReadBatches,
+};
 use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use partition::SourceOffsets;
@@ -46,16 +48,6 @@ impl PeerCall for FindAborted {
     const METHOD: Method = Method::AbortedTransactions;
     /// The fields of each [`AbortedTransaction`], in the order of the index file.
     type Response = Vec<[i64; 4]>;
-}
-
-/// Asks where the checkpointed segments of these partitions end, or have their first known hole.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CheckpointedEnds(pub Vec<PartitionId>);
-
-impl PeerCall for CheckpointedEnds {
-    const METHOD: Method = Method::CheckpointedEnds;
-    /// An offline or unknown partition has no end.
-    type Response = Vec<Option<i64>>;
 }
 
 /// Serves the replicas that copy from this shard.
@@ -164,7 +156,9 @@ impl CopySource {
         let partition = self.partitions.get(id).filter(|partition| !partition.is_offline())?;
         partition.log.list_segments().await.ok()?;
         let end = partition.log.checkpointed_end();
-        Some(self.repairer.first_hole(&partition).map_or(end, |hole| hole.min(end)))
+        // The repairer does not queue the segments of an only replica.
+        let holes = [self.repairer.first_hole(&partition), partition.log.first_known_hole()];
+        Some(holes.into_iter().flatten().fold(end, i64::min))
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{ClusterShard, Peers};
+use cluster::{CheckpointedEnds, ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
@@ -21,7 +21,6 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
 use super::announcer::OfflineAnnouncer;
-use crate::copy::CheckpointedEnds;
 
 /// The pause between two rounds while a replica is offline.
 const INTERVAL: Duration = Duration::from_millis(250);

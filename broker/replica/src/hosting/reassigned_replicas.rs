@@ -14,13 +14,14 @@
 //! directory has the same name whichever shard owns it, so the partition is not opened while any
 //! shard still has files of that name to remove (`ReassignedReplicas::is_durably_removed`).
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogState, LogStore, Proof, RenameReason};
+use local_store::log::{Corruption, Log, LogState, LogStore, Proof, RenameReason};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -184,20 +185,24 @@ impl ReassignedReplicas {
         }
         // Another shard may have hosted some of them before the number of shards changed.
         self.checkpointer.wait_checkpoints_pruned().await;
-        match is_last_copy {
-            true => self.keep_logs(&left).await,
-            false => self.logs.delete_logs(&left, Proof::Unassigned).await,
-        }
+        self.remove_logs(&left, is_last_copy).await;
         for partition in left {
             self.partitions.end_removal(partition.id);
         }
     }
 
-    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
-    async fn keep_logs(&self, left: &[Rc<Partition>]) {
-        let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.log_store.remove_logs(&logs, RenameReason::Stray).await {
-            tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
+    /// Deletes or sets aside the directories of removed replicas.
+    async fn remove_logs(&self, left: &[Rc<Partition>], is_last_copy: bool) {
+        let mut by_reason: BTreeMap<RenameReason, Vec<Rc<Log>>> = BTreeMap::new();
+        for partition in left {
+            let reason =
+                if is_last_copy { RenameReason::Stray } else { disposal_of(partition).await };
+            by_reason.entry(reason).or_default().push(partition.log.clone());
+        }
+        for (reason, logs) in by_reason {
+            if let Err(error) = self.log_store.remove_logs(&logs, reason).await {
+                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
+            }
         }
     }
 
@@ -267,6 +272,26 @@ impl ReassignedReplicas {
         let replacement = self.logs.new_partition(state, log, partition.created_at.get());
         replacement.files.set_resetting(true);
         replacement
+    }
+}
+
+/// What happens to the directory of a removed replica. A reassignment ends without some records only
+/// if every replica is corrupt, so one without known corruption has been copied whole.
+async fn disposal_of(partition: &Partition) -> RenameReason {
+    let log = &partition.log;
+    if partition.state.borrow().is_adding() {
+        return RenameReason::Deletion(Proof::Unassigned);
+    }
+    if let Err(error) = log.list_segments().await {
+        tracing::debug!(%error, "failed to check a removed replica for missing segments");
+    }
+    if !log.segments_with(Corruption::Everywhere).is_empty() {
+        // A corrupt header may hide intact batches, also from the comparison with other replicas.
+        RenameReason::Stray
+    } else if log.first_known_hole().is_some() {
+        RenameReason::UnconfirmedStray
+    } else {
+        RenameReason::Deletion(Proof::Unassigned)
     }
 }
 

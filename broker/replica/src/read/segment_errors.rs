@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{LogRateLimiter, ShardContext};
-use local_store::log::LogError;
+use local_store::log::{Corruption, LogError};
 
 use crate::hooks::observers::Observers;
 use crate::partitions::partition::Partition;
@@ -41,6 +41,7 @@ impl SegmentErrors {
         self.shard.metrics.segment_read_errors.add(1);
         self.observers.notify(|it| it.file_error(partition, error));
         if let Some(base_offset) = error.corrupt_segment() {
+            partition.log.note_corruption(base_offset, Corruption::Found);
             self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
         }
         if self.log.is_due(LOG_INTERVAL) {

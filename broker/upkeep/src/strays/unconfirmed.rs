@@ -6,8 +6,9 @@
 //! that the metadata places elsewhere at a start, and the segments of a stale replica. Such records
 //! become an *unconfirmed* stray, whose first and last batch are compared with the committed ones:
 //!
-//! - If the partition has both, or has released them, the stray is deleted.
-//! - If it has another batch in the place of one, the stray stays for an operator.
+//! - If the partition has both and no hole between them, or has released them, the stray is deleted.
+//! - If it has another batch in the place of one, or no replica can read some of the stray's
+//!   records, the stray stays for an operator.
 //! - Until it has reached their offsets, the stray is listed like any other.
 //!
 //! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
@@ -19,11 +20,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::Peers;
+use cluster::{CHUNK_BYTES, CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
-    first_batch_in, last_batch_in, owner_of_dir,
+    Corruption, DirOwner, Log, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
+    RenameReason, first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -35,10 +36,10 @@ use replica::{
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
-use runtime::time::sleep;
+use runtime::time::{Instant, sleep};
 
 use super::scan::partition_of;
-use crate::log_start_peers::log_start_of_peers;
+use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
@@ -130,7 +131,7 @@ impl UnconfirmedStrays {
             *sample = read_sample(dir).await?;
         }
         let finding = match *sample {
-            Some(sample) => self.examine(sample).await,
+            Some(sample) => self.examine(dir, sample).await,
             None => Finding::Redundant,
         };
         match finding {
@@ -146,7 +147,7 @@ impl UnconfirmedStrays {
         Ok(true)
     }
 
-    async fn examine(self: &Rc<Self>, sample: Sample) -> Finding {
+    async fn examine(self: &Rc<Self>, dir: &Path, sample: Sample) -> Finding {
         let (id, image) = (sample.id, self.images.current());
         let (Some(topic), Some(placement)) =
             (image.topic_by_id(id.topic), image.placement_by_id(id))
@@ -175,7 +176,48 @@ impl UnconfirmedStrays {
             let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
             finding = finding.max(compare(kept, found.as_ref(), may_compact));
         }
-        finding
+        let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
+        finding.max(self.search_peers_for_holes(dir, id, offsets).await)
+    }
+
+    /// Reads those of a stray's offsets that no replica reports as checkpointed without a hole.
+    /// Waiting for such a report would not do: a replica forgets corruption when it restarts.
+    async fn search_peers_for_holes(
+        &self,
+        dir: &Path,
+        id: PartitionId,
+        offsets: Range<i64>,
+    ) -> Finding {
+        let mut offset = offsets.start;
+        for peer in self.peers.other_replicas(id) {
+            let ends = self.peers.call_remote(peer, CheckpointedEnds(vec![id]), REPLICA_WAIT_MAX);
+            offset = ends.await.unwrap_or_default().into_iter().flatten().fold(offset, i64::max);
+        }
+        let Ok(own_holes) = placeholders_in(dir).await else { return Finding::Unknown };
+        while offset < offsets.end {
+            if let Some(hole) = own_holes.iter().find(|hole| hole.contains(&offset)) {
+                offset = hole.end;
+                continue;
+            }
+            if self.peers.other_replicas(id).is_empty() {
+                return Finding::Unknown;
+            }
+            let began = Instant::now();
+            let request = ReadRequest {
+                offset,
+                bytes_max: CHUNK_BYTES,
+                min_one_batch: true,
+                offset_end: i64::MAX,
+            };
+            match self.read_fallback.read(id, request, ReadError::Corrupt).await {
+                Ok(read) if read.next_offset > offset => offset = read.next_offset,
+                Err(ReadError::Corrupt) => return Finding::Lost,
+                Ok(_) | Err(_) => return Finding::Unknown,
+            }
+            // Producers have priority.
+            sleep(began.elapsed()).await;
+        }
+        Finding::Redundant
     }
 
     /// Compares with this shard's replica, which must also have no hole between the two batches.
@@ -193,7 +235,7 @@ impl UnconfirmedStrays {
             finding = finding.max(compare(kept, found.as_ref(), may_compact));
         }
         let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
-        if finding == Finding::Redundant && may_lack(&partition.log.dir(), offsets).await {
+        if finding == Finding::Redundant && may_lack(&partition.log, offsets).await {
             return Finding::Unknown;
         }
         finding
@@ -250,23 +292,28 @@ fn compare(kept: &BatchHeader, found: Option<&BatchHeader>, may_compact: bool) -
     if may_compact && is_compacted { Finding::Redundant } else { Finding::Lost }
 }
 
-/// Whether a log's directory cannot be listed, or has a placeholder for any of these offsets.
-async fn may_lack(dir: &Path, offsets: Range<i64>) -> bool {
+/// Whether a log's directory cannot be listed, or any of these offsets is in a known hole.
+async fn may_lack(log: &Log, offsets: Range<i64>) -> bool {
     if offsets.is_empty() {
         return false;
     }
-    let Ok(files) = fs::read_dir(dir).await else { return true };
-    let mut end = i64::MAX;
-    for file in files.iter().rev() {
+    let Ok(mut holes) = placeholders_in(&log.dir()).await else { return true };
+    holes.extend(log.segments_with(Corruption::Found));
+    holes.iter().any(|hole| hole.start < offsets.end && offsets.start < hole.end)
+}
+
+/// The offsets for which a directory has placeholders.
+async fn placeholders_in(dir: &Path) -> std::io::Result<Vec<Range<i64>>> {
+    let (mut placeholders, mut end) = (Vec::new(), i64::MAX);
+    for file in fs::read_dir(dir).await?.iter().rev() {
         if let Some(base) = file.name.strip_suffix(".log").and_then(|it| it.parse::<i64>().ok()) {
-            let is_placeholder = (1..BATCH_OVERHEAD as u64).contains(&file.len);
-            if is_placeholder && base < offsets.end && offsets.start < end {
-                return true;
+            if (1..BATCH_OVERHEAD as u64).contains(&file.len) {
+                placeholders.push(base..end);
             }
             end = base;
         }
     }
-    false
+    Ok(placeholders)
 }
 
 #[cfg(test)]

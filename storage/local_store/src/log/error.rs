@@ -71,10 +71,7 @@ impl LogError {
     /// Wraps a read error. An unreadable sector counts as corruption: the data around it is still
     /// readable, and a log that waited for it would block all other logs of its shard.
     pub(crate) fn read(file: &Path, position: u64) -> impl FnOnce(io::Error) -> LogError {
-        // The simulated disk reports no errno.
-        let is_unreadable =
-            |e: &io::Error| e.raw_os_error() == Some(EIO) || e.kind() == io::ErrorKind::Other;
-        move |error| match is_unreadable(&error) {
+        move |error| match is_unreadable_sector(&error) {
             true => {
                 LogError::Corrupt { file: file.to_path_buf(), position, reason: error.to_string() }
             }
@@ -117,4 +114,9 @@ impl LogError {
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, LogError::Io { kind: io::ErrorKind::NotFound, .. })
     }
+}
+
+pub(super) fn is_unreadable_sector(error: &io::Error) -> bool {
+    // The simulated disk reports no errno.
+    error.raw_os_error() == Some(EIO) || error.kind() == io::ErrorKind::Other
 }

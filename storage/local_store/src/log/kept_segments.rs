@@ -8,7 +8,7 @@ use std::path::Path;
 
 use runtime::fs::{self, File, OpenOptions};
 
-use super::error::LogError;
+use super::error::{LogError, is_unreadable_sector};
 use super::file_names::{FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
 use super::partition_log::Log;
 use super::removal::path_with_id;
@@ -54,12 +54,13 @@ pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogErro
     Ok(())
 }
 
-/// Copies a file, with zeros in the place of what cannot be read.
+/// Copies a file, with zeros in the place of unreadable sectors.
 async fn copy_readable(source: &File, target: &Path) -> io::Result<()> {
     let target = File::open(target, &OpenOptions::REPLACE).await?;
     for position in (0..source.len().await?).step_by(COPY_BYTES) {
-        if let Ok(bytes) = source.read_at(position, COPY_BYTES).await {
-            target.write_all_at(position, bytes).await?;
+        match source.read_at(position, COPY_BYTES).await {
+            Err(error) if is_unreadable_sector(&error) => {}
+            read => target.write_all_at(position, read?).await?,
         }
     }
     target.sync_data().await

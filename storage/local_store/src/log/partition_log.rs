@@ -24,6 +24,7 @@ use super::error::LogError;
 use super::extents::WrittenAhead;
 use super::file_names::{FileKind, segment_path};
 use super::index_rebuild::IndexState;
+use super::known_corruption::Corruption;
 use super::leader_epochs::LeaderEpochs;
 use super::partition_metadata::TopicId;
 use super::producers::Producers;
@@ -104,6 +105,8 @@ pub(super) struct Inner {
     pub generation: u64,
     /// Base offset of the last segment that compaction or recovery found corrupt.
     pub corrupted: Option<i64>,
+    /// By the base offset of the segment.
+    pub known_corruption: BTreeMap<i64, Corruption>,
     /// Base offset of the segment that is being scrubbed; cleared when that segment is replaced.
     pub scrubbed_segment: Option<i64>,
     /// Base offset of the active segment in the last durable checkpoint. Recovery may return to
@@ -189,6 +192,7 @@ impl Log {
                 failed: None,
                 generation: 0,
                 corrupted: None,
+                known_corruption: BTreeMap::new(),
                 scrubbed_segment: None,
                 checkpointed_base: state.active.base_offset,
                 checkpointed_start: state.log_start_offset,

@@ -29,7 +29,7 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// Why the records in a directory may be destroyed. Every deletion names its proof, and
 /// `docs/internals/deletions.md` lists them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Proof {
     /// The deletion of the topic is committed, or the directory was never completed.
     TopicDeleted,
@@ -44,7 +44,7 @@ pub enum Proof {
 }
 
 /// The purpose for which a directory is renamed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RenameReason {
     /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
     Deletion(Proof),
@@ -107,8 +107,8 @@ impl LogStore {
         fs::rename(dir, &stray).await.map_err(LogError::io("rename", dir))?;
         tracing::error!(
             dir = %stray.display(),
-            "the partition has continued without these records; they were never committed, or its \
-             WALs were put back to a backup or have lost writes"
+            "the partition has continued without these records; they were never committed, its \
+             WALs were put back to a backup or have lost writes, or its replicas are corrupt"
         );
         self.report_stray(&stray);
         sync_parents(std::iter::once(&*stray)).await

@@ -264,6 +264,7 @@ impl Inner {
         self.hints = Default::default();
         self.indexes.unindexed.remove(&cleaned.base_offset);
         self.indexes.last_rebuild = None;
+        self.known_corruption.retain(|base, _| !bases.contains(base));
         self.scrubbed_segment.take_if(|base| bases.contains(base));
         self.dirty.retain(|(base, kind), _| {
             *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)

@@ -8,6 +8,7 @@ use record::BatchHeader;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::known_corruption::Corruption;
 use super::offset_index;
 use super::partition_log::Log;
 use super::read::{Place, ReadRequest};
@@ -35,6 +36,7 @@ impl ResumePoint {
 
 impl Log {
     /// Where reading continues at or after `offset`; at most the end of that offset's segment.
+    /// Callers have tried every replica, so the segment is noted as [`Corruption::Everywhere`].
     ///
     /// # Errors
     /// Those of [`Log::read`], except corruption.
@@ -50,6 +52,7 @@ impl Log {
                 found => found,
             };
             if self.inner.borrow().generation == generation {
+                self.note_corruption(place.base_offset, Corruption::Everywhere);
                 return found;
             }
         }

@@ -130,6 +130,7 @@ impl Log {
         }
         inner.state.closed_bytes -= segment.bytes;
         inner.dirty.retain(|(other, _), _| *other != base);
+        inner.known_corruption.retain(|other, _| *other >= segment.end_offset);
         inner.forget_hints_before(segment.end_offset);
         Ok(())
     }

@@ -91,6 +91,19 @@ fn a_stray_waits_while_the_replica_has_a_hole_among_its_offsets() {
 }
 
 #[test]
+fn a_stray_waits_while_the_replica_is_known_to_be_corrupt_among_its_offsets() {
+    on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+        let dir = stray_after_a_record(&bench, &[11]).await;
+        bench.write(0, 11).await;
+        bench.shard.flusher.flush_throttled().await.unwrap();
+        let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        partition.log.note_corruption(0, Corruption::Found);
+        assert!(!is_resolved(&upkeep, &dir).await);
+    });
+}
+
+#[test]
 fn only_compaction_explains_a_batch_that_is_missing_or_has_fewer_records() {
     use Finding::{Lost, Redundant};
     let kept = header(&batch(5, &[1, 2]));
