@@ -167,7 +167,8 @@ impl SealResponder {
         !self.skip_delays.may_shrink(&partition, &self.repairer)
     }
 
-    /// Makes the placeholders of an idle replica known before a reassignment removes other replicas.
+    /// Makes the placeholders of an idle replica known before a reassignment removes other
+    /// replicas.
     async fn knows_holes(&self, id: PartitionId) -> bool {
         match self.partitions.get(id).filter(|_| is_shrinking(&self.images.current(), id)) {
             Some(partition) => partition.log.list_segments().await.is_ok(),

@@ -275,8 +275,8 @@ impl ReassignedReplicas {
     }
 }
 
-/// What happens to the directory of a removed replica. A reassignment ends without some records only
-/// if every replica is corrupt, so one without known corruption has been copied whole.
+/// What happens to the directory of a removed replica. A reassignment ends without some records
+/// only if every replica is corrupt, so one without known corruption has been copied whole.
 async fn disposal_of(partition: &Partition) -> RenameReason {
     let log = &partition.log;
     if partition.state.borrow().is_adding() {

@@ -6,7 +6,8 @@
 //! that the metadata places elsewhere at a start, and the segments of a stale replica. Such records
 //! become an *unconfirmed* stray, whose first and last batch are compared with the committed ones:
 //!
-//! - If the partition has both and no hole between them, or has released them, the stray is deleted.
+//! - If the partition has both and no hole between them, or has released them, the stray is
+//!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
 //!   records, the stray stays for an operator.
 //! - Until it has reached their offsets, the stray is listed like any other.

@@ -64,7 +64,8 @@ impl Log {
     }
 
     /// Writes and syncs `extent`, which holds whole stamped batches. `earlier` are the committed
-    /// batches before it, from [`Log::extents_end`] or below; those that the file lacks are written too.
+    /// batches before it, from [`Log::extents_end`] or below; those that the file lacks are written
+    /// too.
     ///
     /// `refer` then gets the extent's position, and returns whether it has put a reference into the
     /// WAL. Only then are the bytes kept. Returns false, with the log unchanged, if it has not or
