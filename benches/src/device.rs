@@ -80,7 +80,7 @@ fn write_and_time(path: &Path, count: u32) -> Result<Histogram<u64>> {
             std::hint::spin_loop();
         }
         file.write_all_at(block, (nth as usize % BLOCKS * BLOCK) as u64)?;
-        latencies.saturating_record(due.elapsed().as_micros() as u64);
+        latencies.record(due.elapsed().as_micros() as u64)?;
     }
     Ok(latencies)
 }

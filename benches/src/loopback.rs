@@ -38,7 +38,7 @@ pub fn round_trips(broker_cpu: usize, count: u32) -> Result<Histogram<u64>> {
             }
             near.write_all(&message)?;
             receive(&mut message, |room| near.read(room))?;
-            latencies.saturating_record(due.elapsed().as_micros() as u64);
+            latencies.record(due.elapsed().as_micros() as u64)?;
         }
         Ok(latencies)
     })
