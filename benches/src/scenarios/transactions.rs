@@ -13,9 +13,11 @@ use crate::clock::now_ns;
 use crate::host::{Snapshot, settle};
 use crate::load::{Payload, Recorder, Window};
 use crate::sample::Sample;
+use crate::systems::{Durability, System};
 use crate::wire::TransactionalProducer;
 
 const RECORD_BYTES: usize = 100;
+const STATE_TOPIC: &str = "__transaction_state";
 
 #[derive(Clone, Copy)]
 struct Point {
@@ -40,12 +42,24 @@ pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     POINTS.iter().map(|point| run_point(stage, *point)).collect()
 }
 
+/// A transaction is only as durable as its coordinator's log, which exists once a producer has been
+/// initialized. Millrace syncs the outcome with either durability.
+fn configure_state_topic(stage: &mut Stage<'_>) -> Result<()> {
+    let messages = match (stage.system, stage.durability) {
+        (System::Millrace, _) => return Ok(()),
+        (System::Kafka, Durability::Memory) => i64::MAX,
+        (System::Kafka, Durability::Synced) => 1,
+    };
+    stage.admin.set_config(Some(STATE_TOPIC), "flush.messages", &messages.to_string())
+}
+
 fn run_point(stage: &mut Stage<'_>, point: Point) -> Result<Sample> {
     let Point { producers, partitions, interval_ms } = point;
     let topic = stage.topic("transactions", partitions)?;
     let leaders = stage.leaders(&topic)?;
     let init = |number| TransactionalProducer::init(&format!("{topic}-{number}"), &topic, &leaders);
     let all: Vec<_> = (0..producers).map(init).collect::<Result<_>>()?;
+    configure_state_topic(stage)?;
     let window = stage.window(stage.settings.seconds);
     let spawn = |producer| std::thread::spawn(move || transact(producer, interval_ms, window));
     let threads: Vec<_> = all.into_iter().map(spawn).collect();
