@@ -127,7 +127,7 @@ fn run_shared_block(
     if let Some(remote) = plan.remotes.iter().find(|remote| remote.system == system) {
         let mut cluster = Cluster::remote(*remote, place);
         let done = run_on_nodes(plan, system, scenarios, &mut cluster, samples);
-        let removed = run_topics::remove(remote.address, None);
+        let removed = run_topics::remove(remote.address);
         if let (Err(_), Err(error)) = (&done, &removed) {
             eprintln!("{error:#}");
         }
@@ -181,6 +181,9 @@ pub fn print(sample: &Sample) {
         "requests/s",
         "MB/s in",
         "MB/s out",
+        "MB/s out, first read",
+        "MB/s out, cold",
+        "transactions/s",
         "CPU per request",
         "CPU per GB",
         "broker CPU",

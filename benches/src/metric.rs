@@ -44,6 +44,8 @@ pub const METRICS: &[Metric] = &[
     higher("requests/s", "1/s"),
     higher("MB/s in", "MB/s"),
     higher("MB/s out", "MB/s"),
+    higher("MB/s out, first read", "MB/s"),
+    higher("MB/s out, cold", "MB/s"),
     lower("CPU per request", "us"),
     lower("CPU per GB", "s"),
     lower("broker CPU", "%"),

@@ -66,7 +66,7 @@ impl Leave {
 #[command(group(ArgGroup::new("mode")
     .args(["headline", "backends", "redraw", "hot_path", "agreement"])))]
 pub struct Args {
-    /// Measure the published figures in about 15 minutes, and draw their plots
+    /// Measure the published figures within 19 minutes, and draw their plots
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE)]
     pub headline: bool,
     /// Compare Millrace's io_uring, epoll and glommio back ends instead

@@ -4,19 +4,23 @@
 //! suspended with SIGSTOP, so that it keeps its compiled code. Local clusters are discarded: their
 //! nodes would hold elections after a pause.
 
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tls::rustls::ClientConfig;
 
-use super::experiment::{Experiment, durability_of};
+use super::experiment::{Experiment, PLAIN, default_durability};
+use super::plan::{Entrant, Window};
 use crate::sample::Sample;
 use crate::scenarios::{
-    Settings, Stage, backlog, failover, ingest, ping, run_shared, run_topics, warm_up,
+    Settings, Stage, backlog, encryption, failover, fan_out, ingest, ping, run_shared, run_topics,
+    transactions, warm_up,
 };
-use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
+use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System, add_tls_listeners};
 
 /// The controller would otherwise fence its own broker after a pause.
 const KAFKA_SURVIVES_PAUSE: &str = "broker.session.timeout.ms=3600000\n";
@@ -36,6 +40,8 @@ pub struct Contender {
     /// Of Millrace; a local Kafka's variant is the size of its thread pools.
     pub variant: &'static str,
     pub place: Place,
+    /// Whether new nodes also get a TLS listener.
+    pub has_tls: bool,
     remote: Option<Remote>,
     /// `None` before the first use and after a failure.
     nodes: Option<Nodes>,
@@ -44,20 +50,22 @@ pub struct Contender {
 struct Nodes {
     cluster: Cluster,
     threads: KafkaThreads,
-    /// The topic of scenario 23, which all rounds read.
-    backlog: Option<String>,
+    tls: Option<Arc<ClientConfig>>,
     /// Declared after the cluster, whose processes must exit first.
     _dir: TempDir,
 }
 
 impl Contender {
     pub fn local(system: System, variant: &'static str, place: Place) -> Contender {
-        Contender { system, variant, place, remote: None, nodes: None }
+        Contender { system, variant, place, has_tls: false, remote: None, nodes: None }
     }
 
     pub fn remote(remote: Remote, place: Place) -> Contender {
-        let variant = super::experiment::PLAIN;
-        Contender { system: remote.system, variant, place, remote: Some(remote), nodes: None }
+        Contender { remote: Some(remote), ..Contender::local(remote.system, PLAIN, place) }
+    }
+
+    pub fn entrant(&self) -> Entrant {
+        (self.system, self.variant)
     }
 
     /// The thread pools to measure; `None` where they do not apply or cannot be changed. Those in
@@ -101,10 +109,11 @@ impl Contender {
         if system == System::Kafka && place.nodes == 1 {
             cluster.add_settings(KAFKA_SURVIVES_PAUSE)?;
         }
+        let tls = self.has_tls.then(|| add_tls_listeners(&cluster)).transpose()?;
         cluster.start()?;
         cluster.ready()?;
         let threads = place.kafka_threads.candidates()[0];
-        let nodes = self.nodes.insert(Nodes { cluster, threads, backlog: None, _dir: dir });
+        let nodes = self.nodes.insert(Nodes { cluster, threads, tls, _dir: dir });
         let mut left = match system {
             System::Kafka => settings.warm_up,
             System::Millrace => settings.warm_up.min(NATIVE_WARM_UP_SECONDS),
@@ -145,26 +154,24 @@ impl Contender {
     pub fn measure(
         &mut self,
         experiment: Experiment,
-        threads: Option<KafkaThreads>,
+        Window { durability, threads }: Window,
         settings: &Settings,
     ) -> Result<Sample> {
         let system = self.system;
         let nodes = self.nodes.as_mut().context("the nodes are not running")?;
-        if system == System::Kafka {
-            // Only Kafka has several windows between waking and parking.
-            nodes.remove_topics(system)?;
-        }
         nodes.resize_pools(threads)?;
-        let Nodes { cluster, backlog: topic, .. } = nodes;
+        // A synced window must not pay for the dirty pages of the one before.
+        rustix::fs::sync();
+        let Nodes { cluster, tls, .. } = nodes;
         let sample = watched(cluster, settings.seconds, || {
-            let durability = durability_of(system);
             let mut stage = Stage::new(cluster, system, durability, settings, &self.place)?;
-            match (experiment, topic) {
-                (Experiment::Latency, _) => ping::run_rate(&mut stage, LATENCY_RATE),
-                (Experiment::Backlog, Some(topic)) => backlog::read(&mut stage, topic),
-                (Experiment::Backlog, missing) => {
-                    let topic = missing.insert(backlog::write(&mut stage)?);
-                    backlog::read(&mut stage, topic)
+            match experiment {
+                Experiment::Latency => ping::run_rate(&mut stage, LATENCY_RATE),
+                Experiment::Backlog => backlog::run_from_cold(&mut stage),
+                Experiment::FanOut => fan_out::run_wide(&mut stage),
+                Experiment::Transactions => transactions::run_unpaced(&mut stage),
+                Experiment::Tls => {
+                    encryption::measure_ingest(&mut Stage { tls: tls.clone(), ..stage })
                 }
                 _ => run_shared(experiment.scenario(), &mut stage)?.pop().context("no sample"),
             }
@@ -173,21 +180,36 @@ impl Contender {
         Ok(Sample { variant, ..sample })
     }
 
+    /// Frees the disk of the last window's work. A running Millrace node would remove files
+    /// throughout the next window, so a single one restarts, and a cluster keeps its topics.
+    pub fn clear(&mut self, settings: &Settings, wait_for_device: impl Fn()) -> Result<()> {
+        let nodes = self.nodes.as_ref().context("the nodes are not running")?;
+        if self.system == System::Kafka || self.remote.is_some() {
+            return nodes.remove_topics(self.system);
+        }
+        if self.place.nodes > 1 {
+            wait_for_device();
+            return Ok(());
+        }
+        self.park()?;
+        wait_for_device();
+        self.wake(settings)
+    }
+
     /// Kills leaders of a cluster, which is of no use afterwards. Kafka's failover is a wait for a
-    /// session timeout, so it runs only with the threads with which a killed node restarts.
+    /// session timeout, so it runs once, with the threads with which its nodes started.
     pub fn fail_over(&mut self, settings: &Settings) -> Result<Sample> {
         let system = self.system;
         let threads = (system == System::Kafka).then(|| self.place.kafka_threads.candidates()[0]);
         let nodes = self.nodes.as_mut().context("the nodes are not running")?;
         let repeats = match system {
-            System::Kafka if settings.quick => 1,
-            System::Kafka => 2,
+            System::Kafka => 1,
             System::Millrace if settings.quick => 2,
             System::Millrace => 5,
         };
         nodes.remove_topics(system)?;
         nodes.resize_pools(threads)?;
-        let (cluster, durability) = (&mut nodes.cluster, durability_of(system));
+        let (cluster, durability) = (&mut nodes.cluster, default_durability(system));
         let sample =
             failover::kill_leaders(cluster, system, durability, &self.place, settings, repeats);
         let sample = sample.inspect_err(|_| eprintln!("{}", cluster.log_tail()))?;
@@ -198,13 +220,12 @@ impl Contender {
     }
 
     /// Removes the topics and frees the CPU. Nodes that fail to do so are discarded.
-    pub fn park(&mut self, keeps_backlog: bool) -> Result<()> {
+    pub fn park(&mut self) -> Result<()> {
         let Some(nodes) = &mut self.nodes else { return Ok(()) };
         if self.remote.is_none() && self.place.nodes > 1 {
             self.discard();
             return Ok(());
         }
-        nodes.backlog.take_if(|_| !keeps_backlog);
         let parked = nodes.remove_topics(self.system).and_then(|()| match self.system {
             _ if self.remote.is_some() => Ok(()),
             System::Kafka => nodes.cluster.signal(Signal::STOP),
@@ -213,14 +234,10 @@ impl Contender {
         parked.inspect_err(|_| self.discard())
     }
 
-    pub fn has_backlog(&self) -> bool {
-        self.nodes.as_ref().is_some_and(|nodes| nodes.backlog.is_some())
-    }
-
     /// Kills local nodes and removes their data, or removes the topics from remote ones.
     pub fn discard(&mut self) {
         if let (Some(_), Some(remote)) = (self.nodes.take(), self.remote)
-            && let Err(error) = run_topics::remove(remote.address, None)
+            && let Err(error) = run_topics::remove(remote.address)
         {
             eprintln!("{error:#}");
         }
@@ -239,16 +256,14 @@ impl Nodes {
         Ok(())
     }
 
-    /// Deletes all topics but the backlog. Waits until Kafka has removed their directories, or
-    /// Millrace has renamed them.
+    /// Deletes all topics. Waits until Kafka has removed their directories, or Millrace has renamed
+    /// them.
     fn remove_topics(&self, system: System) -> Result<()> {
-        let (cluster, kept) = (&self.cluster, self.backlog.as_deref());
-        watched(cluster, 0.0, || run_topics::remove(cluster.address(), kept))?;
+        let cluster = &self.cluster;
+        watched(cluster, 0.0, || run_topics::remove(cluster.address()))?;
         let start = Instant::now();
         loop {
-            let kept = kept.map_or(vec![], |topic| cluster.partition_dirs(topic));
             let mut left = cluster.partition_dirs(run_topics::prefix());
-            left.retain(|dir| !kept.contains(dir));
             left.retain(|dir| system == System::Kafka || !is_deleted(dir));
             let Some(dir) = left.first() else { break };
             ensure!(start.elapsed() < REMOVAL_TIMEOUT, "{} was not removed", dir.display());

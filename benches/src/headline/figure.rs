@@ -7,7 +7,7 @@ use crate::limits::Limit;
 use crate::metric::{is_better, metric};
 use crate::sample::Sample;
 use crate::statistics::median;
-use crate::systems::System;
+use crate::systems::{Durability, System};
 
 pub struct Figure<'a> {
     pub metric: &'static str,
@@ -52,16 +52,36 @@ impl<'a> Figure<'a> {
         Some(figure)
     }
 
-    pub fn of_millrace(section: &'a Section, variant: &str, metric: &'static str) -> Option<Self> {
-        let samples = section.samples.iter().filter(|it| it.system == System::Millrace);
+    pub fn of_millrace(
+        section: &'a Section,
+        durability: Durability,
+        variant: &str,
+        metric: &'static str,
+    ) -> Option<Self> {
+        let samples = section.samples_of(System::Millrace, durability);
         Figure::of(samples.filter(|sample| sample.variant == variant), metric)
     }
 
-    /// Kafka's figure with each size of its thread pools, the best first.
-    pub fn of_kafka(section: &'a Section, metric: &'static str) -> Vec<Self> {
-        let samples = || section.samples.iter().filter(|it| it.system == System::Kafka);
-        let variants: BTreeSet<&str> = samples().map(|it| it.variant.as_str()).collect();
-        let of = |variant: &str| Figure::of(samples().filter(|it| it.variant == variant), metric);
+    /// Kafka's figure with each size of its thread pools, the best first. A size that was not
+    /// repeated comes last, because one window has no range.
+    pub fn of_kafka(
+        section: &'a Section,
+        durability: Durability,
+        metric: &'static str,
+    ) -> Vec<Self> {
+        let mut figures = Figure::by_variant(section.samples_of(System::Kafka, durability), metric);
+        figures.sort_by_key(|figure| figure.samples.len() == 1);
+        figures
+    }
+
+    /// The figure of each variant, the best first.
+    pub fn by_variant(
+        samples: impl Iterator<Item = &'a Sample> + Clone,
+        metric: &'static str,
+    ) -> Vec<Self> {
+        let variants: BTreeSet<&str> = samples.clone().map(|it| it.variant.as_str()).collect();
+        let of =
+            |variant: &str| Figure::of(samples.clone().filter(|it| it.variant == variant), metric);
         let mut figures: Vec<Self> = variants.into_iter().filter_map(of).collect();
         figures.sort_by(|a, b| {
             is_better(metric, b.value, a.value).cmp(&is_better(metric, a.value, b.value))
@@ -144,7 +164,6 @@ pub fn rounded(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::systems::Durability;
 
     #[test]
     fn a_percentile_comes_from_the_merged_histograms_and_its_range_from_the_rounds() {

@@ -1,20 +1,25 @@
-//! The tables of a headline run, ready for `docs/reference/benchmarks.md`.
+//! The report of a headline run, ready for `docs/reference/benchmarks.md`.
 
 use std::fmt::Write as _;
 
 use super::experiment::{EPOLL, Experiment, GLOMMIO, PLAIN};
 use super::figure::{Figure, rounded};
-use super::results::{Results, Section};
+use super::results::Results;
+use super::table;
 use crate::statistics::median;
-use crate::systems::System;
+use crate::systems::Durability;
 
-pub const HEADER: &str = "| load | measure | Millrace | Kafka | ratio | Kafka's threads | \
-    host's limit | Millrace's share |\n|---|---|--:|--:|--:|---|---|--:|";
+const PAIRS_LEGEND: &str = "*Neither syncs* compares Millrace's `memory` with Kafka's defaults, \
+    and *both sync* Millrace's `disk` with Kafka's `flush.messages=1`. A ratio is Millrace over \
+    Kafka; the last one compares the defaults of both. Rows that do not depend on durability are \
+    *measured once*, with those defaults.";
 
-const LEGEND: &str = "Millrace syncs before it acknowledges and Kafka does not. Percentiles come \
-    from the merged histograms and other figures are medians, with the range of the rounds in \
-    parentheses. The ratio is Millrace over Kafka. † marks a figure with other load on the host \
-    in most windows, which includes the kernel's own I/O threads.";
+const TRANSACTIONS_LEGEND: &str =
+    " Millrace syncs the outcome of a transaction even with `memory`.";
+
+const LEGEND: &str = "Percentiles come from the merged histograms and other figures are medians, \
+    with the range of the rounds in parentheses. † marks a figure with other load on the host in \
+    most windows, which includes the kernel's own I/O threads.";
 
 const BACKEND_COLUMNS: [(&str, Experiment, &str); 7] = [
     ("produce p50", Experiment::Latency, "produce p50"),
@@ -32,8 +37,11 @@ pub fn page(results: &Results) -> String {
         out.push_str("This is a quick check, not a measurement.\n\n");
     }
     if !results.backends_only {
-        let rows: String = results.sections.iter().map(rows).collect();
-        let _ = writeln!(out, "{HEADER}\n{rows}");
+        let rows: String = results.sections.iter().map(table::rows).collect();
+        let caveat = results.section(Experiment::Transactions).map_or("", |_| TRANSACTIONS_LEGEND);
+        let _ = writeln!(out, "{}\n{rows}\n{PAIRS_LEGEND}{caveat}\n", table::HEADER);
+        let details: String = results.sections.iter().map(table::details).collect();
+        let _ = writeln!(out, "{}\n{details}", table::DETAILS_HEADER);
     }
     let _ = write!(out, "{}{}{LEGEND}\n\n", backends(results), hosts(results));
     for section in &results.sections {
@@ -51,73 +59,12 @@ pub fn page(results: &Results) -> String {
     out
 }
 
-/// The lines of one experiment in the main table.
-pub fn rows(section: &Section) -> String {
-    let mut points: Vec<&str> = Vec::new();
-    for sample in &section.samples {
-        if !points.contains(&sample.id.point.as_str()) {
-            points.push(&sample.id.point);
-        }
-    }
-    let (mut out, mut load) = (String::new(), section.title());
-    for &(label, metric, variant) in section.experiment.rows() {
-        for point in &points {
-            let samples = section.samples.iter().filter(|it| {
-                it.system == System::Millrace && it.variant == variant && it.id.point == *point
-            });
-            let (millrace, kafka) =
-                (Figure::of(samples, metric), Figure::of_kafka(section, metric));
-            if millrace.is_none() && (kafka.is_empty() || variant != PLAIN) {
-                continue;
-            }
-            let point = if points.len() > 1 { format!(", {point}") } else { String::new() };
-            let cells = cells(section, millrace.as_ref(), &kafka).join(" | ");
-            let _ = writeln!(out, "| {} | {label}{point} | {cells} |", std::mem::take(&mut load));
-        }
-    }
-    if out.is_empty() {
-        let _ = writeln!(out, "| {load} | not measured | | | | | | |");
-    }
-    out
-}
-
-fn cells(section: &Section, millrace: Option<&Figure<'_>>, kafka: &[Figure<'_>]) -> [String; 6] {
-    let ratio = millrace.zip(kafka.first()).map(|(ours, theirs)| ours.value / theirs.value);
-    let threads = match kafka {
-        [] => String::new(),
-        [only] => only.variant().to_owned(),
-        [best, other, ..] => {
-            format!("{}; {}: {}", best.variant(), other.variant(), other.with_unit(other.value))
-        }
-    };
-    let (limit, share) = millrace.and_then(|it| limit(section, it)).unwrap_or_default();
-    [
-        millrace.map(Figure::text).unwrap_or_default(),
-        kafka.first().map(Figure::text).unwrap_or_default(),
-        ratio.filter(|ratio| ratio.is_finite()).map(rounded).unwrap_or_default(),
-        threads,
-        limit,
-        share,
-    ]
-}
-
-/// The limit and the figure's share of it. That of a request rate or a CPU cost is the CPU.
-fn limit(section: &Section, figure: &Figure<'_>) -> Option<(String, String)> {
-    if matches!(figure.metric, "requests/s" | "CPU per GB") {
-        let used = Figure::of(figure.samples.iter().copied(), "broker CPU")?;
-        return Some(("one CPU".to_owned(), format!("{:.0}%", used.value)));
-    }
-    let limit = figure.limit(section)?;
-    let text = format!("{}: {}", limit.what, figure.with_unit(limit.value));
-    Some((text, format!("{:.0}%", limit.share_percent)))
-}
-
 /// One row per back end; empty if none but the default has run.
 fn backends(results: &Results) -> String {
     let figures = |variant: &str| {
         BACKEND_COLUMNS.map(|(_, experiment, metric)| {
             let section = results.section(experiment)?;
-            Some((section, Figure::of_millrace(section, variant, metric)?))
+            Some((section, Figure::of_millrace(section, Durability::Synced, variant, metric)?))
         })
     };
     let has_run = |variant: &str| figures(variant).iter().any(Option::is_some);
@@ -126,7 +73,7 @@ fn backends(results: &Results) -> String {
     }
     let titles = BACKEND_COLUMNS.map(|(title, ..)| title).join(" | ");
     let mut out =
-        format!("| back end | {titles} |\n|---|{}\n", "--:|".repeat(BACKEND_COLUMNS.len()));
+        format!("| back end, synced | {titles} |\n|---|{}\n", "--:|".repeat(BACKEND_COLUMNS.len()));
     let default = format!("{} (default)", results.default_backend);
     for (name, variant) in [(default.as_str(), PLAIN), (EPOLL, EPOLL), (GLOMMIO, GLOMMIO)] {
         if has_run(variant) {
@@ -170,30 +117,7 @@ fn hosts(results: &Results) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::headline::experiment::durability_of;
-    use crate::limits::EXAMPLE_HOST;
-    use crate::sample::Sample;
-
-    #[test]
-    fn each_row_compares_with_the_thread_pools_that_are_better_for_its_metric() {
-        let mut section = Section::new(Experiment::Replicated, 3);
-        section.host = Some(EXAMPLE_HOST);
-        for (system, variant, rate, cpu) in [
-            (System::Millrace, PLAIN, 400.0, 1.0),
-            (System::Kafka, "default", 200.0, 5.0),
-            (System::Kafka, "fitted", 100.0, 4.0),
-        ] {
-            let mut sample = Sample::new(4, "maximum", system, durability_of(system));
-            sample.variant = variant.to_owned();
-            sample.set("MB/s in", rate);
-            sample.set("CPU per GB", cpu);
-            section.samples.push(sample);
-        }
-        let expected = "| ingest, RF 3 | throughput | 400 MB/s | 200 MB/s | 2.00 | \
-            default; fitted: 100 MB/s | sequential write / 3: 500 MB/s | 80% |\n\
-            |  | CPU per GB | 1.00 s | 4.00 s | 0.25 | fitted; default: 5.00 s |  |  |\n";
-        assert_eq!(rows(&section), expected);
-    }
+    use crate::headline::results::Section;
 
     #[test]
     fn a_failed_experiment_keeps_its_row_and_its_reason() {

@@ -10,6 +10,7 @@ use super::experiment::Experiment;
 use super::{latency_plot, markdown, throughput_plot};
 use crate::limits::HostSpeed;
 use crate::sample::Sample;
+use crate::systems::{Durability, System};
 
 #[derive(Serialize, Deserialize)]
 pub struct Results {
@@ -86,6 +87,14 @@ impl Section {
         self.experiment.title(self.replicas)
     }
 
+    pub fn samples_of(
+        &self,
+        system: System,
+        durability: Durability,
+    ) -> impl Iterator<Item = &Sample> + Clone {
+        self.samples.iter().filter(move |it| it.system == system && it.durability == durability)
+    }
+
     pub fn name_of(contender: &Contender) -> String {
         format!("{} {}", contender.system.name(), contender.variant).trim_end().to_owned()
     }
@@ -98,5 +107,37 @@ impl Section {
     pub fn fail(&mut self, step: &str, error: &str) {
         eprintln!("FAILED: {}, {step}: {error}", self.title());
         self.failures.push(format!("{step} failed: {}", error.replace('\n', " ")));
+    }
+}
+
+#[cfg(test)]
+impl Section {
+    pub fn add_example(
+        &mut self,
+        (system, variant): super::plan::Entrant,
+        durability: Durability,
+        metrics: &[(&str, f64)],
+    ) {
+        let mut sample = Sample::new(self.experiment.scenario(), "example", system, durability);
+        sample.variant = variant.to_owned();
+        metrics.iter().for_each(|(metric, value)| sample.set(metric, *value));
+        self.samples.push(sample);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_with_one_durability_per_system_are_redrawn_in_their_own_columns() {
+        let json = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/headline-0.3.0.json");
+        let dir = tempfile::tempdir().unwrap();
+        redraw(&json, dir.path()).unwrap();
+        let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+        let row = "| 1,000 records/s | produce p50 |  | 29.8 ms † |  | 428 µs † |  |  | 0.014 |";
+        assert!(read("headline.md").contains(row));
+        assert!(read("throughput.svg").contains(">608 MB/s<"));
+        assert_eq!(read("latency.svg").matches(">Millrace<").count(), 1);
     }
 }

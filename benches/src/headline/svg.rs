@@ -19,6 +19,11 @@ const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:currentColor}\
     @media(prefers-color-scheme:dark){svg{color:#e6edf3}.page{color:#0d1117}.grid{color:#30363d}\
     .muted{color:#9aa4af}.host{color:#59636e}.millrace{color:#58a6ff}.kafka{color:#f0883e}}";
 
+const FOOTER: [&str; 2] = [
+    "Neither syncs: Millrace with memory durability, Kafka with its defaults.",
+    "Both sync: Millrace with its default, disk durability, Kafka with flush.messages=1.",
+];
+
 #[derive(Default)]
 pub struct Svg {
     body: String,
@@ -42,10 +47,13 @@ impl Svg {
 
     /// Adds the conditions below `bottom`, and returns the document.
     pub fn finish(mut self, title: &str, bottom: f64, results: &Results) -> String {
-        let quick = if results.is_quick { " Quick check, not a measurement." } else { "" };
-        let footer = format!("Millrace syncs before it acknowledges; Kafka does not.{quick}");
-        self.text((MARGIN, bottom + 20.0), "muted", &footer);
-        let (height, body) = (bottom + 20.0 + MARGIN, self.body);
+        let quick = results.is_quick.then_some("Quick check, not a measurement.");
+        let mut y = bottom + 4.0;
+        for line in FOOTER.into_iter().chain(quick) {
+            y += 16.0;
+            self.text((MARGIN, y), "muted", line);
+        }
+        let (height, body) = (y + MARGIN, self.body);
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height:.0}\" \
              viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\">\n<title>{title}</title>\n\

@@ -1,4 +1,4 @@
-//! Reads the same range of some partitions again and again, with one fetch in flight.
+//! Reads the same range of some partitions once or repeatedly, with one fetch in flight.
 //!
 //! It checks the offsets in the batch headers and lets the kernel discard the records, so that the
 //! load is not the limit.
@@ -21,16 +21,19 @@ pub struct BacklogReader {
     read_percent: i64,
     /// The partitions that have not been read to that point yet.
     unread: Vec<i32>,
+    repeats: bool,
     waiting: bool,
 }
 
 impl BacklogReader {
-    /// Reads until the window has closed and every partition has been read once.
+    /// Reads until the window has closed and every partition has been read once. Unless it
+    /// `repeats`, it reads no batch twice.
     pub fn new(
         mut connection: Connection,
         topic: &str,
         partitions: &[i32],
         read_percent: i64,
+        repeats: bool,
     ) -> Self {
         connection.discard_records();
         let start = |partition: &i32| FetchPosition { partition: *partition, offset: 0 };
@@ -40,6 +43,7 @@ impl BacklogReader {
             positions: partitions.iter().map(start).collect(),
             read_percent,
             unread: partitions.to_vec(),
+            repeats,
             waiting: false,
         }
     }
@@ -64,6 +68,7 @@ impl BacklogReader {
         if position.offset * 100 >= part.high_watermark * self.read_percent {
             position.offset = 0;
             self.unread.retain(|partition| *partition != index);
+            self.positions.retain(|it| self.repeats || it.partition != index);
         }
         Ok(())
     }
@@ -75,7 +80,8 @@ impl Agent for BacklogReader {
     }
 
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()> {
-        if self.waiting || now >= recorder.window.end_ns && self.unread.is_empty() {
+        let is_last_pass = !self.repeats || now >= recorder.window.end_ns;
+        if self.waiting || is_last_pass && self.unread.is_empty() {
             return Ok(());
         }
         self.waiting = true;

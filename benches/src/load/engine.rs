@@ -40,6 +40,8 @@ pub enum Wait {
 
 pub struct Engine {
     pub wait: Wait,
+    /// For a fixed amount of work: the window closes as soon as every agent is done.
+    pub closes_when_done: bool,
     agents: Vec<Box<dyn Agent>>,
     epoll: rustix::fd::OwnedFd,
 }
@@ -53,7 +55,7 @@ const SLEEP_NS_MAX: u64 = 10_000_000;
 impl Engine {
     pub fn new() -> Result<Engine> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        Ok(Engine { wait: Wait::Spin, agents: Vec::new(), epoll })
+        Ok(Engine { wait: Wait::Spin, closes_when_done: false, agents: Vec::new(), epoll })
     }
 
     pub fn add(&mut self, mut agent: Box<dyn Agent>) -> Result<()> {
@@ -80,6 +82,9 @@ impl Engine {
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let (mut last, mut spins_until) = (now_ns(), 0);
         loop {
+            if self.closes_when_done && self.agents.iter().all(|a| a.is_done()) {
+                recorder.window.end_ns = recorder.window.end_ns.min(now_ns());
+            }
             // The recorder may close the window early.
             let (now, window) = (now_ns(), recorder.window);
             if window.contains(now) {

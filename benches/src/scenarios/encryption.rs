@@ -34,13 +34,17 @@ pub fn ingest(
     place: &Place,
     settings: &Settings,
 ) -> Result<Vec<Sample>> {
-    with_tls(system, durabilities, place, settings, |stage| {
-        let topic = stage.topic("tls", PARTITIONS)?;
-        let (recorder, usage) = saturate(stage, &topic, &BIG_BATCHES)?;
-        let mut sample = stage.sample(40, "maximum");
-        sample.take_load(&recorder, usage);
-        Ok(sample)
-    })
+    with_tls(system, durabilities, place, settings, measure_ingest)
+}
+
+/// One window on nodes that have TLS listeners.
+pub fn measure_ingest(stage: &mut Stage<'_>) -> Result<Sample> {
+    ensure!(stage.tls.is_some(), "no TLS listener");
+    let topic = stage.topic("tls", PARTITIONS)?;
+    let (recorder, usage) = saturate(stage, &topic, &BIG_BATCHES)?;
+    let mut sample = stage.sample(40, "maximum");
+    sample.take_load(&recorder, usage);
+    Ok(sample)
 }
 
 pub fn handshakes(

@@ -29,18 +29,29 @@ pub fn run_trades(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
 
 /// Scenario 13: 40 MB/s of 1 KiB records, in batches of almost 64 KiB.
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
-    let paced = |readers| Paced {
+    [1, 3, 8].into_iter().map(|readers| run_point(stage, readers, 40e6 / 1024.0, 62)).collect()
+}
+
+/// Scenario 13 with 50 consumers, at a rate that the load's CPU can receive 50 times: 4 MB/s in 100
+/// batches a second.
+pub fn run_wide(stage: &mut Stage<'_>) -> Result<Sample> {
+    run_point(stage, 50, 4_000.0, 40)
+}
+
+fn run_point(
+    stage: &mut Stage<'_>,
+    readers: usize,
+    per_second: f64,
+    burst: usize,
+) -> Result<Sample> {
+    let paced = Paced {
         record_bytes: 1024,
-        per_second: 40e6 / 1024.0,
+        per_second,
         batch_bytes: 64 << 10,
-        burst: 62,
+        burst,
         readers,
         every_record: false,
     };
-    let mut samples = Vec::new();
-    for readers in [1, 3, 8] {
-        let topic = stage.topic("fan-out", PARTITIONS)?;
-        samples.push(paced(readers).run(stage, &topic, 13, &format!("1 in, {readers} out"))?);
-    }
-    Ok(samples)
+    let topic = stage.topic("fan-out", PARTITIONS)?;
+    paced.run(stage, &topic, 13, &format!("1 in, {readers} out"))
 }

@@ -28,11 +28,11 @@ pub fn create(purpose: &str, create: impl FnOnce(&str) -> Result<()>) -> Result<
     create(&name).map(|()| name)
 }
 
-/// Deletes this run's topics, except `kept`.
-pub fn remove(node: SocketAddr, kept: Option<&str>) -> Result<()> {
+/// Deletes this run's topics.
+pub fn remove(node: SocketAddr) -> Result<()> {
     let delete = |mut admin: Admin| {
         let mut topics = admin.topic_names()?;
-        topics.retain(|topic| topic.starts_with(prefix()) && Some(topic.as_str()) != kept);
+        topics.retain(|topic| topic.starts_with(prefix()));
         if topics.is_empty() { Ok(()) } else { admin.delete_topics(&topics) }
     };
     let deleted = Admin::connect(node).and_then(delete);
@@ -46,7 +46,7 @@ pub fn remove_when_interrupted(nodes: Vec<SocketAddr>) -> Result<()> {
         let Some(signal) = signals.forever().next() else { return };
         eprintln!("interrupted; removing the topics {}*", prefix());
         let _no_new_topics = CREATED.lock();
-        for error in nodes.iter().filter_map(|node| remove(*node, None).err()) {
+        for error in nodes.iter().filter_map(|node| remove(*node).err()) {
             eprintln!("{error:#}");
         }
         std::process::exit(128 + signal);

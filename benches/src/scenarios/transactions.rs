@@ -42,6 +42,11 @@ pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     POINTS.iter().map(|point| run_point(stage, *point)).collect()
 }
 
+/// Only the point with the highest rate.
+pub fn run_unpaced(stage: &mut Stage<'_>) -> Result<Sample> {
+    run_point(stage, POINTS[0])
+}
+
 /// A transaction is only as durable as its coordinator's log, which exists once a producer has been
 /// initialized. Millrace syncs the outcome with either durability.
 fn configure_state_topic(stage: &mut Stage<'_>) -> Result<()> {

@@ -4,14 +4,15 @@
 //! the first; the port after each is its peer port (Kafka's controller listener, which is also
 //! Millrace's peer listener).
 
-use std::fs::DirEntry;
+use std::fs::{DirEntry, File};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use rustix::fs::{Advice, fadvise};
 use testkit::{Member, Node, Signal};
 
 use super::{KafkaThreads, MillraceOptions, Remote, System, kafka, millrace};
@@ -244,6 +245,20 @@ impl Cluster {
     pub fn stored_bytes(&self, prefix: &str) -> u64 {
         let files = self.partition_dirs(prefix).into_iter().flat_map(|dir| entries(&dir));
         files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
+    }
+
+    /// Drops the segments in [`Cluster::partition_dirs`] from the page cache, and no other files.
+    pub fn evict_from_page_cache(&self, prefix: &str) -> Result<()> {
+        let files = self.partition_dirs(prefix).into_iter().flat_map(|dir| entries(&dir));
+        let mut segments: Vec<_> = files.map(|file| file.path()).collect();
+        segments.retain(|path| path.extension().is_some_and(|it| it == "log"));
+        ensure!(!segments.is_empty(), "{prefix} has no segments");
+        // Dirty pages would stay.
+        rustix::fs::sync();
+        for path in segments {
+            fadvise(File::open(path)?, 0, None, Advice::DontNeed)?;
+        }
+        Ok(())
     }
 
     /// The last log lines of every node.
