@@ -55,6 +55,15 @@ fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
 }
 
 #[test]
+fn a_node_whose_only_directory_vanishes_stops() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, log) = Node::start_listening(data.path(), 1, &[]);
+    // Removing all files could instead fail a write that opens one.
+    std::fs::remove_file(data.path().join("meta.properties")).unwrap();
+    assert_fail_stop(node, &log, &["the log directory was removed or unmounted"]);
+}
+
+#[test]
 fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
     thin_disk::with(|disk| {
         let data = disk.path().join("data");

@@ -373,8 +373,9 @@ async fn coordinate_boot(
     // Deletions come first, because the next step may need the disk space.
     shard.recovery.leftovers.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
-    if let Some(drives) = drives {
-        drives::start_monitor(shard, drives);
+    match drives {
+        Some(drives) => drives::start_monitor(shard, drives),
+        None => drives::watch_sole_drive(shard.node.clone()),
     }
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;

@@ -14,6 +14,7 @@
 //! | `drive_set.rs` | admits and fails drives, and stores the manifest |
 //! | `streams.rs` | keeps the copies of a shard's WAL |
 //! | `monitor.rs` | finds failed, returned and replaced drives |
+//! | `sole_drive.rs` | stops a node with one drive if that vanishes |
 //! | `history.rs` | has the cluster remember failures, to reject a start from a stale drive |
 
 mod copy_choice;
@@ -22,6 +23,7 @@ mod history;
 mod inspection;
 mod monitor;
 mod opening;
+mod sole_drive;
 mod streams;
 mod survey;
 
@@ -29,5 +31,6 @@ pub(super) use drive_set::DriveSet;
 pub(super) use history::check_history;
 pub(super) use monitor::start_monitor;
 pub(super) use opening::open;
+pub(super) use sole_drive::watch_sole_drive;
 pub(super) use streams::{Streams, WalCopies};
 pub(super) use survey::{Survey, locate_streams};

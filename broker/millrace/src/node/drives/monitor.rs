@@ -24,7 +24,7 @@ use super::inspection::{Candidate, Content, inspect, is_shortage, probe_write};
 use super::streams::WalCopies;
 use crate::node::shard::Shard;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Every so many checks include a synced write.
 const CHECKS_PER_WRITE: u64 = 8;
 /// A directory is used once so many checks in a row find it unchanged: it may be half removed, or
