@@ -192,6 +192,8 @@ shard_metrics! {
         tail_cache_added_bytes,
         /// Partition reads served from the tail cache.
         tail_cache_hits,
+        /// Reads of a partition, including those that found no records.
+        partition_reads,
         /// Partition reads served from segments.
         segment_reads,
         /// Entries committed.

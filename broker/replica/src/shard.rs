@@ -58,6 +58,7 @@ use crate::read::fallback::OtherSources;
 use crate::read::lookups::OffsetLookup;
 use crate::read::reader::PartitionReader;
 use crate::read::segment_errors::SegmentErrors;
+use crate::read::subscriptions::Subscriptions;
 use crate::read::watcher::Watcher;
 use crate::spill::spills::Spills;
 use crate::startup::recovered_logs::RecoveredLogs;
@@ -97,6 +98,8 @@ pub struct ReplicaShard {
     pub producers: Rc<ProducerLimiter>,
     /// Notifies waiting fetches of updates.
     pub watcher: Rc<Watcher>,
+    /// Notifies fetch sessions of changed partitions.
+    pub subscriptions: Rc<Subscriptions>,
     /// The substitute logs of partitions whose segments cannot be written.
     pub spills: Rc<Spills>,
     /// Handles failed reads of segments.
@@ -183,6 +186,7 @@ impl ReplicaShard {
         let retries = RetryTracker::new(&shard, &images);
         let producers = ProducerLimiter::new(&shard, &images, &partitions);
         let watcher = Watcher::new(&partitions, &raft);
+        let subscriptions = Subscriptions::new(router, &partitions, &watcher);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
         let read_fallback = OtherSources::default();
@@ -303,6 +307,7 @@ impl ReplicaShard {
             retries,
             producers,
             watcher,
+            subscriptions,
             segment_errors,
             aborts,
             reader,

@@ -1,10 +1,13 @@
 //! A fetch across shards: read from all of them, then respond, or wait and read again.
 //!
-//! Runs on the shard that serves the connection. A tail read costs one message per shard; a wait costs
-//! one per remote shard, and one more to end it. The fetch completes when Kafka's `DelayedFetch`
-//! would: on enough bytes, any error, a diverging epoch, a preferred read replica, or the deadline.
-//! It also completes when more data exists than one read can return (because of the limits or a
-//! segment boundary), since waiting would not add to the response.
+//! Runs on the shard that serves the connection. A tail read costs one message per shard; a wait
+//! costs one per remote shard, and one more to end it. A session with a watch waits without
+//! messages (`session_watch.rs`).
+//!
+//! The fetch completes when Kafka's `DelayedFetch` would: on enough bytes, any error, a diverging
+//! epoch, a preferred read replica, or the deadline. It also completes when more data exists than
+//! one read can return (because of the limits or a segment boundary), since waiting would not add
+//! to the response.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,6 +21,7 @@ use runtime::time::Instant;
 use server::ReadPace;
 
 use super::response_budget::{ResponseBudget, response_budget, wait_for_room};
+use super::session_partitions::SessionPartitions;
 use super::shard_reads::{is_deferred, read_all, read_deferred};
 use crate::shard::ApiShard;
 
@@ -37,63 +41,103 @@ pub struct Fetched<'a> {
     pub bytes_max: usize,
     /// The memory of the records. `None` if the connection ended first; there are no results then.
     pub budget: Option<ResponseBudget<'a>>,
+    /// If the fetch cannot complete yet, the longest wait before its next read. The results then
+    /// have no records.
+    pub wait: Option<Duration>,
 }
 
-/// Reads the planned partitions, repeating until the fetch can complete.
-///
-/// `gone` resolves when the client disconnects, which ends the fetch early.
-pub async fn fetch<'a>(
-    shard: &'a Rc<ApiShard>,
-    plan: &Plan,
-    limits: ReadLimits,
+/// The state of one fetch between its reads. In its methods, `gone` resolves when the client
+/// disconnects, which ends the fetch early.
+pub struct LongPoll {
+    pub limits: ReadLimits,
     pace: ReadPace,
-    gone: impl Future<Output = ()>,
-) -> Fetched<'a> {
-    let mut gone = std::pin::pin!(gone);
-    let parts = plan.iter().flat_map(|(_, parts)| parts);
-    let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
-    let mut loading_since = None;
-    loop {
-        if !wait_for_room(shard, pace, gone.as_mut()).await {
-            return Fetched { results: Vec::new(), bytes_max: 0, budget: None };
+    /// When a read first found records that are being loaded from the object store.
+    loading_since: Option<Instant>,
+}
+
+impl LongPoll {
+    pub fn new(limits: ReadLimits, pace: ReadPace) -> LongPoll {
+        LongPoll { limits, pace, loading_since: None }
+    }
+
+    /// Reads the planned partitions, repeating until the fetch can complete.
+    ///
+    /// If they are the due partitions of a `session` with a watch, it reads only once, because the
+    /// next read needs another plan; see [`Fetched::wait`].
+    pub async fn fetch<'a>(
+        &mut self,
+        shard: &'a Rc<ApiShard>,
+        plan: &Plan,
+        session: Option<&mut SessionPartitions>,
+        gone: impl Future<Output = ()>,
+    ) -> Fetched<'a> {
+        let mut gone = std::pin::pin!(gone);
+        let has_idle = session.as_ref().is_some_and(|it| it.due().len() < it.all().len());
+        let subscription = session.and_then(|session| session.subscribe(plan));
+        loop {
+            if !wait_for_room(shard, self.pace, gone.as_mut()).await {
+                return Fetched { results: Vec::new(), bytes_max: 0, budget: None, wait: None };
+            }
+            let (mut results, mut budget) = read(shard, plan, self.limits, subscription).await;
+            let bytes_max = budget.bytes_max();
+            let may_change = has_idle || !plan.is_empty();
+            let Some(wait) = self.next_wait(shard, &results).filter(|_| may_change) else {
+                budget.settle(results.iter().flat_map(|(_, it)| it).map(|read| read.bytes).sum());
+                let results = results.into_iter().map(reject_if_ahead).collect();
+                return Fetched { results, bytes_max, budget: Some(budget), wait: None };
+            };
+            budget.release();
+            results.iter_mut().for_each(drop_records);
+            if subscription.is_some() {
+                return Fetched { results, bytes_max, budget: Some(budget), wait: Some(wait) };
+            }
+            let client_is_gone = {
+                let changed = wait_for_update(&shard.replicas, plan, &results, wait);
+                matches!(select(std::pin::pin!(changed), gone.as_mut()).await, Either::Right(_))
+            };
+            if client_is_gone {
+                return Fetched { results, bytes_max, budget: Some(budget), wait: None };
+            }
         }
-        let mut budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
-        let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
-        let is_ordered = plan.len() > 1 && partition_limits_sum > bytes_max;
-        let room = ReadBudget::new(shard_bytes_max);
-        let room = if is_ordered { room.cached_only() } else { room };
-        let mut results = read_all(&shard.replicas, plan, limits, room).await;
-        if is_ordered && results.iter().any(is_deferred) {
-            let bytes_max = bytes_max.min(shard_bytes_max.saturating_mul(plan.len()));
-            let limits = ReadLimits { bytes_max, ..limits };
-            // Boxed to keep the future of every fetch small.
-            Box::pin(read_deferred(&shard.replicas, plan, limits, shard_bytes_max, &mut results))
-                .await;
-        }
-        let mut wait = limits.deadline.saturating_duration_since(Instant::now());
-        let mut bytes_min = limits.bytes_min;
+    }
+
+    /// The longest wait before the next read, or `None` if these results complete the fetch.
+    fn next_wait(&mut self, shard: &ApiShard, results: &[ReadResult]) -> Option<Duration> {
+        let mut wait = self.limits.deadline.saturating_duration_since(Instant::now());
+        let mut bytes_min = self.limits.bytes_min;
         if results.iter().any(|(_, result)| result.as_ref().is_ok_and(|read| read.is_loading)) {
-            let began = *loading_since.get_or_insert_with(Instant::now);
+            let began = *self.loading_since.get_or_insert_with(Instant::now);
             let wait_max = shard.replicas.images.settings().remote.fetch_wait_max;
             // A load that ends before the watch begins wakes no task, so the fetch also polls.
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
             (wait, bytes_min) = (wait.max(wait_max.saturating_sub(began.elapsed())).min(poll), 1);
         }
-        if wait.is_zero() || is_due(&results, bytes_min) {
-            budget.settle(results.iter().flat_map(|(_, read)| read).map(|read| read.bytes).sum());
-            let results = results.into_iter().map(reject_if_ahead).collect();
-            return Fetched { results, bytes_max, budget: Some(budget) };
-        }
-        budget.release();
-        results.iter_mut().for_each(drop_records);
-        let client_is_gone = {
-            let changed = std::pin::pin!(wait_for_update(&shard.replicas, plan, &results, wait));
-            matches!(select(changed, gone.as_mut()).await, Either::Right(_))
-        };
-        if client_is_gone {
-            return Fetched { results, bytes_max, budget: Some(budget) };
-        }
+        (!wait.is_zero() && !is_due(results, bytes_min)).then_some(wait)
     }
+}
+
+/// Reserves memory for a response and reads the planned partitions once.
+async fn read<'a>(
+    shard: &'a Rc<ApiShard>,
+    plan: &Plan,
+    limits: ReadLimits,
+    subscription: Option<WatchId>,
+) -> (Vec<ReadResult>, ResponseBudget<'a>) {
+    let parts = plan.iter().flat_map(|(_, parts)| parts);
+    let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
+    let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
+    let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
+    let is_ordered = plan.len() > 1 && partition_limits_sum > bytes_max;
+    let room = ReadBudget::new(shard_bytes_max);
+    let room = if is_ordered { room.cached_only() } else { room };
+    let mut results = read_all(&shard.replicas, plan, limits, room, subscription).await;
+    if is_ordered && results.iter().any(is_deferred) {
+        let bytes_max = bytes_max.min(shard_bytes_max.saturating_mul(plan.len()));
+        let limits = ReadLimits { bytes_max, ..limits };
+        // Boxed to keep the future of every fetch small.
+        Box::pin(read_deferred(&shard.replicas, plan, limits, shard_bytes_max, &mut results)).await;
+    }
+    (results, budget)
 }
 
 /// A waiting fetch holds no records; it reads everything again when it wakes up.
@@ -123,7 +167,7 @@ fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
             _ => return true,
         }
     }
-    results.is_empty() || bytes >= bytes_min || (has_more && bytes > 0)
+    bytes >= bytes_min || (has_more && bytes > 0)
 }
 
 /// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.
@@ -215,22 +259,23 @@ mod tests {
         ApiShard::new(&cluster, &groups, &transactions, &recovery::Recovery::new(&cluster))
     }
 
-    fn limits(wait: Duration) -> ReadLimits {
-        ReadLimits {
+    fn poll(wait: Duration) -> LongPoll {
+        let limits = ReadLimits {
             bytes_max: 1_000,
             bytes_min: 1,
             read_committed: false,
             from_any_replica: true,
             deadline: Instant::now() + wait,
-        }
+        };
+        LongPoll::new(limits, ReadPace::Prompt)
     }
 
-    /// The number of active watches on a shard, and of polls registered with its partition.
+    /// The watches and subscriptions of a shard, and the polls registered with its partition.
     async fn remembered(shard: &Rc<ApiShard>, on: u16) -> (usize, usize) {
         let count = move |there: Rc<ReplicaShard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
             let polls = there.partitions.get(partition).unwrap().waiters.borrow().polls();
-            (there.watcher.count(), polls)
+            (there.watcher.count() + there.subscriptions.count(), polls)
         };
         shard.replicas.on(ShardId(on), count).await
     }
@@ -240,13 +285,29 @@ mod tests {
         on_a_shard(|bench| async move {
             let (shard, plan) = (&api(&bench.shard), plan(&[0]));
             for _ in 0..3 {
-                fetch(shard, &plan, limits(Duration::from_millis(1)), ReadPace::Prompt, pending())
-                    .await;
+                poll(Duration::from_millis(1)).fetch(shard, &plan, None, pending()).await;
                 assert_eq!(remembered(shard, 0).await, (0, 0));
             }
             let leaves = async { assert_eq!(remembered(shard, 0).await, (1, 1)) };
-            fetch(shard, &plan, limits(Duration::MAX), ReadPace::Prompt, leaves).await;
+            poll(Duration::MAX).fetch(shard, &plan, None, leaves).await;
             assert_eq!(remembered(shard, 0).await, (0, 0));
+        });
+    }
+
+    #[test]
+    fn a_subscription_outlives_its_reads_and_leaves_nothing_on_any_shard() {
+        on_two_shards(|shard| async move {
+            let (shard, plan) = (api(&shard), plan(&[0, 1]));
+            let mut subscription = shard.replicas.subscriptions.open();
+            let id = subscription.extend_to(shard.shards());
+            for _ in 0..2 {
+                read(&shard, &plan, poll(Duration::ZERO).limits, Some(id)).await;
+                assert_eq!(remembered(&shard, 0).await, (1, 1));
+                assert_eq!(remembered(&shard, 1).await, (1, 1));
+            }
+            drop(subscription);
+            assert_eq!(remembered(&shard, 0).await, (0, 0));
+            assert_eq!(remembered(&shard, 1).await, (0, 0));
         });
     }
 
@@ -258,9 +319,9 @@ mod tests {
                 assert_eq!(remembered(&shard, 0).await, (1, 1));
                 assert_eq!(remembered(&shard, 1).await, (1, 1));
             };
-            fetch(&shard, &plan, limits(Duration::MAX), ReadPace::Prompt, leaves).await;
+            poll(Duration::MAX).fetch(&shard, &plan, None, leaves).await;
             assert_eq!(remembered(&shard, 1).await, (0, 0));
-            fetch(&shard, &plan, limits(Duration::MAX), ReadPace::Prompt, ready(())).await;
+            poll(Duration::MAX).fetch(&shard, &plan, None, ready(())).await;
             assert_eq!(remembered(&shard, 1).await, (0, 0));
             assert_eq!(remembered(&shard, 0).await, (0, 0));
         });

@@ -2,15 +2,19 @@
 //!
 //! Runs on the shard that accepted the connection; partitions are read on the shards that own them.
 
+mod cached_partition;
 mod long_poll;
 mod rack;
 pub(crate) mod response_budget;
 mod session;
 pub(crate) mod session_migration;
 mod session_partitions;
+mod session_watch;
 mod shard_reads;
 
-pub use long_poll::{Fetched, fetch};
+pub use cached_partition::{CachedPartition, PartitionKey, Partitions, SentState};
+pub use long_poll::{Fetched, LongPoll};
 pub use rack::{Reader, preferred_replica};
 pub use session::{FetchContext, FetchSessions, SESSION_PARTITION_BYTES, SessionError};
-pub use session_partitions::{CachedPartition, PartitionKey, Partitions, SentState};
+pub use session_partitions::SessionPartitions;
+pub use session_watch::{ReadConditions, SessionWatch};

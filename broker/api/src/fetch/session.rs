@@ -16,16 +16,15 @@ use context::MemoryBudget;
 use metadata::TopicId;
 use runtime::collections::HashMap;
 
-use super::session_partitions::{
-    CachedPartition, PartitionKey, Partitions, SentState, record_sent, update,
-};
+use super::cached_partition::{CachedPartition, PartitionKey, Partitions, SentState};
+use super::session_partitions::SessionPartitions;
 
 /// `min.incremental.fetch.session.eviction.ms`.
 pub const EVICTION_MS: u64 = 120_000;
 /// Maximum partitions in all sessions of a shard; a small memory budget lowers it.
 const PARTITIONS_MAX: usize = 500_000;
-/// The memory of a partition in a session.
-pub const SESSION_PARTITION_BYTES: usize = 128;
+/// The memory of a partition in a session, with its subscription.
+pub const SESSION_PARTITION_BYTES: usize = 256;
 /// Maximum length of a topic name. Sessions also cache unknown topics, but never longer names.
 const NAME_BYTES_MAX: usize = 249;
 
@@ -59,19 +58,41 @@ pub enum FetchContext {
     Incremental {
         /// The session id.
         id: i32,
-        /// The session's partitions in order, lent to this request.
-        partitions: Partitions,
+        /// The session's partitions, lent to this request.
+        partitions: SessionPartitions,
     },
 }
 
 impl FetchContext {
-    /// The partitions to read, in order.
+    /// All partitions of the request or its session.
     pub fn partitions(&self) -> &Partitions {
         match self {
-            FetchContext::Sessionless(p) => p,
-            FetchContext::Full { partitions, .. }
-            | FetchContext::Incremental { partitions, .. } => partitions,
+            FetchContext::Sessionless(partitions) | FetchContext::Full { partitions, .. } => {
+                partitions
+            }
+            FetchContext::Incremental { partitions, .. } => partitions.all(),
         }
+    }
+
+    /// The session of an incremental fetch.
+    pub fn session(&mut self) -> Option<&mut SessionPartitions> {
+        match self {
+            FetchContext::Sessionless(_) | FetchContext::Full { .. } => None,
+            FetchContext::Incremental { partitions, .. } => Some(partitions),
+        }
+    }
+
+    /// The partitions to read, in order.
+    pub fn due(&self) -> impl ExactSizeIterator<Item = (&PartitionKey, &CachedPartition)> {
+        let positions = match self {
+            FetchContext::Sessionless(_) | FetchContext::Full { .. } => None,
+            FetchContext::Incremental { partitions, .. } => Some(partitions.due()),
+        };
+        let all = self.partitions();
+        (0..positions.map_or(all.len(), <[u32]>::len)).map(move |slot| {
+            let position = positions.map_or(slot, |positions| positions[slot] as usize);
+            all.get_index(position).expect("due partitions are in the session")
+        })
     }
 
     /// Whether the response includes only the partitions that changed.
@@ -87,7 +108,7 @@ pub(super) struct Session {
     used_ms: u64,
     uses_topic_ids: bool,
     /// Empty while lent to a request.
-    partitions: Partitions,
+    partitions: SessionPartitions,
     /// The number of partitions lent to a request.
     lent: usize,
 }
@@ -167,38 +188,27 @@ impl FetchSessions {
             self.by_id.remove(&session_id);
             return Err(SessionError::NotFound);
         }
-        let before = session.partitions.len();
-        update(&mut session.partitions, named, forgotten);
+        let before = session.partitions.all().len();
+        session.partitions.update(named, forgotten);
         session.epoch = next_epoch(session.epoch);
         session.used_ms = now_ms;
-        if session.partitions.is_empty() {
+        if session.partitions.all().is_empty() {
             self.by_id.remove(&session_id);
             return Ok(FetchContext::Sessionless(Partitions::default()));
         }
         let partitions = std::mem::take(&mut session.partitions);
-        session.lent = partitions.len();
-        if partitions.len() > before && self.partitions() > self.partitions_max {
+        session.lent = partitions.all().len();
+        if session.lent > before && self.partitions() > self.partitions_max {
             self.by_id.remove(&session_id);
             return Err(SessionError::NotFound);
         }
         Ok(FetchContext::Incremental { id: session_id, partitions })
     }
 
-    /// Records an incremental response in the session and returns the partitions to it. The result
-    /// says, for each partition, whether the response must include it.
-    pub fn record_sent<'a>(
-        &mut self,
-        id: i32,
-        mut partitions: Partitions,
-        response: impl IntoIterator<Item = (&'a PartitionKey, SentState)>,
-    ) -> Vec<bool> {
-        match self.by_id.get_mut(&id).filter(|session| session.lent > 0) {
-            Some(session) => {
-                let changed = record_sent(&mut partitions, response);
-                (session.partitions, session.lent) = (partitions, 0);
-                changed
-            }
-            None => response.into_iter().map(|_| true).collect(),
+    /// Returns the partitions that were lent to a request, unless the session has ended.
+    pub fn give_back(&mut self, id: i32, partitions: SessionPartitions) {
+        if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.lent > 0) {
+            (session.partitions, session.lent) = (partitions, 0);
         }
     }
 
@@ -225,6 +235,7 @@ impl FetchSessions {
                 break id;
             }
         };
+        let partitions = SessionPartitions::new(partitions);
         let session = Session { epoch: 1, used_ms: now_ms, uses_topic_ids, partitions, lent: 0 };
         self.by_id.insert(id, session);
         id
@@ -243,14 +254,14 @@ impl FetchSessions {
 
     /// Inserts a session migrated from another shard, if it fits.
     pub(super) fn put(&mut self, id: i32, session: Session, now_ms: u64) {
-        if self.make_room(session.partitions.len(), now_ms) {
+        if self.make_room(session.partitions.all().len(), now_ms) {
             self.by_id.insert(id, session);
         }
     }
 
     /// The number of partitions in all sessions.
     pub fn partitions(&self) -> usize {
-        self.by_id.values().map(|session| session.partitions.len() + session.lent).sum()
+        self.by_id.values().map(|session| session.partitions.all().len() + session.lent).sum()
     }
 
     /// Evicts idle sessions until a new one of this size fits. Returns whether it does.
@@ -283,7 +294,7 @@ impl Session {
         let part = |(key, cached): (PartitionKey, CachedPartition)| {
             (key.topic_id, key.topic_name.to_string(), key.index, cached)
         };
-        let partitions = partitions.into_iter().map(part).collect();
+        let partitions = partitions.into_ordered().into_iter().map(part).collect();
         SessionParts { epoch, used_ms, uses_topic_ids, partitions }
     }
 
@@ -293,7 +304,7 @@ impl Session {
         let partition = |(topic_id, topic_name, index, cached): (TopicId, String, i32, _)| {
             (PartitionKey { topic_id, topic_name: topic_name.into(), index }, cached)
         };
-        let partitions = partitions.into_iter().map(partition).collect();
+        let partitions = SessionPartitions::new(partitions.into_iter().map(partition).collect());
         Session { epoch, used_ms, uses_topic_ids, partitions, lent: 0 }
     }
 }
@@ -307,192 +318,4 @@ fn next_epoch(epoch: i32) -> i32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn key(index: i32) -> PartitionKey {
-        PartitionKey { topic_id: TopicId::ZERO, topic_name: "t".into(), index }
-    }
-
-    fn named(indexes: &[i32]) -> Partitions {
-        indexes.iter().map(|i| (key(*i), CachedPartition::requested(0, 1024, -1, -1))).collect()
-    }
-
-    fn sent(high_watermark: i64, bytes: usize) -> SentState {
-        SentState { high_watermark, log_start_offset: 0, bytes, notable: false, failed: false }
-    }
-
-    /// Sends the client's next incremental request.
-    fn next_request(sessions: &mut FetchSessions, id: i32) -> Partitions {
-        let epoch = sessions.by_id[&id].epoch;
-        let context = sessions.open(id, epoch, false, Partitions::default(), &[], 0).unwrap();
-        let FetchContext::Incremental { partitions, .. } = context else { panic!("{context:?}") };
-        partitions
-    }
-
-    /// Responds to the next request with this state of one partition.
-    fn send_one(sessions: &mut FetchSessions, id: i32, index: i32, sent: SentState) -> bool {
-        let partitions = next_request(sessions, id);
-        sessions.record_sent(id, partitions, [(&key(index), sent)]) == [true]
-    }
-
-    fn order(context: &FetchContext) -> Vec<i32> {
-        context.partitions().keys().map(|key| key.index).collect()
-    }
-
-    fn opened(sessions: &mut FetchSessions, indexes: &[i32]) -> i32 {
-        let all = named(indexes);
-        let results = vec![sent(5, 0); all.len()];
-        sessions.create(all, &results, false, 0, || 77)
-    }
-
-    #[test]
-    fn epochs_count_up_and_a_wrong_one_changes_nothing() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0, 1]);
-        assert_eq!(id, 77);
-        let none = Partitions::default;
-        assert_eq!(s.open(id, 2, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
-        assert!(s.open(id, 1, false, none(), &[], 0).unwrap().is_incremental());
-        assert_eq!(s.open(id, 1, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
-        assert_eq!(s.open(id, 2, true, none(), &[], 0).unwrap_err(), SessionError::TopicIds);
-        assert_eq!(s.open(5, 1, false, none(), &[], 0).unwrap_err(), SessionError::NotFound);
-    }
-
-    #[test]
-    fn a_session_serves_one_request_at_a_time_and_cannot_migrate_meanwhile() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0, 1]);
-        let partitions = next_request(&mut s, id);
-        let second = s.open(id, 2, false, Partitions::default(), &[], 0);
-        assert_eq!(second.unwrap_err(), SessionError::InvalidEpoch);
-        assert!(s.take(id).is_none());
-        assert_eq!(s.partitions(), 2);
-        s.record_sent(id, partitions, [(&key(0), sent(6, 0))]);
-        assert_eq!(next_request(&mut s, id).len(), 2);
-    }
-
-    #[test]
-    fn an_incremental_response_includes_only_changed_partitions() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0, 1]);
-        assert!(!send_one(&mut s, id, 0, sent(5, 0)));
-        assert!(send_one(&mut s, id, 0, sent(6, 0)), "the watermark moved");
-        assert!(send_one(&mut s, id, 0, sent(6, 10)), "records count as a change");
-        let error = SentState { notable: true, failed: true, ..sent(6, 0) };
-        assert!(send_one(&mut s, id, 0, error));
-        assert!(
-            send_one(&mut s, id, 0, sent(6, 0)),
-            "after an error the partition is mentioned again"
-        );
-    }
-
-    #[test]
-    fn a_partition_that_returned_records_moves_to_the_end() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0, 1, 2, 3]);
-        let mut after = |bytes: [usize; 4]| {
-            let partitions = next_request(&mut s, id);
-            let keys: Vec<PartitionKey> = partitions.keys().cloned().collect();
-            s.record_sent(id, partitions, keys.iter().zip(bytes.map(|bytes| sent(6, bytes))));
-            keys.iter().map(|key| key.index).collect::<Vec<i32>>()
-        };
-        assert_eq!(after([10, 0, 10, 0]), [0, 1, 2, 3]);
-        assert_eq!(after([0, 10, 0, 0]), [1, 3, 0, 2]);
-        assert_eq!(after([0, 0, 0, 0]), [1, 0, 2, 3]);
-        assert_eq!(after([0, 0, 0, 0]), [1, 0, 2, 3]);
-    }
-
-    #[test]
-    fn forgotten_partitions_leave_the_others_in_order() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0, 1, 2, 3]);
-        let forgotten = [key(2), key(9), key(0), key(2)];
-        let context = s.open(id, 1, false, named(&[4]), &forgotten, 0).unwrap();
-        assert_eq!(order(&context), [1, 3, 4]);
-    }
-
-    /// An implementation that is quadratic in the number of partitions would not finish.
-    #[test]
-    fn very_many_partitions_return_records_at_once_and_are_forgotten_at_once() {
-        let all: Vec<i32> = (0..200_000).collect();
-        let mut s = FetchSessions::new(1);
-        let id = opened(&mut s, &all);
-        let keys: Vec<_> = all.iter().map(|index| key(*index)).collect();
-        let partitions = next_request(&mut s, id);
-        let included = s.record_sent(id, partitions, keys.iter().map(|key| (key, sent(6, 10))));
-        assert!(included.iter().all(|included| *included));
-        let context = s.open(id, 2, false, Partitions::default(), &keys[1..], 0).unwrap();
-        assert_eq!(order(&context), [0]);
-    }
-
-    #[test]
-    fn forgetting_every_partition_ends_the_session() {
-        let mut s = FetchSessions::new(2);
-        let id = opened(&mut s, &[0]);
-        s.open(id, 1, false, Partitions::default(), &[key(0)], 0).unwrap();
-        assert!(s.is_empty());
-    }
-
-    #[test]
-    fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
-        let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
-        let id = opened(&mut there, &[0, 1]);
-        send_one(&mut there, id, 0, sent(6, 10));
-        let parts = there.take(id).unwrap().into_parts();
-        assert!(there.is_empty());
-        here.put(id, Session::from_parts(parts), 0);
-        let partitions = next_request(&mut here, id);
-        assert_eq!(partitions.keys().map(|key| key.index).collect::<Vec<_>>(), [1, 0]);
-        let included = here.record_sent(id, partitions, [(&key(0), sent(6, 0))]);
-        assert_eq!(included, [false], "the offsets were already sent");
-    }
-
-    #[test]
-    fn a_session_that_migrates_to_a_full_cache_is_dropped() {
-        let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
-        here.create(named(&[0]), &[sent(0, 0)], false, 0, || 5);
-        let id = opened(&mut there, &[0]);
-        here.put(id, there.take(id).unwrap(), 0);
-        assert!(!here.contains(id) && here.contains(5));
-    }
-
-    #[test]
-    fn the_total_number_of_cached_partitions_is_bounded() {
-        let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
-        let id = opened(&mut s, &[0, 1, 2]);
-        let results = [sent(0, 0); 2];
-        assert_eq!(s.create(named(&[0, 1]), &results, false, 1, || 9), 0, "served without one");
-        let context = s.open(id, 1, false, named(&[2, 3]), &[], 1).expect("one partition is new");
-        s.record_sent(id, context.partitions().clone(), []);
-        let grown = s.open(id, 2, false, named(&[4]), &[], 1);
-        assert_eq!(grown.unwrap_err(), SessionError::NotFound);
-        assert!(s.is_empty(), "its client opens another one");
-        opened(&mut s, &[0, 1, 2]);
-        assert_eq!(s.create(named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
-        assert_eq!(s.len(), 1);
-    }
-
-    #[test]
-    fn overlong_topic_names_are_not_cached() {
-        let long = || {
-            let name = "n".repeat(NAME_BYTES_MAX + 1);
-            let key = PartitionKey { topic_name: name.into(), ..key(0) };
-            Partitions::from_iter([(key, CachedPartition::requested(0, 1024, -1, -1))])
-        };
-        let mut s = FetchSessions::new(9);
-        assert_eq!(s.create(long(), &[sent(0, 0)], false, 0, || 9), 0, "served without one");
-        let id = opened(&mut s, &[0]);
-        assert_eq!(s.open(id, 1, false, long(), &[], 0).unwrap_err(), SessionError::NotFound);
-        assert!(s.is_empty());
-    }
-
-    #[test]
-    fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
-        let mut s = FetchSessions::new(1);
-        opened(&mut s, &[0]);
-        assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
-        assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9), 9);
-        assert_eq!(s.len(), 1);
-    }
-}
+mod tests;

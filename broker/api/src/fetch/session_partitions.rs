@@ -1,147 +1,134 @@
-//! The partitions of a fetch in response order, and how a session updates them.
+//! The partitions of a fetch session, their order, and those that the next read must visit.
 //!
-//! Runs on the shard that accepted the connection and does no I/O. No function is quadratic in the
-//! number of partitions, because the shard serves no other request while it runs.
+//! Runs on the shard that serves the connection and does no I/O. With a [`SessionWatch`], the cost
+//! of a request follows the partitions that it names or that have changed.
+//!
+//! Invariant: while there is a watch, every partition is idle or its position is in `due`.
 
-use std::rc::Rc;
+use replica::WatchId;
 
-use indexmap::IndexMap;
-use metadata::TopicId;
+use super::cached_partition::{PartitionKey, Partitions, SentState};
+use super::long_poll::Plan;
+use super::session_watch::SessionWatch;
 
-/// Names a partition the way the request did: by topic id (v13 and later) or by name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct PartitionKey {
-    /// Zero when the request used names.
-    pub topic_id: TopicId,
-    /// Empty when the request used ids.
-    pub topic_name: Rc<str>,
-    /// The partition index.
-    pub index: i32,
+/// The partitions of one session.
+#[derive(Debug, Default)]
+pub struct SessionPartitions {
+    all: Partitions,
+    next_rank: u64,
+    /// Positions in `all`. Valid, distinct and in read order only after `select_due`.
+    due: Vec<u32>,
+    /// Boxed to keep the future of every fetch small.
+    watch: Option<Box<SessionWatch>>,
 }
 
-/// The client's fetch parameters for one partition, and the offsets last sent to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CachedPartition {
-    /// Next offset to read.
-    pub fetch_offset: i64,
-    /// `partition_max_bytes`.
-    pub bytes_max: i32,
-    /// The leader epoch known to the client, -1 if none.
-    pub current_leader_epoch: i32,
-    /// Epoch of the last fetched record, -1 if none.
-    pub last_fetched_epoch: i32,
-    /// High watermark in the last response; -1 forces the partition into the next response.
-    pub sent_high_watermark: i64,
-    /// Log start offset in the last response.
-    pub sent_log_start_offset: i64,
-    /// Whether the last response had records of this partition.
-    returned_records: bool,
-}
+impl SessionPartitions {
+    /// Partitions that are first read in this order.
+    pub(super) fn new(mut all: Partitions) -> SessionPartitions {
+        all.values_mut().zip(0..).for_each(|(cached, rank)| cached.rank = rank);
+        SessionPartitions { next_rank: all.len() as u64, all, ..SessionPartitions::default() }
+    }
 
-impl CachedPartition {
-    /// A newly requested partition, for which nothing has been sent yet.
-    pub fn requested(
-        fetch_offset: i64,
-        bytes_max: i32,
-        current_leader_epoch: i32,
-        last_fetched_epoch: i32,
-    ) -> CachedPartition {
-        CachedPartition {
-            fetch_offset,
-            bytes_max,
-            current_leader_epoch,
-            last_fetched_epoch,
-            sent_high_watermark: -1,
-            sent_log_start_offset: -1,
-            returned_records: false,
+    /// The inverse of [`SessionPartitions::new`].
+    pub(super) fn into_ordered(mut self) -> Partitions {
+        self.all.sort_by(|_, a, _, b| a.rank.cmp(&b.rank));
+        self.all
+    }
+
+    /// All partitions, in no particular order.
+    pub fn all(&self) -> &Partitions {
+        &self.all
+    }
+
+    /// The positions of the partitions that were selected for a read, in order.
+    pub fn due(&self) -> &[u32] {
+        &self.due
+    }
+
+    pub fn watch(&self) -> Option<&SessionWatch> {
+        self.watch.as_deref()
+    }
+
+    /// Replaces the watch, which makes every partition due.
+    pub fn set_watch(&mut self, watch: Option<SessionWatch>) {
+        self.watch = watch.map(Box::new);
+        self.all.values_mut().for_each(|cached| cached.idle_offset = None);
+        self.due = (0..self.all.len() as u32).collect();
+    }
+
+    /// Adds or updates the partitions of an incremental request, and removes the forgotten ones.
+    pub(super) fn update(&mut self, named: Partitions, forgotten: &[PartitionKey]) {
+        for (key, mut requested) in named {
+            requested.rank = self.next_rank;
+            self.next_rank += 1;
+            let entry = self.all.entry(key);
+            self.due.push(entry.index() as u32);
+            entry.and_modify(|cached| cached.update(requested)).or_insert(requested);
         }
-    }
-
-    /// Records the state being sent and returns whether the response must include the partition.
-    fn record_sent(&mut self, sent: &SentState) -> bool {
-        let changed = sent.bytes > 0
-            || sent.notable
-            || self.sent_high_watermark != sent.high_watermark
-            || self.sent_log_start_offset != sent.log_start_offset;
-        self.remember(sent);
-        changed
-    }
-
-    pub(super) fn remember(&mut self, sent: &SentState) {
-        self.returned_records = sent.bytes > 0;
-        self.sent_high_watermark = if sent.failed { -1 } else { sent.high_watermark };
-        self.sent_log_start_offset = sent.log_start_offset;
-    }
-}
-
-/// Partitions in response order.
-pub type Partitions = IndexMap<PartitionKey, CachedPartition, hash::Fixed>;
-
-/// A hasher without a random seed.
-pub mod hash {
-    /// Builds the standard hasher with fixed keys, which keeps simulations deterministic.
-    pub type Fixed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
-}
-
-/// The part of a partition's response that the session tracks.
-#[derive(Clone, Copy, Debug)]
-pub struct SentState {
-    /// High watermark in the response.
-    pub high_watermark: i64,
-    /// Log start offset in the response.
-    pub log_start_offset: i64,
-    /// Bytes of records.
-    pub bytes: usize,
-    /// The partition has an error, a diverging epoch or a preferred replica, so it is always
-    /// included.
-    pub notable: bool,
-    /// The error code is not NONE.
-    pub failed: bool,
-}
-
-/// Adds or updates the partitions listed in an incremental request and removes the forgotten ones.
-pub(super) fn update(partitions: &mut Partitions, named: Partitions, forgotten: &[PartitionKey]) {
-    for (key, requested) in named {
-        match partitions.get_mut(&key) {
-            Some(cached) => {
-                let sent = (cached.sent_high_watermark, cached.sent_log_start_offset);
-                *cached = requested;
-                (cached.sent_high_watermark, cached.sent_log_start_offset) = sent;
-            }
-            None => {
-                partitions.insert(key, requested);
+        for key in forgotten {
+            if let Some((position, ..)) = self.all.swap_remove_full(key) {
+                // The last partition has taken this position, which the watch learns from a read.
+                self.mark_changed(position as u32);
             }
         }
-    }
-    if forgotten.is_empty() {
-        return;
-    }
-    let mut stays = vec![true; partitions.len()];
-    for at in forgotten.iter().filter_map(|key| partitions.get_index_of(key)) {
-        stays[at] = false;
-    }
-    let mut stays = stays.into_iter();
-    partitions.retain(|_, _| stays.next().unwrap_or(true));
-}
-
-/// Records a response and moves the partitions that returned records to the end of the order.
-/// Returns, for each partition, whether the response must include it.
-pub(super) fn record_sent<'a>(
-    partitions: &mut Partitions,
-    response: impl IntoIterator<Item = (&'a PartitionKey, SentState)>,
-) -> Vec<bool> {
-    let mut any_returned_records = false;
-    let mut record_sent = |(at, (key, sent)): (usize, (&PartitionKey, SentState))| {
-        any_returned_records |= sent.bytes > 0;
-        // A response is normally in the session's order, which saves hashing its keys.
-        match partitions.get_index_mut(at) {
-            Some((known, cached)) if known == key => cached.record_sent(&sent),
-            _ => partitions.get_mut(key).is_none_or(|cached| cached.record_sent(&sent)),
+        // The cache counts only the session's current partitions against its memory.
+        if self.watch().is_some_and(|watch| watch.partitions() > 2 * self.all.len()) {
+            self.watch = None;
         }
-    };
-    let changed = response.into_iter().enumerate().map(&mut record_sent).collect();
-    if any_returned_records {
-        partitions.sort_by(|_, a, _, b| a.returned_records.cmp(&b.returned_records));
+        if self.all.capacity() > 4 * self.all.len() {
+            self.all.shrink_to_fit();
+        }
     }
-    changed
+
+    fn mark_changed(&mut self, position: u32) {
+        if let Some((_, cached)) = self.all.get_index_mut(position as usize) {
+            cached.idle_offset = None;
+            self.due.push(position);
+        }
+    }
+
+    /// Selects the partitions for the next read: without a watch, all of them.
+    pub fn select_due(&mut self) {
+        match self.watch.take() {
+            Some(watch) => {
+                watch.take_changes().for_each(|position| self.mark_changed(position));
+                self.watch = Some(watch);
+            }
+            None => self.set_watch(None),
+        }
+        let all = &self.all;
+        self.due.retain(|at| all.get_index(*at as usize).is_some_and(|(_, it)| !it.is_idle()));
+        self.due.sort_by_key(|at| all[*at as usize].rank);
+        self.due.dedup();
+        self.due.shrink_to(4 * all.len());
+    }
+
+    /// The subscription that a read of the due partitions must extend, if there is one.
+    pub fn subscribe(&mut self, plan: &Plan) -> Option<WatchId> {
+        Some(self.watch.as_mut()?.extend_to(plan, &self.due))
+    }
+
+    /// Records a read of the due partitions after which the fetch goes on waiting.
+    pub fn record_unsent(&mut self, read: impl IntoIterator<Item = SentState>) {
+        for (position, state) in self.due.iter().zip(read) {
+            let cached = &mut self.all[*position as usize];
+            cached.idle_offset = state.end_offset.filter(|_| !cached.differs_from(&state));
+        }
+    }
+
+    /// Records the response for the due partitions, and moves those that returned records to the
+    /// end of the order. Returns, for each, whether the response must include it.
+    pub fn record_sent(&mut self, response: impl IntoIterator<Item = SentState>) -> Vec<bool> {
+        let record = |(position, sent): (&u32, SentState)| {
+            let cached = &mut self.all[*position as usize];
+            let is_included = cached.differs_from(&sent);
+            cached.remember(&sent);
+            if sent.bytes > 0 {
+                cached.rank = self.next_rank;
+                self.next_rank += 1;
+            }
+            is_included
+        };
+        self.due.iter().zip(response).map(record).collect()
+    }
 }

@@ -11,23 +11,26 @@ use std::rc::Rc;
 
 use context::Sharded;
 use futures_util::future::join_all;
-use replica::{ReadBudget, ReadLimits, ReadPart, ReadResult, ReplicaShard};
+use replica::{ReadBudget, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
 
 use super::long_poll::Plan;
 
 /// Reads on all shards at once, each within `budget`. The results are in no particular order.
+/// A `subscription` is notified of the next change of each partition.
 pub(super) async fn read_all(
     shard: &Rc<ReplicaShard>,
     plan: &Plan,
     limits: ReadLimits,
     budget: ReadBudget,
+    subscription: Option<WatchId>,
 ) -> Vec<ReadResult> {
     if let [(to, parts)] = plan {
-        return read_on(shard, *to, parts, limits, budget).await;
+        return read_on(shard, *to, parts, limits, budget, subscription).await;
     }
-    let reads = plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits, budget));
+    let reads =
+        plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits, budget, subscription));
     join_all(reads).await.into_iter().flatten().collect()
 }
 
@@ -37,14 +40,23 @@ async fn read_on(
     parts: &[ReadPart],
     limits: ReadLimits,
     budget: ReadBudget,
+    subscription: Option<WatchId>,
 ) -> Vec<ReadResult> {
+    let subscribe = move |there: &ReplicaShard, parts: &[ReadPart]| {
+        if let Some(id) = subscription {
+            there.subscriptions.subscribe(id, parts);
+        }
+    };
     if to == shard.shard.id {
+        subscribe(shard, parts);
         return shard.reader.read_within(parts, &limits, budget).await;
     }
     let parts = parts.to_vec();
     // The deadline is on this shard's clock, which is harmless: reads do not check it.
-    let read = move |there: Rc<ReplicaShard>| async move {
-        there.reader.read_within(&parts, &limits, budget).await
+    let read = move |there: Rc<ReplicaShard>| {
+        // Not in the future, which could start after the subscription has ended.
+        subscribe(&there, &parts);
+        async move { there.reader.read_within(&parts, &limits, budget).await }
     };
     shard.on(to, read).await
 }
@@ -84,7 +96,8 @@ pub(super) async fn read_deferred(
             }
             let wave = Vec::from_iter(by_shard);
             previous = Wave { len, bytes: 0 };
-            for read in read_all(shard, &wave, limits, budget.at_most(shard_bytes_max)).await {
+            for read in read_all(shard, &wave, limits, budget.at_most(shard_bytes_max), None).await
+            {
                 previous.bytes += read.1.as_ref().map_or(0, |read| read.bytes);
                 let place = results.partition_point(|(slot, _)| *slot < read.0);
                 results[place] = read;

@@ -13,11 +13,14 @@ use replica::{
 };
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
+use runtime::time::Instant;
 use smallvec::SmallVec;
 
 use super::{Authorized, RequestContext};
 use crate::fetch::session_migration::migrate_session;
-use crate::fetch::{self, FetchSessions, Fetched};
+use crate::fetch::{
+    FetchSessions, Fetched, LongPoll, ReadConditions, SessionPartitions, SessionWatch,
+};
 
 /// An existing partition.
 #[derive(Clone, Copy, Debug)]
@@ -93,18 +96,34 @@ impl RequestContext {
         &self.shard.replicas.retries
     }
 
-    /// Reads partitions, waiting as `limits` specifies or until the client disconnects.
-    pub async fn read(&self, parts: ByShard<ReadPart>, limits: ReadLimits) -> Fetched<'_> {
-        let mut plan = parts.0;
+    /// Reads partitions; see [`LongPoll::fetch`].
+    pub async fn read(
+        &self,
+        ByShard(plan): &mut ByShard<ReadPart>,
+        poll: &mut LongPoll,
+        session: Option<&mut SessionPartitions>,
+    ) -> Fetched<'_> {
         plan.sort_unstable_by_key(|(to, _)| *to);
-        fetch::fetch(
-            &self.shard,
-            &plan,
-            limits,
-            self.connection.read_pace(),
-            self.connection.gone(),
-        )
-        .await
+        poll.fetch(&self.shard, plan, session, self.connection.gone()).await
+    }
+
+    /// Gives a session a new watch, unless its watch is valid for this request at time `now`.
+    pub fn watch_session(
+        &self,
+        session: &mut SessionPartitions,
+        limits: &ReadLimits,
+        now: Instant,
+    ) {
+        let conditions = ReadConditions {
+            metadata_index: self.shard.replicas.images.borrow().index,
+            connection: self.connection.id,
+            read_committed: limits.read_committed,
+            from_any_replica: limits.from_any_replica,
+        };
+        if !session.watch().is_some_and(|watch| watch.is_valid(conditions, now)) {
+            let subscription = self.shard.replicas.subscriptions.open();
+            session.set_watch(Some(SessionWatch::new(subscription, conditions)));
+        }
     }
 
     /// Moves a fetch session to this shard, if another shard has it.

@@ -65,7 +65,7 @@ impl<'a> Routing<'a> {
 
     /// Counts a request that writes or reads `parts`, and moves the connection if that is due.
     pub fn record<P>(self, parts: &ByShard<P>) {
-        let RequestContext { shard, connection, received, .. } = self.0;
+        let RequestContext { shard, connection, .. } = self.0;
         if shard.count == 1 || parts.0.is_empty() {
             return;
         }
@@ -83,7 +83,9 @@ impl<'a> Routing<'a> {
         };
         let is_slow = connection.read_pace() == ReadPace::Slow;
         let traffic = Traffic { here: shard.id, owner, is_slow };
-        connection.update_affinity(|it| shard.move_policy.record(it, traffic, *received, busy));
+        // Not the time of receipt: a fetch is counted after its wait.
+        let now = runtime::time::Instant::now();
+        connection.update_affinity(|it| shard.move_policy.record(it, traffic, now, busy));
     }
 
     /// Prepares this shard for a new fetch session.

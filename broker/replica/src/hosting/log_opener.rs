@@ -33,6 +33,7 @@ use crate::partitions::files::compacted_offset;
 use crate::partitions::partition::Partition;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::partitions::traffic::TrafficCounters;
+use crate::partitions::waiters::Waiters;
 use crate::producers::limiter::ProducerLimiter;
 use crate::spill::spills::Spills;
 use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs};
@@ -245,7 +246,7 @@ impl LogOpener {
             log,
             incarnation: self.state.incarnations.replace(self.state.incarnations.get() + 1),
             files: Default::default(),
-            waiters: RefCell::default(),
+            waiters: RefCell::new(Waiters::new(id)),
             load: Default::default(),
             queued: Cell::new(false),
             created_at: Cell::new(created_at),

@@ -5,16 +5,16 @@
 //! [`FetchSignal`], which any of its partitions may fire, once per commit window.
 //!
 //! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
-//! poll ends (`read/watcher.rs`), whichever comes first. So an idle partition holds only the
-//! signals of current polls, however many have waited before.
+//! poll or subscription ends (`read/watcher.rs`, `read/subscriptions.rs`), whichever comes first.
+//! So an idle partition holds only the signals of current ones, however many have waited before.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-/// Most long polls per partition. Beyond it, the oldest is woken early and registers again.
-const FETCH_SIGNALS_MAX: usize = 10_000;
+use metadata::PartitionId;
+
 /// Queue capacity that is kept while no fetch waits.
 const FETCH_SIGNALS_KEPT: usize = 16;
 /// Queue capacity that is kept while no produce waits.
@@ -94,17 +94,38 @@ impl Drop for ProduceTicket {
 }
 
 /// Fires when any partition that it is registered with changes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FetchSignal {
     number: u64,
     fired: Cell<bool>,
+    /// The partitions that have fired it; `None` if the waiter does not need them.
+    changes: Option<RefCell<Vec<PartitionId>>>,
     waker: RefCell<Option<Waker>>,
 }
 
 impl FetchSignal {
     /// Creates an unfired signal. On each shard, `number` must grow with every new signal.
     pub fn new(number: u64) -> Rc<FetchSignal> {
-        Rc::new(FetchSignal { number, fired: Cell::new(false), waker: RefCell::default() })
+        Rc::new(FetchSignal { number, ..FetchSignal::default() })
+    }
+
+    /// Like [`FetchSignal::new`], for a waiter that calls [`FetchSignal::take_changes`].
+    pub fn collecting(number: u64) -> Rc<FetchSignal> {
+        Rc::new(FetchSignal { number, changes: Some(RefCell::default()), ..FetchSignal::default() })
+    }
+
+    /// Fires the signal for a change of `partition`.
+    pub fn note_change(&self, partition: PartitionId) {
+        if let Some(changes) = &self.changes {
+            changes.borrow_mut().push(partition);
+        }
+        self.fire();
+    }
+
+    /// Resets the signal, and returns the partitions that have fired it.
+    pub fn take_changes(&self) -> Vec<PartitionId> {
+        self.fired.set(false);
+        self.changes.as_ref().map(RefCell::take).unwrap_or_default()
     }
 
     /// Wakes the waiter.
@@ -129,15 +150,23 @@ impl FetchSignal {
 }
 
 /// The waiters of one partition.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Waiters {
+    partition: PartitionId,
     produce: VecDeque<(i64, ProduceTicket)>,
     log_start: Vec<(i64, ProduceTicket)>,
-    /// Sorted by number, oldest first.
+    /// Sorted by number, oldest first. Bounded by the node's connections and fetch sessions. A
+    /// lower limit would not help: an evicted fetch registers again at once, in a busy loop.
     fetch: VecDeque<Rc<FetchSignal>>,
 }
 
 impl Waiters {
+    /// No waiters.
+    pub fn new(partition: PartitionId) -> Waiters {
+        let (produce, log_start, fetch) = Default::default();
+        Waiters { partition, produce, log_start, fetch }
+    }
+
     /// Completes `ticket` once everything up to `last_offset` is committed.
     pub fn wait_commit(&mut self, last_offset: i64, ticket: ProduceTicket) {
         let at = self.produce.partition_point(|(o, _)| *o <= last_offset);
@@ -151,22 +180,15 @@ impl Waiters {
 
     /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
     pub(super) fn log_start_advanced(&mut self, offset: i64) {
-        self.log_start.retain(|(to, _)| *to > offset);
         self.wake_fetches();
+        self.log_start.retain(|(to, _)| *to > offset);
     }
 
-    /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first. Signals are
-    /// registered as soon as they are created, so each new one has the largest number.
+    /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first.
     pub fn wait_for_change(&mut self, signal: &Rc<FetchSignal>) {
-        if self.fetch.back().is_some_and(|last| last.number >= signal.number) {
-            return;
+        if let Err(at) = self.fetch.binary_search_by_key(&signal.number, |other| other.number) {
+            self.fetch.insert(at, signal.clone());
         }
-        if self.fetch.len() >= FETCH_SIGNALS_MAX
-            && let Some(oldest) = self.fetch.pop_front()
-        {
-            oldest.fire();
-        }
-        self.fetch.push_back(signal.clone());
     }
 
     /// Removes a signal whose poll has ended. Cheap for the oldest and the newest.
@@ -188,20 +210,21 @@ impl Waiters {
         }
     }
 
-    /// The high watermark moved to `high_watermark`: completes commits below it and wakes fetches.
+    /// The high watermark moved to `high_watermark`: wakes fetches and completes commits below it.
+    /// In this order, sessions on other shards are notified before the producer gets its response.
     pub(super) fn advanced(&mut self, high_watermark: i64) {
+        self.wake_fetches();
         while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
             self.produce.pop_front();
         }
         if self.produce.is_empty() {
             self.produce.shrink_to(PRODUCE_TICKETS_KEPT);
         }
-        self.wake_fetches();
     }
 
     /// Wakes all waiting fetches, because state that they report has changed.
     pub fn wake_fetches(&mut self) {
-        self.fetch.drain(..).for_each(|signal| signal.fire());
+        self.fetch.drain(..).for_each(|signal| signal.note_change(self.partition));
         self.shrink_if_empty();
     }
 
@@ -217,11 +240,13 @@ impl Waiters {
 mod tests {
     use super::*;
 
+    const PARTITION: PartitionId = PartitionId { topic: crate::fixture::TOPIC, index: 0 };
+
     #[test]
     fn a_join_is_done_when_the_last_of_its_partitions_commits() {
         runtime::block_on(async {
             let join = ProduceJoin::new();
-            let (mut a, mut b) = (Waiters::default(), Waiters::default());
+            let (mut a, mut b) = (Waiters::new(PARTITION), Waiters::new(PARTITION));
             a.wait_commit(4, ProduceTicket::take(&join));
             b.wait_commit(9, ProduceTicket::take(&join));
             a.advanced(5);
@@ -237,7 +262,7 @@ mod tests {
     fn an_expired_join_ends_without_its_tickets() {
         runtime::block_on(async {
             let join = ProduceJoin::new();
-            let mut w = Waiters::default();
+            let mut w = Waiters::new(PARTITION);
             w.wait_commit(4, ProduceTicket::take(&join));
             join.expire();
             assert!(!join.done().await);
@@ -249,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_signal_registered_twice_is_remembered_once_and_until_it_fires() {
-        let mut w = Waiters::default();
+        let mut w = Waiters::new(PARTITION);
         let s = FetchSignal::new(0);
         w.wait_for_change(&s);
         w.wait_for_change(&s);
@@ -260,13 +285,27 @@ mod tests {
     }
 
     #[test]
+    fn an_older_signal_registers_again_and_collects_one_change_each_time() {
+        let mut w = Waiters::new(PARTITION);
+        let (older, newer) = (FetchSignal::collecting(0), FetchSignal::new(1));
+        for _ in 0..2 {
+            [&newer, &older, &older].into_iter().for_each(|s| w.wait_for_change(s));
+            w.forget(&newer);
+            w.wake_fetches();
+            w.wake_fetches();
+            assert_eq!(older.take_changes(), [PARTITION]);
+            assert!(!older.fired.get() && !newer.fired.get());
+        }
+    }
+
+    #[test]
     fn a_forgotten_signal_is_removed_without_firing_and_its_memory_is_released() {
-        let mut w = Waiters::default();
-        let signals: Vec<_> = (0..1_000).map(FetchSignal::new).collect();
+        let mut w = Waiters::new(PARTITION);
+        let signals: Vec<_> = (0..20_000).map(FetchSignal::new).collect();
         signals.iter().for_each(|s| w.wait_for_change(s));
         w.forget(&signals[500]);
         w.forget(&signals[500]);
-        assert_eq!(w.polls(), 999);
+        assert_eq!(w.polls(), 19_999);
         signals.iter().for_each(|s| w.forget(s));
         assert_eq!(w.polls(), 0);
         assert!(w.fetch.capacity() <= FETCH_SIGNALS_KEPT);

@@ -10,5 +10,6 @@ pub(crate) mod part;
 pub(crate) mod reader;
 pub(crate) mod segment_errors;
 pub(crate) mod stored_read;
+pub(crate) mod subscriptions;
 mod timestamps;
 pub(crate) mod watcher;

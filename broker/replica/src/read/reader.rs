@@ -64,6 +64,7 @@ impl PartitionReader {
         limits: &ReadLimits,
         mut budget: ReadBudget,
     ) -> Vec<ReadResult> {
+        self.shard.metrics.partition_reads.add(parts.len() as u64);
         let mut results = Vec::with_capacity(parts.len());
         for part in parts {
             if !results.is_empty() {

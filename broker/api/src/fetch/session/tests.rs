@@ -1,0 +1,211 @@
+//! Tests of the session cache.
+
+use super::*;
+
+fn key(index: i32) -> PartitionKey {
+    PartitionKey { topic_id: TopicId::ZERO, topic_name: "t".into(), index }
+}
+
+fn named(indexes: &[i32]) -> Partitions {
+    indexes.iter().map(|i| (key(*i), CachedPartition::requested(0, 1024, -1, -1))).collect()
+}
+
+fn sent(high_watermark: i64, bytes: usize) -> SentState {
+    SentState {
+        high_watermark,
+        log_start_offset: 0,
+        bytes,
+        notable: false,
+        failed: false,
+        end_offset: None,
+    }
+}
+
+/// Sends the client's next incremental request.
+fn next_request(sessions: &mut FetchSessions, id: i32) -> FetchContext {
+    let epoch = sessions.by_id[&id].epoch;
+    sessions.open(id, epoch, false, Partitions::default(), &[], 0).unwrap()
+}
+
+/// Responds with these states of the first partitions. Returns whether each is included.
+fn respond(sessions: &mut FetchSessions, context: FetchContext, sent: &[SentState]) -> Vec<bool> {
+    let FetchContext::Incremental { id, mut partitions } = context else { panic!("{context:?}") };
+    partitions.select_due();
+    let included = partitions.record_sent(sent.iter().copied());
+    sessions.give_back(id, partitions);
+    included
+}
+
+/// Responds to the next request with this state of its first partition.
+fn send_one(sessions: &mut FetchSessions, id: i32, sent: SentState) -> bool {
+    let context = next_request(sessions, id);
+    respond(sessions, context, &[sent]) == [true]
+}
+
+fn order(context: &mut FetchContext) -> Vec<i32> {
+    context.session().unwrap().select_due();
+    context.due().map(|(key, _)| key.index).collect()
+}
+
+fn opened(sessions: &mut FetchSessions, indexes: &[i32]) -> i32 {
+    let all = named(indexes);
+    let results = vec![sent(5, 0); all.len()];
+    sessions.create(all, &results, false, 0, || 77)
+}
+
+#[test]
+fn epochs_count_up_and_a_wrong_one_changes_nothing() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0, 1]);
+    assert_eq!(id, 77);
+    let none = Partitions::default;
+    assert_eq!(s.open(id, 2, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
+    assert!(s.open(id, 1, false, none(), &[], 0).unwrap().is_incremental());
+    assert_eq!(s.open(id, 1, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
+    assert_eq!(s.open(id, 2, true, none(), &[], 0).unwrap_err(), SessionError::TopicIds);
+    assert_eq!(s.open(5, 1, false, none(), &[], 0).unwrap_err(), SessionError::NotFound);
+}
+
+#[test]
+fn a_session_serves_one_request_at_a_time_and_cannot_migrate_meanwhile() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0, 1]);
+    let context = next_request(&mut s, id);
+    let second = s.open(id, 2, false, Partitions::default(), &[], 0);
+    assert_eq!(second.unwrap_err(), SessionError::InvalidEpoch);
+    assert!(s.take(id).is_none());
+    assert_eq!(s.partitions(), 2);
+    respond(&mut s, context, &[sent(6, 0)]);
+    assert_eq!(next_request(&mut s, id).partitions().len(), 2);
+}
+
+#[test]
+fn an_incremental_response_includes_only_changed_partitions() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0]);
+    assert!(!send_one(&mut s, id, sent(5, 0)));
+    assert!(send_one(&mut s, id, sent(6, 0)), "the watermark moved");
+    assert!(send_one(&mut s, id, sent(6, 10)), "records count as a change");
+    let error = SentState { notable: true, failed: true, ..sent(6, 0) };
+    assert!(send_one(&mut s, id, error));
+    assert!(send_one(&mut s, id, sent(6, 0)), "after an error the partition is mentioned again");
+}
+
+#[test]
+fn a_partition_that_returned_records_moves_to_the_end() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0, 1, 2, 3]);
+    let mut after = |bytes: [usize; 4]| {
+        let mut context = next_request(&mut s, id);
+        let order = order(&mut context);
+        respond(&mut s, context, &bytes.map(|bytes| sent(6, bytes)));
+        order
+    };
+    assert_eq!(after([10, 0, 10, 0]), [0, 1, 2, 3]);
+    assert_eq!(after([0, 10, 0, 0]), [1, 3, 0, 2]);
+    assert_eq!(after([0, 0, 0, 0]), [1, 0, 2, 3]);
+    assert_eq!(after([0, 0, 0, 0]), [1, 0, 2, 3]);
+}
+
+#[test]
+fn forgotten_partitions_leave_the_others_in_order() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0, 1, 2, 3]);
+    let forgotten = [key(2), key(9), key(0), key(2)];
+    let mut context = s.open(id, 1, false, named(&[4]), &forgotten, 0).unwrap();
+    assert_eq!(order(&mut context), [1, 3, 4]);
+}
+
+/// An implementation that is quadratic in the number of partitions would not finish.
+#[test]
+fn very_many_partitions_return_records_at_once_and_are_forgotten_at_once() {
+    let all: Vec<i32> = (0..200_000).collect();
+    let mut s = FetchSessions::new(1);
+    let id = opened(&mut s, &all);
+    let keys: Vec<_> = all.iter().map(|index| key(*index)).collect();
+    let context = next_request(&mut s, id);
+    let included = respond(&mut s, context, &vec![sent(6, 10); keys.len()]);
+    assert!(included.iter().all(|included| *included));
+    let mut context = s.open(id, 2, false, Partitions::default(), &keys[1..], 0).unwrap();
+    assert_eq!(order(&mut context), [0]);
+}
+
+#[test]
+fn forgotten_partitions_release_their_memory() {
+    let mut s = FetchSessions::new(1);
+    let id = opened(&mut s, &[0]);
+    let many = named(&Vec::from_iter(1..10_000));
+    let forgotten: Vec<_> = many.keys().cloned().collect();
+    let context = s.open(id, 1, false, many, &forgotten, 0).unwrap();
+    assert!(context.partitions().capacity() <= 4);
+}
+
+#[test]
+fn forgetting_every_partition_ends_the_session() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &[0]);
+    s.open(id, 1, false, Partitions::default(), &[key(0)], 0).unwrap();
+    assert!(s.is_empty());
+}
+
+#[test]
+fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
+    let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
+    let id = opened(&mut there, &[0, 1]);
+    send_one(&mut there, id, sent(6, 10));
+    let parts = there.take(id).unwrap().into_parts();
+    assert!(there.is_empty());
+    here.put(id, Session::from_parts(parts), 0);
+    let mut context = next_request(&mut here, id);
+    assert_eq!(order(&mut context), [1, 0]);
+    let included = respond(&mut here, context, &[sent(5, 0), sent(6, 0)]);
+    assert_eq!(included, [false, false], "the offsets were already sent");
+}
+
+#[test]
+fn a_session_that_migrates_to_a_full_cache_is_dropped() {
+    let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
+    here.create(named(&[0]), &[sent(0, 0)], false, 0, || 5);
+    let id = opened(&mut there, &[0]);
+    here.put(id, there.take(id).unwrap(), 0);
+    assert!(!here.contains(id) && here.contains(5));
+}
+
+#[test]
+fn the_total_number_of_cached_partitions_is_bounded() {
+    let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
+    let id = opened(&mut s, &[0, 1, 2]);
+    let results = [sent(0, 0); 2];
+    assert_eq!(s.create(named(&[0, 1]), &results, false, 1, || 9), 0, "served without one");
+    let context = s.open(id, 1, false, named(&[2, 3]), &[], 1).expect("one partition is new");
+    respond(&mut s, context, &[]);
+    let grown = s.open(id, 2, false, named(&[4]), &[], 1);
+    assert_eq!(grown.unwrap_err(), SessionError::NotFound);
+    assert!(s.is_empty(), "its client opens another one");
+    opened(&mut s, &[0, 1, 2]);
+    assert_eq!(s.create(named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
+    assert_eq!(s.len(), 1);
+}
+
+#[test]
+fn overlong_topic_names_are_not_cached() {
+    let long = || {
+        let name = "n".repeat(NAME_BYTES_MAX + 1);
+        let key = PartitionKey { topic_name: name.into(), ..key(0) };
+        Partitions::from_iter([(key, CachedPartition::requested(0, 1024, -1, -1))])
+    };
+    let mut s = FetchSessions::new(9);
+    assert_eq!(s.create(long(), &[sent(0, 0)], false, 0, || 9), 0, "served without one");
+    let id = opened(&mut s, &[0]);
+    assert_eq!(s.open(id, 1, false, long(), &[], 0).unwrap_err(), SessionError::NotFound);
+    assert!(s.is_empty());
+}
+
+#[test]
+fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
+    let mut s = FetchSessions::new(1);
+    opened(&mut s, &[0]);
+    assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
+    assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9), 9);
+    assert_eq!(s.len(), 1);
+}
