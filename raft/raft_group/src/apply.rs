@@ -33,6 +33,16 @@ pub struct Committed {
 pub struct Accepted {
     pub ticket: WindowTicket,
     pub payload: Bytes,
+    /// The position of its frame in the WAL.
+    pub position: WalPosition,
+}
+
+/// Whether anything in an [`Accepted`] entry still waits for its commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitNeed {
+    Awaited,
+    /// All of it is acknowledged and readable, so its write may wait for later entries.
+    Deferrable,
 }
 
 /// All entries up to `index` are durable on `voters` voters; see
@@ -89,8 +99,9 @@ pub trait Apply {
 
     /// The entry can be acknowledged to producers that requested memory durability. Called before
     /// its `apply`; not called if the entry could not be staged.
-    fn accepted(&mut self, accepted: Accepted) {
+    fn accepted(&mut self, accepted: Accepted) -> CommitNeed {
         let _ = accepted;
+        CommitNeed::Awaited
     }
 
     /// In a group with several voters, a [`crate::Durability::Memory`] entry is staged on a
@@ -180,4 +191,6 @@ pub(crate) struct Outbox {
     pub needs_staging: bool,
     /// The position of the newest staged frame.
     pub last_staged: Option<WalPosition>,
+    /// The positions of the frames among `queued_frames` whose commit nothing waits for.
+    pub deferrable: Vec<WalPosition>,
 }

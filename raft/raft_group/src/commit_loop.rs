@@ -1,7 +1,8 @@
-//! The shard's only WAL writer task: group commit without a timer.
+//! The shard's only WAL writer task: group commit, in which no request waits for a timer.
 //!
 //! ```text
 //! nothing in flight   close all windows, start one write of everything sealed
+//! nothing awaited     if all sealed entries are acknowledged from memory, wait briefly for more
 //! write in flight     windows fill; memory windows are closed and accepted; messages are sent;
 //!                     if the write stalls, groups with peers replicate without waiting for it
 //! write done          record what is durable, start the next write, then deliver
@@ -16,13 +17,20 @@ use std::future::{Future, poll_fn};
 use std::mem;
 use std::pin::{Pin, pin};
 use std::task::Poll;
+use std::time::Duration;
 
 use local_store::wal::WalError;
 use runtime::sync::Notify;
+use runtime::time::timeout;
 
 use crate::apply::Event;
 use crate::shard_state::Which;
-use crate::{Apply, FrameLog, RaftShard, Transport};
+use crate::{Apply, CommitNeed, FrameLog, RaftShard, Transport};
+
+/// The longest deferral of a write. It adds to what a power loss can take from `memory` topics.
+const DEFERRAL_MAX: Duration = Duration::from_millis(5);
+/// The most that is deferred. The next entry that is awaited shares a write with it.
+const DEFERRED_BYTES_MAX: usize = 128 << 10;
 
 impl<W: FrameLog> RaftShard<W> {
     /// Runs the shard until [`RaftShard::stop`] or a WAL failure. After a failure nothing more is
@@ -61,13 +69,19 @@ impl<W: FrameLog> RaftShard<W> {
             }
             let accepted = self.has_accepted();
             if accepted {
-                // Let memory-durability responses go out before the write takes the CPU.
                 self.dispatch(apply, transport);
+            }
+            let is_deferred = self.may_defer();
+            if is_deferred {
+                self.defer_write(apply, transport).await?;
+            }
+            if accepted || is_deferred {
+                // Let memory-durability responses go out before the write takes the CPU.
                 yield_once().await;
                 self.close_windows(Which::All)?;
             }
             self.state.borrow_mut().begin_write();
-            let alone = !accepted && !self.has_output();
+            let alone = !accepted && !is_deferred && !self.has_output();
             let mut write = pin!(async {
                 match alone {
                     true => self.wal.write_queued_alone().await,
@@ -96,6 +110,32 @@ impl<W: FrameLog> RaftShard<W> {
             self.progress.notify_waiters();
             self.closed.notify_waiters();
         }
+    }
+
+    /// Whether nothing waits for any queued frame.
+    fn may_defer(&self) -> bool {
+        let out = &self.state.borrow().out;
+        out.deferrable.len() == out.queued_frames
+            && out.queued_bytes < DEFERRED_BYTES_MAX
+            && !self.stopping.get()
+    }
+
+    /// Accepts further entries without writing, for as long as that delays no request.
+    async fn defer_write(
+        &self,
+        apply: &mut impl Apply,
+        transport: &mut impl Transport,
+    ) -> Result<(), WalError> {
+        let accept = async {
+            self.dispatch(apply, transport);
+            while self.may_defer() {
+                self.work.notified().await;
+                self.close_windows(Which::All)?;
+                self.dispatch(apply, transport);
+            }
+            Ok(())
+        };
+        timeout(DEFERRAL_MAX, accept).await.unwrap_or(Ok(()))
     }
 
     fn check_failure(&self) -> Result<(), WalError> {
@@ -154,7 +194,12 @@ impl<W: FrameLog> RaftShard<W> {
             }
             match event {
                 Event::Committed(committed) => apply.apply(committed),
-                Event::Accepted(accepted) => apply.accepted(accepted),
+                Event::Accepted(accepted) => {
+                    let position = accepted.position;
+                    if apply.accepted(accepted) == CommitNeed::Deferrable {
+                        self.state.borrow_mut().note_deferrable(position);
+                    }
+                }
                 Event::MajorityStaged(ticket) => apply.majority_staged(ticket),
                 Event::Replicated(replicated) => apply.replicated(replicated),
                 Event::Confirmed => has_progress = true,

@@ -154,8 +154,8 @@ impl Group {
         if durability == Durability::Memory {
             out.needs_staging = true;
             if self.membership().is_sole_voter(self.replica) {
-                let payload = sealed.payload.clone();
-                out.events.push(Event::Accepted(Accepted { ticket, payload }));
+                let (payload, position) = (sealed.payload.clone(), sealed.position);
+                out.events.push(Event::Accepted(Accepted { ticket, payload, position }));
             } else {
                 self.memory.await_majority(ticket);
             }

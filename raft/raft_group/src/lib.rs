@@ -50,8 +50,8 @@ mod window;
 mod wire;
 
 pub use apply::{
-    Accepted, Apply, Committed, Leadership, LeadershipChange, MembershipChange, NoPeers,
-    Replicated, SnapshotOffer, Transport,
+    Accepted, Apply, CommitNeed, Committed, Leadership, LeadershipChange, MembershipChange,
+    NoPeers, Replicated, SnapshotOffer, Transport,
 };
 pub use conf_change::{ConfChange, MemberChange};
 pub use error::{GroupError, ProposeError, RecoveryError, StateError, StepError, WindowFull};

@@ -168,6 +168,13 @@ impl ShardState {
         Ok(())
     }
 
+    /// Records that nothing waits for the commit of the frame at `position`.
+    pub fn note_deferrable(&mut self, position: WalPosition) {
+        if position >= self.durable_end {
+            self.out.deferrable.push(position);
+        }
+    }
+
     pub fn begin_write(&mut self) {
         self.writing = true;
         self.ticks_writing = 0;
@@ -252,6 +259,7 @@ impl ShardState {
         wal: &W,
     ) -> Result<(), WalError> {
         self.durable_end = durable_end;
+        self.out.deferrable.retain(|position| *position >= durable_end);
         for group in self.groups.values_mut() {
             if group.unwritten.front().is_some_and(|first| first.position < durable_end) {
                 group.written(durable_end, wal, &mut self.out)?;

@@ -12,7 +12,7 @@ use context::{Images, ShardContext};
 use metadata::{METADATA_GROUP, RaftGroupId};
 use partition::cached_bytes;
 use raft_group::{
-    Accepted, Apply, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
+    Accepted, Apply, CommitNeed, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
     WindowTicket,
 };
 use record::BatchHeader;
@@ -77,10 +77,15 @@ impl Apply for &Applier {
         }
     }
 
-    fn accepted(&mut self, accepted: Accepted) {
+    fn accepted(&mut self, accepted: Accepted) -> CommitNeed {
         let WindowTicket { raft_group, index, .. } = accepted.ticket;
-        self.apply_items(raft_group, &accepted.payload, true);
+        let is_complete = self.apply_items(raft_group, &accepted.payload, true);
         self.acknowledger.reached(raft_group, ReplicaAcks::Held, index.0);
+        // Otherwise a transaction's commit, on another shard, would be durable before its records.
+        let is_plain =
+            |item: Item| BatchHeader::parse(&item.body).is_ok_and(|it| !it.is_transactional());
+        let is_deferrable = is_complete && entry::items(&accepted.payload).flatten().all(is_plain);
+        if is_deferrable { CommitNeed::Deferrable } else { CommitNeed::Awaited }
     }
 
     fn majority_staged(&mut self, ticket: WindowTicket) {
@@ -105,23 +110,23 @@ impl Apply for &Applier {
 }
 
 impl Applier {
-    /// Applies the items of one payload; with `early`, only those with memory durability.
+    /// Applies the items of one payload; with `early`, only those with memory durability. Returns
+    /// whether all became visible.
     ///
     /// A replica that was offline may receive batches of a partition that has since left the group.
     /// They are skipped: the partition's current group has a copy of them, and they must not
     /// interleave with that copy if the partition is being reassigned back.
-    fn apply_items(&self, group: RaftGroupId, payload: &Bytes, early: bool) {
-        let mut touched = self.state.touched.take();
+    fn apply_items(&self, group: RaftGroupId, payload: &Bytes, early: bool) -> bool {
+        let (mut touched, mut is_complete) = (self.state.touched.take(), true);
         for item in entry::items(payload) {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
-            if early && !item.memory {
-                continue;
-            }
-            let Some(partition) = self.partitions.get(item.partition) else {
-                continue;
-            };
-            if partition.state.borrow().group() == group
-                && self.apply_item(&partition, item, early)
+            let applied = self.partitions.get(item.partition).filter(|partition| {
+                (item.memory || !early)
+                    && partition.state.borrow().group() == group
+                    && self.apply_item(partition, item, early)
+            });
+            is_complete &= applied.is_some();
+            if let Some(partition) = applied
                 && !touched.last().is_some_and(|last: &Rc<Partition>| Rc::ptr_eq(last, &partition))
             {
                 touched.push(partition);
@@ -131,6 +136,7 @@ impl Applier {
             partition.wake(partition.state.borrow().announce());
         }
         self.state.touched.replace(touched);
+        is_complete
     }
 
     /// Returns whether anything became visible.
@@ -189,7 +195,7 @@ impl Applier {
         let (group, index) = (committed.raft_group, committed.index);
         let mut bytes = committed.payload.len();
         match committed.kind {
-            EntryKind::Inline => self.apply_items(group, &committed.payload, false),
+            EntryKind::Inline => _ = self.apply_items(group, &committed.payload, false),
             EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange
                 if group == METADATA_GROUP =>
             {

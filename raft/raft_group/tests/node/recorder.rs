@@ -36,11 +36,12 @@ impl Apply for Recorder {
         heard.applied.push(committed);
     }
 
-    fn accepted(&mut self, accepted: Accepted) {
+    fn accepted(&mut self, accepted: Accepted) -> CommitNeed {
         let mut heard = self.0.borrow_mut();
         let WindowTicket { raft_group, term, index, .. } = accepted.ticket;
         heard.lines.push(format!("accepted {raft_group} {term}/{index}"));
         heard.accepted.push(accepted);
+        CommitNeed::Awaited
     }
 
     fn majority_staged(&mut self, ticket: WindowTicket) {
