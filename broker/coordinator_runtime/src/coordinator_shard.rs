@@ -42,6 +42,8 @@ pub(crate) struct CoordinatorShard<S: Coordinator> {
     pub(crate) changed: Notify,
     state: RefCell<State<S::Machine>>,
     waiting: RefCell<HashMap<RequestToken, oneshot::Sender<ResponseOf<S>>>>,
+    /// Notified when a request joins `waiting`.
+    submitted: Notify,
     next_token: Cell<u64>,
     /// Deadlines of the requests that have a commit timeout.
     deadlines: RefCell<CommitDeadlines>,
@@ -87,6 +89,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
             changed: Notify::new(),
             state: RefCell::new(State::Loading(Vec::new())),
             waiting: RefCell::default(),
+            submitted: Notify::new(),
             next_token: Cell::new(0),
             deadlines: RefCell::default(),
         })
@@ -127,11 +130,19 @@ impl<S: Coordinator> CoordinatorShard<S> {
         let token = RequestToken(self.next_token.replace(self.next_token.get() + 1));
         let (tx, receiver) = oneshot::channel();
         self.waiting.borrow_mut().insert(token, tx);
+        self.submitted.notify_waiters();
         (runtime.handle_request)(&self, runtime, Event::Request(token, request));
         if policy.has_commit_timeout {
             self.start_commit_timeout(runtime, token);
         }
         Ok(PendingResponse { coordinator_shard: self, receiver })
+    }
+
+    /// Resolves once any request waits for its response.
+    pub(crate) async fn awaited(&self) {
+        while self.waiting.borrow().is_empty() {
+            self.submitted.notified().await;
+        }
     }
 
     /// On expiry the client gets a retriable error, and the request's records may still be

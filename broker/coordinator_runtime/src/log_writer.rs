@@ -23,6 +23,9 @@ use crate::{Coordinator, CoordinatorRuntime};
 /// Appends never time out. A record becomes durable or the node fails; giving up earlier would let
 /// the coordinator's memory diverge from its log.
 const UNTIL_DURABLE: Duration = Duration::from_secs(u32::MAX as u64);
+/// How long records that no request waits for, such as the last one of a transaction, wait for a
+/// request whose sync they can share.
+const LINGER_MAX: Duration = Duration::from_millis(5);
 /// The level of `transaction.version` at which every transaction ends with an epoch bump.
 const EPOCH_BUMP_VERSION: i8 = 2;
 
@@ -45,6 +48,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
 
     /// Writes until nothing is queued.
     async fn write(self: Rc<Self>, runtime: Rc<CoordinatorRuntime<S>>) {
+        let _ = runtime::time::timeout(LINGER_MAX, self.awaited()).await;
         while let Some(batch) = self.next_batch(&runtime) {
             match self.unless_closed(self.append(&runtime, &batch)).await.flatten() {
                 Some(Ok(appended)) => {
