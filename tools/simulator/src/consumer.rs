@@ -4,17 +4,16 @@
 //! ([`crate::shared::RunState::corrupted`]). Otherwise, anything but the next record is an anomaly.
 
 use crate::run::{NodeClient, Run};
-use crate::shared::{RETRY_PAUSE, text, topic_name};
-use crate::workload::{RecordReader, Requester, list_log_start, observe_log_start, resume_at};
+use crate::shared::RETRY_PAUSE;
+use crate::workload::{
+    FetchSession, Positions, RecordReader, Requester, list_log_start, observe_log_start, resume_at,
+};
 use checker::{Assignment, Observation, OpKind, Outcome};
 use protocol::ErrorCode;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::{BrokerId, FetchRequest};
+use protocol::messages::FetchRequest;
 use runtime::time::sleep;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-
-pub type Positions = BTreeMap<(String, i32), i64>;
 
 /// Reads partitions from given positions.
 pub struct Consumer {
@@ -24,9 +23,7 @@ pub struct Consumer {
     client: NodeClient,
     pub next: Positions,
     with_session: bool,
-    session: (i32, i32),
-    /// The positions that the node's fetch session has.
-    reported: Positions,
+    session: FetchSession,
     /// The last high watermarks received.
     pub ends: Positions,
     /// The largest leader epoch seen in a batch.
@@ -55,8 +52,7 @@ impl Consumer {
             run,
             assignment,
             next,
-            session: (0, 0),
-            reported: Positions::new(),
+            session: FetchSession::default(),
             ends: Positions::new(),
             epochs: BTreeMap::new(),
             fetched: RecordReader::default(),
@@ -83,14 +79,9 @@ impl Consumer {
             self.forget_session();
             return false;
         }
-        if self.with_session {
-            self.session = match response.session_id {
-                0 => (0, 0),
-                id => (id, self.session.1 + 1),
-            };
-            if response.session_id != 0 {
-                self.run.mark("a fetch session was used");
-            }
+        self.session.advance(&response);
+        if response.session_id != 0 {
+            self.run.mark("a fetch session was used");
         }
         let mut pause = false;
         for topic in response.responses {
@@ -131,8 +122,7 @@ impl Consumer {
     }
 
     fn forget_session(&mut self) {
-        self.session = (0, 0);
-        self.reported.clear();
+        self.session = FetchSession::default();
     }
 
     async fn handle_error(&mut self, at: &(String, i32), code: i16) {
@@ -194,34 +184,19 @@ impl Consumer {
 
     /// Requests all partitions or, with a session, those whose position has changed.
     fn request(&mut self, stale: &Option<((String, i32), i32)>) -> FetchRequest {
-        let mut topics: BTreeMap<String, Vec<FetchPartition>> = BTreeMap::new();
-        for (at, offset) in &self.next {
-            if self.with_session && self.reported.get(at) == Some(offset) {
-                continue;
+        let mut request = self.session.request(&self.next);
+        for topic in &mut request.topics {
+            for requested in &mut topic.partitions {
+                let at = (topic.topic.to_string(), requested.partition);
+                requested.current_leader_epoch =
+                    stale.as_ref().filter(|(of, _)| *of == at).map_or(-1, |(_, epoch)| *epoch);
+                requested.partition_max_bytes = 1 + self.run.below(100_000) as i32;
             }
-            self.reported.insert(at.clone(), *offset);
-            let epoch = stale.as_ref().filter(|(of, _)| of == at).map_or(-1, |(_, epoch)| *epoch);
-            let requested = FetchPartition::default()
-                .with_partition(at.1)
-                .with_current_leader_epoch(epoch)
-                .with_fetch_offset(*offset)
-                .with_log_start_offset(-1)
-                .with_partition_max_bytes(1 + self.run.below(100_000) as i32);
-            topics.entry(at.0.clone()).or_default().push(requested);
         }
-        let topics = topics.into_iter().map(|(topic, partitions)| {
-            FetchTopic::default().with_topic(topic_name(&topic)).with_partitions(partitions)
-        });
-        let (id, epoch) = if self.with_session { self.session } else { (0, -1) };
-        FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(100)
-            .with_min_bytes(1)
-            .with_max_bytes(1 << 20)
-            .with_session_id(id)
-            .with_session_epoch(epoch)
-            .with_rack_id(text(""))
-            .with_topics(topics.collect())
+        if !self.with_session {
+            request.session_epoch = -1;
+        }
+        request.with_max_wait_ms(100).with_max_bytes(1 << 20)
     }
 
     /// After healing: polls until every position is at its end.

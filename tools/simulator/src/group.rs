@@ -1,11 +1,11 @@
 //! Members of one classic consumer group that read and commit, and a group without members.
 
-use crate::consumer::{Consumer, Positions};
+use crate::consumer::Consumer;
 use crate::requests;
 use crate::run::{NodeClient, Run};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use crate::wire::{Connection, Lost};
-use crate::workload::Requester;
+use crate::workload::{Positions, Requester};
 use checker::{Assignment, Observation, OpKind, Outcome};
 use protocol::messages::*;
 use protocol::{ErrorCode, StrBytes};

@@ -16,6 +16,8 @@ mod consumer;
 #[cfg(simulation)]
 mod corruption;
 #[cfg(all(simulation, test))]
+mod costs;
+#[cfg(all(simulation, test))]
 mod extent_crashes;
 #[cfg(simulation)]
 mod faults;

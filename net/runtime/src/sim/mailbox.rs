@@ -46,6 +46,7 @@ impl<M: 'static> Mailbox<M> {
 
     pub fn send(&self, to: ShardId, m: M) {
         let kernel = Kernel::current();
+        kernel.mailbox_messages.update(|count| count + 1);
         let last = &self.inboxes[to.index()].last[self.me.index()];
         let bound = if kernel.chance(0.1) { DELAY_NS_MAX } else { DELAY_NS_MAX / 20 };
         let arrival = last.get().max(kernel.now() + kernel.below(bound));

@@ -124,6 +124,11 @@ impl World {
         self.kernel.steps()
     }
 
+    /// The messages between the shards of all nodes so far.
+    pub fn mailbox_messages(&self) -> u64 {
+        self.kernel.mailbox_messages.get()
+    }
+
     /// The traffic between nodes so far, and their open connections.
     pub fn traffic(&self) -> Traffic {
         let network = self.kernel.network.borrow();

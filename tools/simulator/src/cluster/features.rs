@@ -69,6 +69,8 @@ pub enum Feature {
     ConnectionMoves,
     /// Most producers and consumers use a shard-direct listener
     ShardDirect,
+    /// Each node has a consumer that reads all its partitions in a fetch session
+    FetchSessions,
     /// A topic with one replica, and small batches that bypass the WAL
     Extents,
     /// A replica is cut off from its peers only, and its consumers must move on
@@ -113,6 +115,7 @@ impl Feature {
             Feature::Link => 25,
             Feature::ConnectionMoves => 75,
             Feature::ShardDirect => 25,
+            Feature::FetchSessions => 30,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
             Feature::WalRollback => 40,

@@ -49,6 +49,7 @@ mod returning;
 mod rot;
 mod routing;
 mod run;
+mod session_consumer;
 mod share;
 mod single_records;
 mod stored;

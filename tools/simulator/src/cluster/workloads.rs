@@ -51,6 +51,10 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));
     }
+    if cluster.has(Feature::FetchSessions) {
+        let consume = |node| super::session_consumer::consume(cluster.clone(), node);
+        tasks.extend((0..cluster.nodes.len()).map(|node| spawn(Class::Latency, consume(node))));
+    }
     tasks.extend(super::link::start(cluster));
     tasks.extend(transactions::start_clients(cluster));
     tasks

@@ -4,6 +4,7 @@
 //! operations its clients draw, and adds the checks that only it can make.
 
 mod batches;
+mod fetch_session;
 mod fetched;
 mod owners;
 mod requester;
@@ -11,6 +12,7 @@ mod sender;
 pub mod topics;
 
 pub use batches::{build, build_keyed, read_one, send_once};
+pub use fetch_session::{FetchSession, Positions};
 pub use fetched::{RecordReader, list_log_start, observe_log_start, resume_at};
 pub use owners::Owners;
 pub use requester::Requester;
