@@ -218,6 +218,7 @@ impl FrameReader {
         match (&mut self.large, &self.header) {
             (Some(large), Some(header)) => {
                 let missing = header.length - large.len();
+                stream.gather(missing).await;
                 stream.read_into(&mut large.limit(missing)).await
             }
             _ => stream.read(&mut self.buffer).await,

@@ -160,6 +160,13 @@ impl TcpStream {
         self.0.read(buf).await
     }
 
+    /// Waits briefly until the socket holds a good part of `expected` bytes that the peer is known
+    /// to be sending, so that the shard does not wake up and read for every segment. It only saves
+    /// work, and does nothing on glommio or in the simulation.
+    pub async fn gather(&self, expected: usize) {
+        self.0.gather(expected).await;
+    }
+
     /// Writes all of `bufs` in order and leaves it empty. If the future is dropped or fails, `bufs`
     /// holds the unsent bytes.
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {

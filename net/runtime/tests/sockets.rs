@@ -3,7 +3,7 @@
 use std::sync::{Arc, Barrier, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use futures_lite::future::zip;
+use futures_lite::future::{poll_once, zip};
 use runtime::block_on;
 use runtime::net::{PortClaim, TcpListener, TcpStream};
 use runtime::shards::{self, Context, Options};
@@ -27,6 +27,26 @@ fn a_stream_reads_and_writes_at_once_with_full_buffers_in_both_directions() {
         let (server, _) = listener.accept().await.unwrap();
         let (at_client, at_server) = zip(exchange(&client, 1), exchange(&server, 2)).await;
         assert!(at_client == vec![2; BYTES] && at_server == vec![1; BYTES]);
+    });
+}
+
+#[test]
+fn gathering_holds_back_no_byte_of_a_peer_that_sends_less_than_expected() {
+    block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let mut received = BytesMut::with_capacity(1 << 20);
+        let send = async || client.write_all(&mut vec![Bytes::from_static(b"x")]).await.unwrap();
+        for is_cancelled in [false, true, false] {
+            // This read waits first, so a watermark that was left raised would block it.
+            assert_eq!(zip(server.read(&mut received), send()).await.0.unwrap(), 1);
+            match is_cancelled {
+                true => _ = zip(poll_once(server.gather(1 << 20)), send()).await,
+                false => _ = zip(server.gather(1 << 20), send()).await,
+            }
+            assert_eq!(server.read(&mut received).await.unwrap(), 1);
+        }
     });
 }
 

@@ -161,6 +161,11 @@ impl ReadBuffer {
         self.data.len()
     }
 
+    /// The bytes that the partial frame lacks and the buffer has room for.
+    pub fn missing_bytes(&self, splitter: &FrameSplitter) -> Result<usize, FrameError> {
+        Ok(splitter.wanted(&self.data)?.saturating_sub(self.data.len()).min(self.slack))
+    }
+
     /// Takes the next whole frame, whose bytes plus length field stay charged to the account until
     /// the caller releases them.
     pub fn split(&mut self, splitter: &FrameSplitter) -> Result<Option<BytesMut>, FrameError> {

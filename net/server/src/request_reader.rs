@@ -203,6 +203,7 @@ where
                 self.set_partial_frame(buffer);
             }
         }
+        transport.gather(buffer.missing_bytes(&gate.splitter())?).await;
         let count = poll_fn(|cx| {
             if shard.is_stopping() {
                 return Poll::Ready(Err(CloseReason::Stopped));

@@ -77,6 +77,12 @@ impl Stream {
         tls.poll_read(&self.socket, &mut buffer.limit(spare), cx)
     }
 
+    /// As [`TcpStream::gather`], for the `missing` bytes of a frame that has begun.
+    pub async fn gather(&self, missing: usize) {
+        let buffered = self.tls.as_ref().map_or(0, |tls| tls.buffered_bytes_max());
+        self.socket.gather(missing.saturating_sub(buffered)).await;
+    }
+
     /// As [`TcpStream::read`].
     pub async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         match &self.tls {

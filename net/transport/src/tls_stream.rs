@@ -23,6 +23,8 @@ const WRITE_BYTES_MAX: usize = 128 << 10;
 const ORDINARY_INPUT_BYTES: usize = 4 << 10;
 /// rustls keeps at most a hello and a certificate message, each of up to 64 KiB.
 const KEPT_INPUT_BYTES_MAX: usize = 128 << 10;
+/// rustls holds a record of 16 KiB, and the rest of its last read of 4 KiB.
+const RUSTLS_BUFFERED_BYTES_MAX: usize = 20 << 10;
 /// The content types that can start a handshake.
 const ALERT: u8 = 0x15;
 const HANDSHAKE: u8 = 0x16;
@@ -96,6 +98,11 @@ impl TlsSession {
     /// rustls does not report its memory. It may keep its input twice, as received and as parsed.
     pub fn held_bytes(&self) -> usize {
         2 * self.input_bytes.get().saturating_sub(ORDINARY_INPUT_BYTES)
+    }
+
+    /// An upper bound of the plaintext that has left the socket and has not been read.
+    pub fn buffered_bytes_max(&self) -> usize {
+        self.received.borrow().len() + RUSTLS_BUFFERED_BYTES_MAX
     }
 
     fn count_input(&self, bytes: usize) {

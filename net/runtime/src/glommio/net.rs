@@ -72,6 +72,8 @@ impl TcpStream {
         Ok(n)
     }
 
+    pub async fn gather(&self, _: usize) {}
+
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         while !bufs.is_empty() {
             match self.send(bufs) {

@@ -9,14 +9,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 
 use super::reactor::Poller;
 use super::shard::Shard;
 pub use super::socket::{TcpListener, resolve};
-use super::socket::{cvt, open_socket, to_sockaddr};
+use super::socket::{cvt, open_socket, set_option, to_sockaddr};
 use super::syscalls::advance;
+
+/// Fewer bytes arrive in too few segments to repay two more system calls.
+const GATHER_BYTES_MIN: usize = 64 << 10;
+/// More would leave the CPU's cache, and make the kernel enlarge the socket's buffer.
+const GATHER_BYTES_MAX: usize = 256 << 10;
+/// Keeps a slow sender's progress visible to the deadlines of the layers above.
+const GATHER_TIME_MAX: Duration = Duration::from_millis(2);
 
 pub struct TcpStream {
     /// Dropped before the socket.
@@ -99,6 +107,30 @@ impl TcpStream {
             }
             poll_fn(|cx| self.poll_ready(cx)).await?;
         }
+    }
+
+    pub async fn gather(&self, expected: usize) {
+        if expected >= GATHER_BYTES_MIN && !self.try_first.get() {
+            let arrived = self.wait_for_bytes(expected.min(GATHER_BYTES_MAX) as i32);
+            // Boxed to keep the future of every connection small. The next read reports errors.
+            let _ = Box::pin(crate::time::timeout(GATHER_TIME_MAX, arrived)).await;
+        }
+    }
+
+    async fn wait_for_bytes(&self, bytes: i32) -> io::Result<()> {
+        struct LowWatermark<'a>(&'a TcpStream);
+        impl Drop for LowWatermark<'_> {
+            fn drop(&mut self) {
+                // Cannot fail on a socket that has accepted the option before.
+                let _ = set_option(self.0.fd, libc::SOL_SOCKET, libc::SO_RCVLOWAT, 1);
+                // Arrivals below the watermark were not reported.
+                self.0.try_first.set(true);
+            }
+        }
+        set_option(self.fd, libc::SOL_SOCKET, libc::SO_RCVLOWAT, bytes)?;
+        let _raised = LowWatermark(self);
+        // The standing poll may still report an arrival from before the watermark was raised.
+        Shard::current().reactor.poll_once(self.fd, libc::POLLIN).await
     }
 
     /// Whether `recv` may find data. The readiness flag is cleared before the `recv`, so data that

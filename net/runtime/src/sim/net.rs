@@ -146,6 +146,8 @@ impl TcpStream {
         Ok(())
     }
 
+    pub async fn gather(&self, _: usize) {}
+
     pub fn set_keepalive(&self, _: bool) -> io::Result<()> {
         Ok(())
     }
