@@ -1,4 +1,4 @@
-//! The limits on schemas and records. `docs/develop/schema-registry.md` lists them.
+//! The limits on schemas and records. `docs/reference/limits.md` lists them.
 
 /// The text of one schema.
 pub const SCHEMA_BYTES_MAX: usize = 1_000_000;
