@@ -21,7 +21,7 @@ use super::syscalls::advance;
 
 /// Fewer bytes arrive in too few segments to repay two more system calls.
 const GATHER_BYTES_MIN: usize = 64 << 10;
-/// More would leave the CPU's cache, and make the kernel enlarge the socket's buffer.
+/// The kernel enlarges the socket's buffer to hold this much, unless its size is configured.
 const GATHER_BYTES_MAX: usize = 256 << 10;
 /// Keeps a slow sender's progress visible to the deadlines of the layers above.
 const GATHER_TIME_MAX: Duration = Duration::from_millis(2);
