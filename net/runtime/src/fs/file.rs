@@ -117,6 +117,13 @@ impl File {
         }
     }
 
+    /// Announces a read of `len` bytes from `pos`, so that the disk can work meanwhile. Only a hint.
+    pub fn prefetch(&self, pos: u64, len: usize) {
+        if let Opened::Plain(file) = &self.0 {
+            file.prefetch(pos, len);
+        }
+    }
+
     /// Advises the kernel to drop the cached pages within `len` bytes from `pos`. Only a hint.
     pub fn drop_cached(&self, pos: u64, len: u64) {
         if len > 0

@@ -106,6 +106,14 @@ impl File {
         Ok(buffer_pool::freeze(into))
     }
 
+    pub fn prefetch(&self, pos: u64, len: usize) {
+        // The ends of a range are often cached by the reads next to it.
+        let (middle, mut byte) = (pos + len as u64 / 2, Vec::with_capacity(1));
+        if matches!(read_cached(&self.fd, middle, &mut byte, 1), Ok(false)) && byte.is_empty() {
+            Shard::current().threads.prefetch(Arc::downgrade(&self.fd), pos, len);
+        }
+    }
+
     pub async fn write_at(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let len = bufs.iter().map(Bytes::len).sum::<usize>();
         if len >= DIRECT_BYTES_MIN
@@ -311,8 +319,8 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
     Ok(n == 0)
 }
 
-/// Disables kernel readahead. On hosts that read megabytes ahead, each readahead delays writes and
-/// syncs of the same disk by 4 ms (block trace of benchmark scenario 20).
+/// Disables kernel readahead, in favour of `prefetch.rs`. On hosts that read megabytes ahead, each
+/// readahead delays writes and syncs of the same disk by 4 ms.
 fn disable_readahead(fd: &OwnedFd) {
     // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not
     // matter.

@@ -31,6 +31,7 @@ mod io_threads;
 mod io_uring_probe;
 mod launch;
 mod limits;
+mod prefetch;
 mod queue;
 mod reactor;
 mod readiness;

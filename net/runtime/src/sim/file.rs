@@ -188,6 +188,8 @@ impl File {
     }
 
     /// The simulated page cache holds only data that is not durable yet.
+    pub fn prefetch(&self, _pos: u64, _len: usize) {}
+
     pub fn drop_cached(&self, _pos: u64, _len: u64) {}
 
     pub async fn len(&self) -> io::Result<u64> {

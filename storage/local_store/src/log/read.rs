@@ -1,8 +1,8 @@
 //! Reading batches by offset.
 //!
 //! The positions of sequential readers are cached (`Hint`), so they need no index. A reader's first
-//! read looks up the index and walks batch headers from there, for at most one index interval. One
-//! call reads from one segment.
+//! read looks up the index and walks batch headers from there, for at most one index interval. Each
+//! later read prefetches the next one. One call reads from one segment.
 //!
 //! Every returned batch is verified, because librdkafka does not check CRCs by default. The CRC
 //! does not cover the base offset; a wrong one is detected when the batch overlaps a neighbour or
@@ -284,6 +284,9 @@ impl Log {
         }
         let (end, next_offset) =
             valid_batches(&bytes, wanted, request.offset_end, place, &scan).await?;
+        if matches!(place.start, Start::Exact(_)) && next_offset < request.offset_end {
+            scan.prefetch(end, wanted);
+        }
         let hint = Hint {
             offset: next_offset,
             base_offset: place.base_offset,

@@ -9,6 +9,9 @@ use runtime::fs::File;
 
 use super::error::LogError;
 
+/// A shorter read takes little more time than handing it to another thread.
+const PREFETCH_BYTES_MIN: usize = 64 << 10;
+
 /// A cursor over `position..limit` of a `.log` file.
 pub(crate) struct SegmentScan {
     file: Rc<File>,
@@ -112,6 +115,14 @@ impl SegmentScan {
     /// The number of bytes after the cursor.
     pub fn remaining(&self) -> u64 {
         self.limit.saturating_sub(self.position)
+    }
+
+    /// Announces a read of up to `len` bytes, `distance` bytes after the cursor.
+    pub fn prefetch(&self, distance: usize, len: usize) {
+        let len = self.remaining().saturating_sub(distance as u64).min(len as u64) as usize;
+        if len >= PREFETCH_BYTES_MIN {
+            self.file.prefetch(self.position + distance as u64, len);
+        }
     }
 
     /// The bytes after the cursor that are already in memory.
