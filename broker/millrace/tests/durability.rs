@@ -149,7 +149,7 @@ fn a_missing_wal_fails_startup_instead_of_being_recreated() {
     }
 }
 
-/// The positions of the entries of one kind in a WAL file (`storage/FORMAT.md`).
+/// The positions of the entries of one kind in a WAL file (`docs/internals/formats.md`).
 fn wal_entries(file: &[u8], kind: EntryKind) -> Vec<usize> {
     const KIND_AT: usize = 68;
     let is_entry =

@@ -4,7 +4,7 @@ use crate::faults::{check_last_exit, start_with};
 use crate::plan::Plan;
 use crate::run::Run;
 use crate::topics::create_topic;
-use crate::workload::{build, send_once};
+use crate::workload::{build, of_size, send_once};
 use record::ProducerFields;
 use runtime::sim::{Crash, DiskFaults, World};
 use runtime::time::{sleep, timeout};
@@ -14,12 +14,19 @@ use std::time::Duration;
 const BATCHES: i64 = 4;
 /// Long enough for a start, a flush and a checkpoint.
 const SETTLE_TIME: Duration = Duration::from_secs(4);
+/// The kinds of crash, and whether the topic has `memory` durability.
+const CASES: [(Crash, bool); 4] =
+    [(Crash::Kill, false), (Crash::PowerCut, false), (Crash::Kill, true), (Crash::PowerCut, true)];
 
-/// Writes batches until one is not acknowledged. Returns how many were.
+/// Writes batches until one is not acknowledged. Returns how many were. In a `memory` topic, every
+/// second batch is too small for an extent, and is acknowledged before its sync.
 async fn write(run: &Run) -> i64 {
     let mut connection = run.connect().await;
     for offset in 0..BATCHES {
-        let records = build(&[run.value()], ProducerFields::default(), 2_000);
+        let records = match run.plan.memory {
+            true => of_size([10, 2_000][offset as usize % 2]),
+            false => build(&[run.value()], ProducerFields::default(), 2_000),
+        };
         let at = ("once".to_owned(), 0);
         match timeout(SETTLE_TIME, send_once(&mut connection, &at, records)).await {
             Ok(Ok(response)) => assert_eq!(response, (0, offset)),
@@ -34,7 +41,8 @@ async fn write(run: &Run) -> i64 {
 /// of acknowledged batches, and whether the second change was reached.
 async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i64, bool) {
     start_with(&run, 1);
-    create_topic(&run, "once", 1, Vec::new()).await.expect("a topic");
+    let configs = run.plan.memory.then(|| ("millrace.durability", "memory".to_owned()));
+    create_topic(&run, "once", 1, Vec::from_iter(configs)).await.expect("a topic");
     run.node.crash_at_disk_operation(first, crash);
     let acknowledged = write(&run).await;
     let mut is_reached = false;
@@ -51,10 +59,12 @@ async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i6
         is_reached |= timeout(SETTLE_TIME, run.node.ended()).await.is_ok();
     }
     let mut connection = run.connect().await;
-    let records = build(&[run.value()], ProducerFields::default(), 100);
-    let sent = send_once(&mut connection, &("once".to_owned(), 0), records).await;
+    let sent = send_once(&mut connection, &("once".to_owned(), 0), of_size(2_000)).await;
     let Ok((0, last)) = sent else { panic!("the node accepts no batch") };
-    assert!((acknowledged..=acknowledged + 1).contains(&last), "{last} after {acknowledged}");
+    // A power cut may take a small batch of a `memory` topic that no extent has followed.
+    let may_lose = run.plan.memory && matches!(crash, Crash::PowerCut);
+    let kept = acknowledged - if may_lose { acknowledged % 2 } else { 0 };
+    assert!((kept..=acknowledged + 1).contains(&last), "{last} after {acknowledged}");
     sleep(SETTLE_TIME).await;
     let segment = run.node.with_disk(|disk| disk.read("/data/once-0/00000000000000000000.log"));
     let (segment, mut position) = (segment.expect("a segment"), 0);
@@ -71,9 +81,10 @@ async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i6
     (acknowledged, is_reached)
 }
 
-fn run(first: u64, second: u64, crash: Crash) -> (i64, bool) {
+fn run(first: u64, second: u64, (crash, memory): (Crash, bool)) -> (i64, bool) {
     let world = World::with_seed(first * 1_000 + second);
-    let plan = Plan { checkpoint_ms: 1_000, extent_bytes_min: 1, ..Plan::draw(&world) };
+    let extent_bytes_min = if memory { 2_000 } else { 1 };
+    let plan = Plan { checkpoint_ms: 1_000, extent_bytes_min, memory, ..Plan::draw(&world) };
     let node = world.add_node("node", DiskFaults::default());
     let run = Run::new(world, node, plan);
     run.topics.borrow_mut().clear();
@@ -82,8 +93,8 @@ fn run(first: u64, second: u64, crash: Crash) -> (i64, bool) {
 
 #[test]
 fn a_crash_anywhere_in_writing_extents_loses_no_acknowledged_batch_and_leaves_no_tail() {
-    for crash in [Crash::Kill, Crash::PowerCut] {
-        let is_after_the_last = |first: &u64| run(*first, 1, crash).0 == BATCHES;
+    for case in CASES {
+        let is_after_the_last = |first: &u64| run(*first, 1, case).0 == BATCHES;
         let operations = (1..200).find(is_after_the_last).expect("the writes end");
         assert!(operations > 3 * BATCHES as u64, "only {operations} operations");
     }
@@ -91,8 +102,8 @@ fn a_crash_anywhere_in_writing_extents_loses_no_acknowledged_batch_and_leaves_no
 
 #[test]
 fn a_second_crash_anywhere_in_the_recovery_of_extents_loses_none() {
-    for crash in [Crash::Kill, Crash::PowerCut] {
-        let is_after_the_last = |second: &u64| !run(1_000, *second, crash).1;
+    for case in CASES {
+        let is_after_the_last = |second: &u64| !run(1_000, *second, case).1;
         let operations = (1..400).find(is_after_the_last).expect("the recovery ends");
         assert!(operations > 10, "only {operations} operations");
     }

@@ -80,6 +80,7 @@ impl Apply for &Applier {
     fn accepted(&mut self, accepted: Accepted) -> CommitNeed {
         let WindowTicket { raft_group, index, .. } = accepted.ticket;
         let is_complete = self.apply_items(raft_group, &accepted.payload, true);
+        self.extent_queues.state.entry_applied();
         self.acknowledger.reached(raft_group, ReplicaAcks::Held, index.0);
         // Otherwise a transaction's commit, on another shard, would be durable before its records.
         let is_plain =

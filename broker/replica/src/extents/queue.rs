@@ -1,8 +1,10 @@
 //! Decides which batches wait in their partition's queue instead of entering the open window.
 //!
 //! An extent costs a sync of its own, so extents average at least `millrace.extent.min.bytes`. A
-//! smaller batch is queued only if earlier batches of its partition are still uncommitted: it would
-//! wait for the next WAL write anyway, and more may follow meanwhile. No timer delays a batch.
+//! smaller batch of a `disk` topic is queued if earlier batches of its partition are uncommitted:
+//! it would wait for the next WAL write anyway, and more may follow meanwhile. No timer delays a
+//! batch. A queued batch of a `memory` topic is synced like any other, which costs less than
+//! writing it to the page cache, the WAL and the segment.
 
 use std::rc::Rc;
 
@@ -51,9 +53,10 @@ impl ExtentQueues {
         let (Some(bytes), Some(min)) = (bytes, self.shard.node.config.extent_bytes_min) else {
             return false;
         };
+        let awaits_sync = state.config().durability == Durability::Disk
+            && state.log_end_offset() > state.high_watermark();
         bytes >= min / STARTING_BATCH_DIVISOR
-            && (state.log_end_offset() > state.high_watermark()
-                || bytes + partition.extents.read(|stages| stages.credit) >= min)
+            && (awaits_sync || bytes + partition.extents.read(|stages| stages.credit) >= min)
             && self.may_write(partition, state)
     }
 
@@ -79,7 +82,6 @@ impl ExtentQueues {
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
         let is_eligible = *image.voters(state.group()) == [image.node]
             && image.format_version() >= FormatVersion::V6
-            && state.config().durability == Durability::Disk
             && !self.shard.node.drives.is_several()
             && !self.disk.is_full()
             && !partition.is_offline()

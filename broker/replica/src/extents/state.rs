@@ -46,7 +46,8 @@ impl ShardExtents {
         }
     }
 
-    /// Wakes the writers that wait for earlier batches. Called after every entry.
+    /// Wakes the writers that wait for earlier batches. Called after every entry, and when
+    /// batches with memory durability have become visible before their commit.
     pub fn entry_applied(&self) {
         if !self.writers.borrow().is_empty() {
             self.progress.notify_waiters();

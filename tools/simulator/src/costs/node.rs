@@ -7,7 +7,7 @@ use crate::topics::create_topic;
 use crate::wire::Connection;
 use crate::workload::{build, send_once};
 use record::ProducerFields;
-use runtime::sim::{DiskFaults, World};
+use runtime::sim::{Crash, DiskFaults, World};
 use std::rc::Rc;
 
 pub struct Node {
@@ -53,6 +53,19 @@ impl Node {
         let (code, offset) = sent.unwrap();
         assert_eq!(code, 0);
         offset
+    }
+
+    /// Crashes the node, and starts it again with one shard.
+    pub async fn restart(&mut self, crash: Crash) {
+        self.run.node.crash(crash);
+        self.run.node.ended().await;
+        start_with(&self.run, 1);
+        self.connection = self.run.connect().await;
+    }
+
+    pub fn extents(&self) -> u64 {
+        let node = self.run.context.borrow().clone().unwrap();
+        node.metrics.shards.iter().map(|shard| shard.produce_extents.get()).sum()
     }
 
     pub fn partition_reads(&self) -> u64 {

@@ -1,9 +1,8 @@
 //! Records that no request waits for share later syncs, and keep their promises.
 
 use super::node::{Node, on_node};
-use crate::faults::start_with;
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::{build_keyed, read_one};
+use crate::workload::{build_keyed, of_size, read_one, send_once};
 use protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
 };
@@ -39,10 +38,7 @@ fn a_memory_record_survives_a_kill_at_once_and_a_power_cut_after_milliseconds() 
             for (offset, crash, after_ms) in [(0, Crash::Kill, 0), (1, Crash::PowerCut, 9)] {
                 assert_eq!(node.produce("memory", 0).await, offset);
                 sleep(Duration::from_millis(after_ms)).await;
-                node.run.node.crash(crash);
-                node.run.node.ended().await;
-                start_with(&node.run, 1);
-                node.connection = node.run.connect().await;
+                node.restart(crash).await;
             }
             assert_eq!(node.produce("memory", 0).await, 2);
         });
@@ -61,6 +57,25 @@ fn a_disk_record_ends_the_deferral_of_a_memory_record() {
         }
         assert_eq!(node.syncs() - syncs, 50);
         assert!(began.elapsed() < 50 * Duration::from_millis(4), "in virtual time");
+    });
+}
+
+#[test]
+fn a_large_memory_batch_is_written_once_without_waiting_for_a_deferred_sync() {
+    on_node(1, 1, async |mut node| {
+        node.run.settings.set("millrace.extent.min.bytes=2000\n");
+        node.restart(Crash::Kill).await;
+        node.create("memory", 1).await;
+        let at = ("memory".to_owned(), 0);
+        assert_eq!(send_once(&mut node.connection, &at, of_size(2_000)).await.unwrap(), (0, 0));
+        let began = Instant::now();
+        for nth in 1..=20 {
+            node.produce("memory", 0).await;
+            let sent = send_once(&mut node.connection, &at, of_size(2_000)).await;
+            assert_eq!(sent.unwrap(), (0, 2 * nth));
+        }
+        assert!(began.elapsed() < 20 * Duration::from_millis(5), "in virtual time");
+        assert_eq!(node.extents(), 21);
     });
 }
 

@@ -14,6 +14,14 @@ pub fn build(values: &[u64], producer: ProducerFields, bytes_max: u64) -> Bytes 
     build_keyed(BatchBuilder::new().producer(producer), values, |_| None, bytes_max)
 }
 
+/// A batch of one record whose value has exactly `bytes`.
+#[cfg(test)]
+pub fn of_size(bytes: usize) -> Bytes {
+    let mut batch = BatchBuilder::new();
+    batch.push(wall_clock_ms(), None, Some(&vec![b'v'; bytes]), &[]).unwrap();
+    Bytes::copy_from_slice(batch.finish().unwrap())
+}
+
 /// Like [`build`], with a key for each value for which `key` returns one.
 pub fn build_keyed(
     mut batch: BatchBuilder,

@@ -11,6 +11,8 @@ mod requester;
 mod sender;
 pub mod topics;
 
+#[cfg(test)]
+pub use batches::of_size;
 pub use batches::{build, build_keyed, read_one, send_once};
 pub use fetch_session::{FetchSession, Positions};
 pub use fetched::{RecordReader, list_log_start, observe_log_start, resume_at};
