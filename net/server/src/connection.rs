@@ -34,7 +34,6 @@ use crate::{
     moving_connection::MovingConnection,
     read_buffer::ReadBuffer,
     request_queue::{RequestQueue, RequestSlots},
-    request_reader::RequestReader,
     request_waker::RequestWaker,
     responses::ResponseQueue,
     service::{Reply, Request, Service},
@@ -127,8 +126,7 @@ where
     F: Future<Output = Reply>,
 {
     async fn run(&self, buffer: &mut ReadBuffer) -> End {
-        let reader = RequestReader { session: self };
-        let mut reading = pin!(reader.run(buffer));
+        let mut reading = pin!(self.read_requests(buffer));
         let mut writing = pin!(self.write_responses());
         let mut reading_done = false;
         poll_fn(|cx| {

@@ -41,21 +41,15 @@ const COPIED_REQUEST_BYTES_MAX: usize = 4 << 10;
 /// it has written all its requests, and would otherwise wait forever.
 const MOVE_FLUSH_MAX: Duration = Duration::from_millis(100);
 
-/// Reads the requests of a session.
-pub struct RequestReader<'a, S, C, F> {
-    pub session: &'a Session<S, C, F>,
-}
-
-impl<S, C, F> RequestReader<'_, S, C, F>
+impl<S, C, F> Session<S, C, F>
 where
     S: Service,
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
     F: Future<Output = Reply>,
 {
     /// Sets `reading_ended` when it ends; started requests still get responses.
-    pub async fn run(&self, buffer: &mut ReadBuffer) {
-        let mut begun =
-            self.session.connection.gate.begin(&self.session.connection.transport).await.err();
+    pub async fn read_requests(&self, buffer: &mut ReadBuffer) {
+        let mut begun = self.connection.gate.begin(&self.connection.transport).await.err();
         let reason = loop {
             if let Some(reason) = begun.take() {
                 break reason;
@@ -70,15 +64,15 @@ where
                 Err(reason) => break reason,
             }
         };
-        buffer.clear(&self.session.connection.shard.pool, &self.session.account);
-        self.session.end_reading();
-        *self.session.reading_ended.borrow_mut() = Some(reason);
-        self.session.progress.set(true);
+        buffer.clear(&self.connection.shard.pool, &self.account);
+        self.end_reading();
+        *self.reading_ended.borrow_mut() = Some(reason);
+        self.progress.set(true);
     }
 
     /// Starts each complete request in `buffer` as soon as it is allowed to.
     async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
-        let Connection { shard, deadlines, gate, info, .. } = &self.session.connection;
+        let Connection { shard, deadlines, gate, info, .. } = &self.connection;
         let received = deadlines.active.get();
         let mut started = 0;
         loop {
@@ -87,35 +81,35 @@ where
             }
             let Some(frame) = buffer.split(&gate.splitter())? else { break };
             deadlines.partial_frame.set(None);
-            self.session.account.end_overdraft();
-            self.session.holds_frame.set(true);
+            self.account.end_overdraft();
+            self.holds_frame.set(true);
             self.start_request(frame.freeze(), received).await?;
-            self.session.holds_frame.set(false);
+            self.holds_frame.set(false);
             started += 1;
             if started % REQUESTS_PER_ROUND_MAX == 0 {
                 self.end_round().await;
             }
             yield_if_needed().await;
         }
-        buffer.release_if_empty(&shard.pool, &self.session.account);
+        buffer.release_if_empty(&shard.pool, &self.account);
         Ok(())
     }
 
     /// Holds back the buffered requests until the connection is idle, which a client that pipelines
     /// never lets it be by itself. Returns only if the move is given up.
     async fn wait_for_move(&self) {
-        let Connection { shard, deadlines, info, .. } = &self.session.connection;
-        self.session.account.end_overdraft();
+        let Connection { shard, deadlines, info, .. } = &self.connection;
+        self.account.end_overdraft();
         deadlines.partial_frame.set(None);
         let is_wanted = || info.destination().is_some() && !shard.is_stopping();
         let pending_if = |waits| if waits { Poll::Pending } else { Poll::Ready(()) };
-        poll_fn(|_| pending_if(is_wanted() && !self.session.requests.borrow().is_empty())).await;
+        poll_fn(|_| pending_if(is_wanted() && !self.requests.borrow().is_empty())).await;
         let _ = timeout(MOVE_FLUSH_MAX, poll_fn(|_| pending_if(is_wanted()))).await;
         info.cancel_move();
     }
 
     async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
-        let Connection { shard, service, start, info, gate, .. } = &self.session.connection;
+        let Connection { shard, service, start, info, gate, .. } = &self.connection;
         let request_bytes = frame.len() + LENGTH_BYTES;
         let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
         if gate.intercepts(api_key, received) {
@@ -130,8 +124,8 @@ where
         let header = RequestHeader::parse(&mut body)?;
         self.may_start(pipelining).await;
         let overhead = shard.options.request_overhead_bytes;
-        self.session.account.charge(overhead);
-        let permit = self.session.account.issue_permit(request_bytes + overhead);
+        self.account.charge(overhead);
+        let permit = self.account.issue_permit(request_bytes + overhead);
         let mut request = Some(Request { header, body, received, permit });
         shard.counters.requests.add(1);
         poll_fn(|cx| {
@@ -139,26 +133,26 @@ where
             // alive across an await.
             let request = request.take().expect("polled once");
             let future = start(Rc::clone(service), Rc::clone(info), request);
-            self.session.renew_request_waker(cx);
-            let waker = self.session.request_waker.borrow();
+            self.renew_request_waker(cx);
+            let waker = self.request_waker.borrow();
             let waker = waker.as_ref().expect("just renewed").waker();
             let cx = &mut Context::from_waker(waker);
-            self.session.requests.borrow_mut().start(future, pipelining, cx);
+            self.requests.borrow_mut().start(future, pipelining, cx);
             Poll::Ready(())
         })
         .await;
-        self.session.queue_responses();
+        self.queue_responses();
         Ok(())
     }
 
     /// Passes a frame to the login gate, as a barrier.
     async fn log_in(&self, frame: Bytes) -> Result<(), CloseReason> {
         self.may_start(Pipelining::Barrier).await;
-        let _permit = self.session.account.issue_permit(frame.len() + LENGTH_BYTES);
-        let (response, verdict) = self.session.connection.gate.handle(frame).await;
+        let _permit = self.account.issue_permit(frame.len() + LENGTH_BYTES);
+        let (response, verdict) = self.connection.gate.handle(frame).await;
         if let Some(response) = response {
-            self.session.requests.borrow_mut().push_completed(Reply::frame(response));
-            self.session.queue_responses();
+            self.requests.borrow_mut().push_completed(Reply::frame(response));
+            self.queue_responses();
         }
         verdict
     }
@@ -171,7 +165,7 @@ where
                 false => Poll::Pending,
             })
             .await;
-            match self.session.muted_until.take() {
+            match self.muted_until.take() {
                 Some(until) => sleep_until(until).await,
                 None => return,
             }
@@ -179,18 +173,18 @@ where
     }
 
     fn has_room_for_request(&self, pipelining: Pipelining) -> bool {
-        let Connection { shard, deadlines, .. } = &self.session.connection;
+        let Connection { shard, deadlines, .. } = &self.connection;
         let unsent = deadlines.unsent.get();
-        self.session.requests.borrow().may_start(pipelining)
-            && (self.session.requests.borrow().running() == 0 || !shard.budget.is_used_up())
+        self.requests.borrow().may_start(pipelining)
+            && (self.requests.borrow().running() == 0 || !shard.budget.is_used_up())
             && unsent < shard.options.unsent_bytes_max
             && !(unsent > 0 && shard.is_over_unsent_limit())
-            && self.session.responses.borrow().end().is_none()
+            && self.responses.borrow().end().is_none()
     }
 
     /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
-        let Connection { shard, deadlines, transport, gate, .. } = &self.session.connection;
+        let Connection { shard, deadlines, transport, gate, .. } = &self.connection;
         match buffer.want(&gate.splitter())? {
             None => self.set_partial_frame(buffer),
             Some(want @ Want::Fresh) => self.may_take(want).await,
@@ -199,7 +193,7 @@ where
                     self.is_not_barred().await;
                 }
                 self.may_take(want).await;
-                buffer.grow(growth, &shard.pool, &self.session.account);
+                buffer.grow(growth, &shard.pool, &self.account);
                 self.set_partial_frame(buffer);
             }
         }
@@ -209,7 +203,7 @@ where
                 return Poll::Ready(Err(CloseReason::Stopped));
             }
             let read = |into: &mut BytesMut| transport.poll_read(into, cx);
-            let count = ready!(buffer.poll_fill(&shard.pool, &self.session.account, read))?;
+            let count = ready!(buffer.poll_fill(&shard.pool, &self.account, read))?;
             Poll::Ready(Ok(count))
         })
         .await?;
@@ -222,12 +216,12 @@ where
     /// poll.
     async fn is_not_barred(&self) {
         poll_fn(|_| {
-            if !self.session.requests.borrow().is_barred() {
+            if !self.requests.borrow().is_barred() {
                 return Poll::Ready(());
             }
             // Another connection may complete its frame meanwhile.
-            self.session.account.end_overdraft();
-            self.session.connection.deadlines.partial_frame.set(None);
+            self.account.end_overdraft();
+            self.connection.deadlines.partial_frame.set(None);
             Poll::Pending
         })
         .await;
@@ -235,9 +229,9 @@ where
 
     /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
     async fn may_take(&self, want: Want) {
-        let Connection { shard, deadlines, .. } = &self.session.connection;
+        let Connection { shard, deadlines, .. } = &self.connection;
         poll_fn(|cx| {
-            let admitted = self.session.account.poll_admit(want, cx);
+            let admitted = self.account.poll_admit(want, cx);
             if admitted.is_pending() {
                 deadlines.partial_frame.set(None);
             }
@@ -247,7 +241,7 @@ where
     }
 
     fn set_partial_frame(&self, buffer: &ReadBuffer) {
-        let partial_frame = &self.session.connection.deadlines.partial_frame;
+        let partial_frame = &self.connection.deadlines.partial_frame;
         let since = partial_frame.get().map_or_else(Instant::now, |(since, _)| since);
         partial_frame.set(Some((since, buffer.partial_bytes())));
     }
@@ -258,7 +252,7 @@ where
         poll_fn(|_| match std::mem::replace(&mut ended, true) {
             true => Poll::Ready(()),
             false => {
-                self.session.progress.set(true);
+                self.progress.set(true);
                 Poll::Pending
             }
         })

@@ -27,12 +27,8 @@ use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
-use crate::group_snapshot::SnapshotTransfer;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
-use crate::group_suspicion::Suspicion;
 use crate::lost_entries::LostEntries;
-#[cfg(simulation)]
-use crate::observer::Observed;
 use crate::options::RaftOptions;
 use crate::replica_lag::LagLimit;
 use crate::window::{Window, WindowLimits, WindowTicket};
@@ -195,7 +191,7 @@ impl Group {
         };
         group.pin_election_timeout();
         #[cfg(simulation)]
-        Observed::of(&group).show_started();
+        group.show_started();
         Ok(group)
     }
 
@@ -356,10 +352,10 @@ impl Group {
             return Ok(());
         }
         self.raft.tick();
-        Suspicion::of(self).forget_silent_leader();
+        self.forget_silent_leader();
         if self.is_leader() {
             self.responses.ticks += 1;
-            SnapshotTransfer::of(self).renew_offers();
+            self.renew_offers();
         }
         self.pump(wal, out, None)
     }
@@ -431,7 +427,7 @@ impl Group {
         }
         #[cfg(simulation)]
         if leads {
-            Observed::of(self).show_elected();
+            self.show_elected();
         }
         if !leads {
             self.window = None;

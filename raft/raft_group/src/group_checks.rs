@@ -15,76 +15,66 @@ use crate::{EntryKind, ProposeError, ReplicaId, StepError, Term};
 /// be persisted, spread to all replicas, and leave no higher term for the next election.
 pub const TERMS_AHEAD_MAX: u64 = 1 << 20;
 
-/// Validates a proposal or message against a group's state.
-#[derive(Clone, Copy)]
-pub(crate) struct InputCheck<'a> {
-    group: &'a Group,
-}
-
-impl<'a> InputCheck<'a> {
-    pub(crate) fn of(group: &'a Group) -> Self {
-        Self { group }
-    }
-
-    pub(crate) fn check_can_propose(self) -> Result<(), ProposeError> {
-        if self.group.removed.is_some() {
-            return Err(ProposeError::UnknownGroup(self.group.id));
+impl Group {
+    pub(crate) fn check_can_propose(&self) -> Result<(), ProposeError> {
+        if self.removed.is_some() {
+            return Err(ProposeError::UnknownGroup(self.id));
         }
-        if !self.group.is_leader() || !self.group.membership().has_voter(self.group.replica) {
-            let leader = self.group.leader().filter(|leader| *leader != self.group.replica);
-            return Err(ProposeError::NotLeader { raft_group: self.group.id, leader });
+        if !self.is_leader() || !self.membership().has_voter(self.replica) {
+            let leader = self.leader().filter(|leader| *leader != self.replica);
+            return Err(ProposeError::NotLeader { raft_group: self.id, leader });
         }
-        if self.group.ready_term != self.group.term() {
-            return Err(ProposeError::NotReady(self.group.id));
+        if self.ready_term != self.term() {
+            return Err(ProposeError::NotReady(self.id));
         }
-        if self.group.raft.lead_transferee.is_some() {
-            return Err(ProposeError::Transferring(self.group.id));
+        if self.raft.lead_transferee.is_some() {
+            return Err(ProposeError::Transferring(self.id));
         }
         Ok(())
     }
 
     /// Rejects changes that `raft` would silently replace with another proposal.
-    pub(crate) fn check_conf_change(self, change: &ConfChange) -> Result<(), ProposeError> {
-        let joint = !self.group.membership().voters_outgoing.is_empty();
-        if self.group.raft.has_pending_conf() || joint != change.changes.is_empty() {
-            return Err(ProposeError::ChangePending(self.group.id));
+    pub(crate) fn check_conf_change(&self, change: &ConfChange) -> Result<(), ProposeError> {
+        let joint = !self.membership().voters_outgoing.is_empty();
+        if self.raft.has_pending_conf() || joint != change.changes.is_empty() {
+            return Err(ProposeError::ChangePending(self.id));
         }
         self.check_growth(change)?;
         let change = change.to_raft();
-        let mut changer = raft::Changer::new(self.group.raft.prs());
+        let mut changer = raft::Changer::new(self.raft.prs());
         let possible = match change.enter_joint() {
             Some(auto_leave) => changer.enter_joint(auto_leave, &change.changes).is_ok(),
             None if change.leave_joint() => changer.leave_joint().is_ok(),
             None => changer.simple(&change.changes).is_ok(),
         };
-        if possible { Ok(()) } else { Err(ProposeError::BadChange(self.group.id)) }
+        if possible { Ok(()) } else { Err(ProposeError::BadChange(self.id)) }
     }
 
     /// Enforces [`MEMBERS_MAX`]. A group that already exceeds it may still shrink or change roles.
-    fn check_growth(self, change: &ConfChange) -> Result<(), ProposeError> {
+    fn check_growth(&self, change: &ConfChange) -> Result<(), ProposeError> {
         if change.changes.len() > MEMBERS_READ_MAX {
-            return Err(ProposeError::BadChange(self.group.id));
+            return Err(ProposeError::BadChange(self.id));
         }
-        let mut changed = self.group.membership().clone();
+        let mut changed = self.membership().clone();
         let count = changed.count();
         changed.follow(change);
         if changed.count() > count.max(MEMBERS_MAX) {
-            let (raft_group, count_max) = (self.group.id, MEMBERS_MAX);
+            let (raft_group, count_max) = (self.id, MEMBERS_MAX);
             return Err(ProposeError::TooManyMembers { raft_group, count, count_max });
         }
         Ok(())
     }
 
-    pub(crate) fn check_message(self, message: &Message) -> Result<(), StepError> {
-        let raft_group = self.group.id;
+    pub(crate) fn check_message(&self, message: &Message) -> Result<(), StepError> {
+        let raft_group = self.id;
         let malformed = |reason| Err(StepError::Malformed { raft_group, reason });
-        if message.to != self.group.replica.0 {
+        if message.to != self.replica.0 {
             return malformed("addressed to another replica");
         }
-        if message.from == 0 || message.from == self.group.replica.0 || message.term == 0 {
+        if message.from == 0 || message.from == self.replica.0 || message.term == 0 {
             return malformed("invalid sender or term");
         }
-        if message.term > self.group.raft.term.saturating_add(TERMS_AHEAD_MAX) {
+        if message.term > self.raft.term.saturating_add(TERMS_AHEAD_MAX) {
             return malformed("term is implausibly far ahead");
         }
         let response = match message.get_msg_type() {
@@ -93,7 +83,7 @@ impl<'a> InputCheck<'a> {
             | MessageType::MsgRequestVote
             | MessageType::MsgRequestPreVote
             | MessageType::MsgTimeoutNow => false,
-            MessageType::MsgSnapshot => match self.group.check_offer(message) {
+            MessageType::MsgSnapshot => match self.check_offer(message) {
                 Ok(()) => false,
                 Err(reason) => return malformed(reason),
             },
@@ -105,9 +95,8 @@ impl<'a> InputCheck<'a> {
         };
         // The sender may be a member that this replica has not learned of yet. Accept its requests
         // if no leader is known or if it is the leader.
-        let has_other_leader =
-            ![raft::INVALID_ID, message.from].contains(&self.group.raft.leader_id);
-        if (response || has_other_leader) && self.group.raft.prs().get(message.from).is_none() {
+        let has_other_leader = ![raft::INVALID_ID, message.from].contains(&self.raft.leader_id);
+        if (response || has_other_leader) && self.raft.prs().get(message.from).is_none() {
             return Err(StepError::NotMember { raft_group, from: ReplicaId(message.from) });
         }
         self.check_against_log(message).and_then(|()| check_entries(message)).or_else(malformed)
@@ -115,15 +104,15 @@ impl<'a> InputCheck<'a> {
 
     /// Rejects messages that `raft` would panic on: acknowledgements of entries that this leader
     /// never had, and entries that conflict with committed ones.
-    fn check_against_log(self, message: &Message) -> Result<(), &'static str> {
-        let log = &self.group.raft.raft_log;
-        if message.term < self.group.raft.term {
+    fn check_against_log(&self, message: &Message) -> Result<(), &'static str> {
+        let log = &self.raft.raft_log;
+        if message.term < self.raft.term {
             return Ok(());
         }
         // A former leader that lost its unwritten tail ignores such responses.
         if message.get_msg_type() == MessageType::MsgAppendResponse
-            && self.group.is_leader()
-            && message.term == self.group.raft.term
+            && self.is_leader()
+            && message.term == self.raft.term
             && !message.reject
             && message.index > log.last_index()
         {

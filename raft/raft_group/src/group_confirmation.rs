@@ -37,17 +37,6 @@ impl Group {
             false => Some(false),
         }
     }
-}
-
-/// Runs a group's confirmation rounds.
-pub(crate) struct LeaderCheck<'a> {
-    group: &'a mut Group,
-}
-
-impl<'a> LeaderCheck<'a> {
-    pub(crate) fn of(group: &'a mut Group) -> Self {
-        Self { group }
-    }
 
     /// Requests a round that starts now or later in this term. Returns `None` unless this replica
     /// is the leader and has committed an entry of its term.
@@ -56,12 +45,12 @@ impl<'a> LeaderCheck<'a> {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<Option<(Term, u64)>, WalError> {
-        if !self.group.is_leader() || !self.group.raft.commit_to_current_term() {
+        if !self.is_leader() || !self.raft.commit_to_current_term() {
             return Ok(None);
         }
-        self.group.confirmation.requested = self.group.confirmation.started + 1;
-        self.group.pump(wal, out, None)?;
-        Ok(Some((self.group.term(), self.group.confirmation.requested)))
+        self.confirmation.requested = self.confirmation.started + 1;
+        self.pump(wal, out, None)?;
+        Ok(Some((self.term(), self.confirmation.requested)))
     }
 
     /// Records confirmed rounds and starts the next one if it was requested. A sole voter confirms
@@ -74,25 +63,25 @@ impl<'a> LeaderCheck<'a> {
     }
 
     fn record_confirmations(&mut self, out: &mut Outbox) {
-        for state in self.group.raft.read_states.drain(..) {
+        for state in self.raft.read_states.drain(..) {
             let round = state.request_ctx.try_into().map_or(0, u64::from_le_bytes);
-            self.group.confirmation.confirmed = self.group.confirmation.confirmed.max(round);
+            self.confirmation.confirmed = self.confirmation.confirmed.max(round);
             out.events.push(Event::Confirmed);
         }
     }
 
     /// Starts a round if one is requested and none is in flight. Returns true if it did.
     fn begin_round(&mut self) -> bool {
-        let Confirmation { requested, started, confirmed } = self.group.confirmation;
-        let begins = requested > started && started == confirmed && self.group.is_leader();
+        let Confirmation { requested, started, confirmed } = self.confirmation;
+        let begins = requested > started && started == confirmed && self.is_leader();
         if begins {
-            self.group.confirmation.started = requested;
+            self.confirmation.started = requested;
             let round = requested.to_le_bytes().to_vec().into();
-            let mut message = Message { from: self.group.replica.0, ..Message::default() };
+            let mut message = Message { from: self.replica.0, ..Message::default() };
             message.set_msg_type(MessageType::MsgReadIndex);
             message.entries = vec![Entry { data: round, ..Entry::default() }].into();
             // Only proposals can make `step` fail.
-            let _ = self.group.raft.step(message);
+            let _ = self.raft.step(message);
         }
         begins
     }

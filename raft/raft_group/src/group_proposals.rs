@@ -10,9 +10,7 @@ use crate::apply::{Accepted, Event, Outbox};
 use crate::conf_change::ConfChange;
 use crate::frame_kind::FrameKind;
 use crate::group::Group;
-use crate::group_checks::InputCheck;
 use crate::group_log::raft_entry;
-use crate::replica_lag::LagControl;
 use crate::window::{Durability, Window, WindowTicket};
 use crate::{EntryKind, FrameLog, ProposeError, RaftIndex};
 
@@ -23,8 +21,8 @@ impl Group {
         durability: Durability,
         next_sequence: &mut u64,
     ) -> Result<&mut Window, ProposeError> {
-        InputCheck::of(self).check_can_propose()?;
-        LagControl::of(self).check_lag()?;
+        self.check_can_propose()?;
+        self.check_lag()?;
         if self.window.is_none() {
             let ticket = self.next_ticket(next_sequence);
             self.window = Some(Window::new(ticket, self.limits, self.window_capacity));
@@ -77,7 +75,7 @@ impl Group {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<Result<WindowTicket, ProposeError>, WalError> {
-        if let Err(error) = InputCheck::of(self).check_can_propose() {
+        if let Err(error) = self.check_can_propose() {
             return Ok(Err(error));
         }
         self.close_window(wal, out)?;
@@ -97,9 +95,7 @@ impl Group {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<Result<WindowTicket, ProposeError>, WalError> {
-        let checked = InputCheck::of(self)
-            .check_can_propose()
-            .and_then(|()| InputCheck::of(self).check_conf_change(change));
+        let checked = self.check_can_propose().and_then(|()| self.check_conf_change(change));
         if let Err(error) = checked {
             return Ok(Err(error));
         }

@@ -23,13 +23,8 @@ use crate::apply::{Committed, Event, Leadership, MembershipChange, Outbox};
 use crate::conf_change::ConfChange;
 use crate::frame_kind::FrameKind;
 use crate::group::{Group, Unwritten, seal_rewrite};
-use crate::group_confirmation::LeaderCheck;
 use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
-use crate::lost_entries::LossRecovery;
-#[cfg(simulation)]
-use crate::observer::Observed;
-use crate::replica_lag::LagControl;
 use crate::{EntryKind, FrameLog, RaftIndex, ReplicaId, Term};
 
 impl Group {
@@ -42,7 +37,7 @@ impl Group {
         sealed: Option<SealedFrame>,
     ) -> Result<(), WalError> {
         self.note_leadership(out);
-        LeaderCheck::of(self).advance_confirmation(out);
+        self.advance_confirmation(out);
         self.seal_unstable(wal, out, sealed)?;
         self.send(out);
         loop {
@@ -55,11 +50,11 @@ impl Group {
             self.send(out);
         }
         // After a membership change, the replicas that responded may form a majority.
-        LeaderCheck::of(self).advance_confirmation(out);
+        self.advance_confirmation(out);
         self.note_leadership(out);
-        LossRecovery::of(self).note_lost_entries_restored();
+        self.note_lost_entries_restored();
         self.report_replica_acks(out);
-        LagControl::of(self).update_lag();
+        self.update_lag();
         self.pin_election_timeout();
         #[cfg(simulation)]
         self.show_commit_index();
@@ -173,7 +168,7 @@ impl Group {
             log.stable_entries(index, term);
         }
         #[cfg(simulation)]
-        Observed::of(self).show_appended(&appended);
+        self.show_appended(&appended);
         if let Some(unwritten) = unwritten {
             self.push_unwritten(Unwritten { hard_state, last_entry, ..unwritten }, out);
         }
@@ -256,7 +251,7 @@ impl Group {
         let entry = self.raft.raft_log.store.entry(index).expect("committed entries exist");
         let term = Term(entry.term);
         #[cfg(simulation)]
-        Observed::of(self).show_committed(index, term);
+        self.show_committed(index, term);
         let ticket = loop {
             match self.tickets.front() {
                 Some(first) if first.index.0 <= index => {

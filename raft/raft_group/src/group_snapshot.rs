@@ -68,17 +68,6 @@ impl Group {
         }
         Ok(())
     }
-}
-
-/// Offers snapshots as the leader and installs them as a follower.
-pub(crate) struct SnapshotTransfer<'a> {
-    group: &'a mut Group,
-}
-
-impl<'a> SnapshotTransfer<'a> {
-    pub(crate) fn of(group: &'a mut Group) -> Self {
-        Self { group }
-    }
 
     /// Handles a leader's offer. `raft` responds if the log already covers it; otherwise the broker
     /// is notified.
@@ -90,23 +79,23 @@ impl<'a> SnapshotTransfer<'a> {
     ) -> Result<Result<(), StepError>, WalError> {
         let start = offered(&message);
         let (from, term) = (message.from, message.term);
-        let log = &self.group.raft.raft_log;
+        let log = &self.raft.raft_log;
         let known =
             start.index.0 <= log.committed || log.store.term_at(start.index.0) == Some(start.term);
-        if known || term < self.group.raft.term {
-            let _ = self.group.raft.step(message);
-            self.group.pump(wal, out, None)?;
+        if known || term < self.raft.term {
+            let _ = self.raft.step(message);
+            self.pump(wal, out, None)?;
             return Ok(Ok(()));
         }
         // Only a leader sends offers, so treat this one as a heartbeat too.
         let mut heartbeat =
-            Message { from, to: self.group.replica.0, term, commit: 0, ..Message::default() };
+            Message { from, to: self.replica.0, term, commit: 0, ..Message::default() };
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
-        let _ = self.group.raft.step(heartbeat);
-        self.group.pump(wal, out, None)?;
-        if self.group.raft.state == StateRole::Follower && self.group.raft.leader_id == from {
+        let _ = self.raft.step(heartbeat);
+        self.pump(wal, out, None)?;
+        if self.raft.state == StateRole::Follower && self.raft.leader_id == from {
             out.events.push(Event::Offered(SnapshotOffer {
-                raft_group: self.group.id,
+                raft_group: self.id,
                 from: ReplicaId(from),
                 start,
             }));
@@ -115,56 +104,56 @@ impl<'a> SnapshotTransfer<'a> {
     }
 
     /// Resets the log to start after `start`. Returns false if the replica has already caught up.
-    pub(crate) fn install<W: FrameLog>(
+    pub(crate) fn install_snapshot<W: FrameLog>(
         &mut self,
         start: LogStart,
         wal: &W,
         out: &mut Outbox,
     ) -> Result<bool, GroupError> {
-        if start.membership.check().is_err() || !start.membership.names(self.group.replica) {
-            return Err(GroupError::BadMembership(self.group.id));
+        if start.membership.check().is_err() || !start.membership.names(self.replica) {
+            return Err(GroupError::BadMembership(self.id));
         }
-        let log = &self.group.raft.raft_log;
+        let log = &self.raft.raft_log;
         if start.index.0 <= log.committed || log.store.term_at(start.index.0) == Some(start.term) {
             return Ok(false);
         }
-        if self.group.raft.state != StateRole::Follower {
-            return Err(GroupError::NotFollower(self.group.id));
+        if self.raft.state != StateRole::Follower {
+            return Err(GroupError::NotFollower(self.id));
         }
-        let before = match self.group.installing.take() {
+        let before = match self.installing.take() {
             // An earlier snapshot is not durable either; keep the state from before that one.
             Some(earlier) => (earlier.before, earlier.needed),
             None => self.state_before_install()?,
         };
-        assert!(self.group.raft.restore(descriptor(&start)), "the snapshot was validated above");
-        self.group.raft.raft_log.store.reset_to(&start);
-        self.group.raft.raft_log.stable_snap(start.index.0);
+        assert!(self.raft.restore(descriptor(&start)), "the snapshot was validated above");
+        self.raft.raft_log.store.reset_to(&start);
+        self.raft.raft_log.stable_snap(start.index.0);
         // Safe: no message that depends on the snapshot is sent before the frame is durable.
-        self.group.raft.on_persist_snap(start.index.0);
-        self.group.raft.commit_apply(start.index.0);
-        self.group.delivered = start.index.0;
-        self.group.wanted_commit = self.group.wanted_commit.min(self.group.delivered);
-        self.group.memberships = [(start.index.0, start.membership.clone())].into();
+        self.raft.on_persist_snap(start.index.0);
+        self.raft.commit_apply(start.index.0);
+        self.delivered = start.index.0;
+        self.wanted_commit = self.wanted_commit.min(self.delivered);
+        self.memberships = [(start.index.0, start.membership.clone())].into();
         self.seal_origin(&start, before, wal, out)?;
         out.events.push(Event::Membership(MembershipChange {
-            raft_group: self.group.id,
+            raft_group: self.id,
             index: start.index,
             membership: start.membership,
         }));
         self.respond_to_leader(start.index);
-        self.group.pump(wal, out, None)?;
+        self.pump(wal, out, None)?;
         Ok(true)
     }
 
     fn state_before_install(&self) -> Result<(GroupCheckpoint, Option<WalPosition>), GroupError> {
         // Use the last checkpoint, not the log start: checkpointed entries stay in memory for other
         // members, but their frames have been released.
-        let before = self.group.checkpoint(self.group.checkpointed)?;
-        let next = self.group.raft.raft_log.store.position_after(before.start.index);
-        let copied = self.group.rewriting.as_ref().map(|rewriting| rewriting.needed);
+        let before = self.checkpoint(self.checkpointed)?;
+        let next = self.raft.raft_log.store.position_after(before.start.index);
+        let copied = self.rewriting.as_ref().map(|rewriting| rewriting.needed);
         let needed = [next, copied].into_iter().flatten().min();
         // A group that was just created here still needs its first frame.
-        Ok((before, self.group.origin.or(needed)))
+        Ok((before, self.origin.or(needed)))
     }
 
     fn seal_origin<W: FrameLog>(
@@ -175,58 +164,58 @@ impl<'a> SnapshotTransfer<'a> {
         out: &mut Outbox,
     ) -> Result<(), WalError> {
         let hard_state = HardState {
-            term: Term(self.group.raft.term),
-            vote: Some(ReplicaId(self.group.raft.vote)).filter(|vote| vote.0 != 0),
+            term: Term(self.raft.term),
+            vote: Some(ReplicaId(self.raft.vote)).filter(|vote| vote.0 != 0),
             commit: start.index,
         };
-        self.group.generation += 1;
+        self.generation += 1;
         let origin = Origin {
             start: start.clone(),
             hard_state,
             last_index: start.index,
             last_term: start.term,
-            generation: self.group.generation,
+            generation: self.generation,
         };
-        let tag = FrameKind::Origin.tag(self.group.id, start.term, start.index);
+        let tag = FrameKind::Origin.tag(self.id, start.term, start.index);
         let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
         let unwritten = Unwritten::at(sealed.position, sealed.frame.len());
-        self.group.push_unwritten(Unwritten { hard_state: Some(hard_state), ..unwritten }, out);
-        self.group.framed = hard_state;
-        self.group.installing = Some(Installing { origin: sealed.position, before, needed });
+        self.push_unwritten(Unwritten { hard_state: Some(hard_state), ..unwritten }, out);
+        self.framed = hard_state;
+        self.installing = Some(Installing { origin: sealed.position, before, needed });
         Ok(())
     }
 
     fn respond_to_leader(&mut self, index: RaftIndex) {
-        if self.group.raft.leader_id == 0 {
+        if self.raft.leader_id == 0 {
             return;
         }
         let mut response = Message {
-            from: self.group.replica.0,
-            to: self.group.raft.leader_id,
-            term: self.group.raft.term,
+            from: self.replica.0,
+            to: self.raft.leader_id,
+            term: self.raft.term,
             index: index.0,
-            commit: self.group.raft.raft_log.committed,
+            commit: self.raft.raft_log.committed,
             ..Message::default()
         };
         response.set_msg_type(MessageType::MsgAppendResponse);
-        self.group.raft.msgs.push(response);
+        self.raft.msgs.push(response);
     }
 
     /// Periodically repeats the offer to members that have not responded. The last offer may have
     /// been lost, and a newer one is closer to the end of the log.
     pub(crate) fn renew_offers(&mut self) {
-        self.group.offer_ticks += 1;
-        if self.group.offer_ticks < 2 * self.group.raft.election_timeout() {
+        self.offer_ticks += 1;
+        if self.offer_ticks < 2 * self.raft.election_timeout() {
             return;
         }
-        self.group.offer_ticks = 0;
-        let waiting = self.group.raft.prs().iter();
+        self.offer_ticks = 0;
+        let waiting = self.raft.prs().iter();
         let waiting = waiting.filter(|(_, at)| at.state == raft::ProgressState::Snapshot);
         let waiting: Vec<u64> = waiting.map(|(id, _)| *id).collect();
         for from in waiting {
             let mut failed = Message { from, reject: true, ..Message::default() };
             failed.set_msg_type(MessageType::MsgSnapStatus);
-            let _ = self.group.raft.step(failed);
+            let _ = self.raft.step(failed);
         }
     }
 }

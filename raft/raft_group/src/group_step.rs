@@ -6,12 +6,7 @@ use runtime::Mutant;
 
 use crate::apply::Outbox;
 use crate::group::Group;
-use crate::group_checks::InputCheck;
 use crate::group_memory::{is_held, is_marked};
-use crate::group_snapshot::SnapshotTransfer;
-use crate::lost_entries::LossRecovery;
-#[cfg(simulation)]
-use crate::observer::Observed;
 use crate::{FrameLog, StepError};
 
 impl Group {
@@ -22,10 +17,10 @@ impl Group {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<Result<(), StepError>, WalError> {
-        if let Err(error) = InputCheck::of(self).check_message(&message) {
+        if let Err(error) = self.check_message(&message) {
             #[cfg(simulation)]
             if let StepError::Malformed { reason, .. } = &error {
-                Observed::of(self).show_rejected(reason);
+                self.show_rejected(reason);
             }
             return Ok(Err(error));
         }
@@ -35,7 +30,7 @@ impl Group {
             message.term = message.term.max(self.raft.term);
         }
         if message.get_msg_type() == MessageType::MsgSnapshot {
-            return SnapshotTransfer::of(self).handle_offer(message, wal, out);
+            return self.handle_offer(message, wal, out);
         }
         if is_held(&message) {
             self.note_held(&message, out);
@@ -46,8 +41,8 @@ impl Group {
         }
         self.note_response(&message);
         self.note_unneeded(&message);
-        LossRecovery::of(self).withdraw_acknowledgements(&message);
-        let withdrawal = LossRecovery::of(self).verify_heartbeat(&mut message);
+        self.withdraw_acknowledgements(&message);
+        let withdrawal = self.verify_heartbeat(&mut message);
         let marked = is_marked(&message);
         let is_commit_notice = self.is_commit_notice(&message);
         if self.raft.step(message).is_err() {

@@ -15,16 +15,7 @@ use crate::{FrameLog, ReplicaId};
 /// Ticks between two voters' campaigns: long enough for an election to complete.
 const TICKS_APART: usize = 2;
 
-/// Starts an early election when a group's leader is suspected to be down.
-pub(crate) struct Suspicion<'a> {
-    group: &'a mut Group,
-}
-
-impl<'a> Suspicion<'a> {
-    pub(crate) fn of(group: &'a mut Group) -> Self {
-        Self { group }
-    }
-
+impl Group {
     /// Handles a broken connection to `replica`. If it is the leader, this replica forgets it.
     pub(crate) fn suspect<W: FrameLog>(
         &mut self,
@@ -32,34 +23,34 @@ impl<'a> Suspicion<'a> {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<(), WalError> {
-        if self.group.is_leader() || self.group.leader() != Some(replica) {
+        if self.is_leader() || self.leader() != Some(replica) {
             return Ok(());
         }
         let turn = self.campaign_rank(replica);
-        self.group.raft.become_follower(self.group.raft.term, raft::INVALID_ID);
-        self.group.pump(wal, out, None)?;
+        self.raft.become_follower(self.raft.term, raft::INVALID_ID);
+        self.pump(wal, out, None)?;
         if let Some(turn) = turn {
-            let timeout = self.group.raft.randomized_election_timeout();
-            self.group.raft.election_elapsed = timeout.saturating_sub(1 + turn * TICKS_APART);
+            let timeout = self.raft.randomized_election_timeout();
+            self.raft.election_elapsed = timeout.saturating_sub(1 + turn * TICKS_APART);
         }
         Ok(())
     }
 
     /// A learner never campaigns, so `raft` would let it follow a long-deposed leader.
     pub(crate) fn forget_silent_leader(&mut self) {
-        let is_silent = self.group.raft.election_elapsed >= 2 * self.group.raft.election_timeout();
-        if is_silent && !self.group.raft.promotable() && self.group.leader().is_some() {
-            self.group.raft.become_follower(self.group.raft.term, raft::INVALID_ID);
+        let is_silent = self.raft.election_elapsed >= 2 * self.raft.election_timeout();
+        if is_silent && !self.raft.promotable() && self.leader().is_some() {
+            self.raft.become_follower(self.raft.term, raft::INVALID_ID);
         }
     }
 
     /// How many voters campaign before this one once `leader` is gone. The order rotates by group.
     fn campaign_rank(&self, leader: ReplicaId) -> Option<usize> {
-        let voters = self.group.membership().voters.iter().filter(|voter| **voter != leader);
+        let voters = self.membership().voters.iter().filter(|voter| **voter != leader);
         let mut voters: Vec<ReplicaId> = voters.copied().collect();
         voters.sort_unstable();
-        let at = voters.iter().position(|voter| *voter == self.group.replica)?;
-        let first = (self.group.id.0 % voters.len() as u64) as usize;
+        let at = voters.iter().position(|voter| *voter == self.replica)?;
+        let first = (self.id.0 % voters.len() as u64) as usize;
         Some((at + voters.len() - first) % voters.len())
     }
 }

@@ -19,8 +19,6 @@ use runtime::Mutant;
 use crate::Term;
 use crate::group::Group;
 use crate::group_log::GroupLog;
-#[cfg(simulation)]
-use crate::observer::Observed;
 
 /// Context of a rejection that withdraws earlier acknowledgements.
 const LOST: &[u8] = b"lost";
@@ -90,27 +88,14 @@ impl Group {
     pub(crate) fn abstains(&self, message: &Message) -> bool {
         self.lost.is_some_and(|lost| lost.forbids(message))
     }
-}
-
-/// Detects lost entries as a follower and resends them as the leader.
-pub(crate) struct LossRecovery<'a> {
-    group: &'a mut Group,
-}
-
-impl<'a> LossRecovery<'a> {
-    pub(crate) fn of(group: &'a mut Group) -> Self {
-        Self { group }
-    }
 
     /// Checks a heartbeat against the log before `raft` sees it. If the log may lack acknowledged
     /// entries, clears the commit index and returns the rejection to send.
     pub(crate) fn verify_heartbeat(&mut self, message: &mut Message) -> Option<Message> {
-        if message.get_msg_type() != MessageType::MsgHeartbeat
-            || message.term < self.group.raft.term
-        {
+        if message.get_msg_type() != MessageType::MsgHeartbeat || message.term < self.raft.term {
             return None;
         }
-        let log = &self.group.raft.raft_log;
+        let log = &self.raft.raft_log;
         let index = match compare(message, &log.store, log.committed) {
             Comparison::Intact => return None,
             Comparison::Unverified(index) => index,
@@ -124,10 +109,10 @@ impl<'a> LossRecovery<'a> {
             }
         };
         message.commit = 0;
-        let log = &self.group.raft.raft_log;
+        let log = &self.raft.raft_log;
         let hint = log.last_index().min(index - 1);
         let mut rejection = Message {
-            from: self.group.replica.0,
+            from: self.replica.0,
             to: message.from,
             term: message.term,
             index,
@@ -143,30 +128,25 @@ impl<'a> LossRecovery<'a> {
     }
 
     fn record_lost(&mut self, lost: LostEntries) {
-        if self.group.lost.is_none() {
+        if self.lost.is_none() {
             tracing::warn!(
-                raft_group = %self.group.id,
+                raft_group = %self.id,
                 acknowledged = lost.last.1,
-                last_index = self.group.raft.raft_log.last_index(),
+                last_index = self.raft.raft_log.last_index(),
                 "replica has lost acknowledged entries (corrupt WAL tail or restored data \
                  directory); fetching them from the leader"
             );
             #[cfg(simulation)]
-            Observed::of(self.group).show_lost_entries(lost.last.1);
+            self.show_lost_entries(lost.last.1);
         }
-        self.group.lost = self.group.lost.max(Some(lost));
+        self.lost = self.lost.max(Some(lost));
     }
 
     /// Ends the restriction on elections once the log is as up to date as it was.
     pub(crate) fn note_lost_entries_restored(&mut self) {
-        let log = &self.group.raft.raft_log;
-        if self
-            .group
-            .lost
-            .take_if(|lost| (log.last_term(), log.last_index()) >= lost.last)
-            .is_some()
-        {
-            tracing::info!(raft_group = %self.group.id, "replica has recovered its lost entries");
+        let log = &self.raft.raft_log;
+        if self.lost.take_if(|lost| (log.last_term(), log.last_index()) >= lost.last).is_some() {
+            tracing::info!(raft_group = %self.id, "replica has recovered its lost entries");
         }
     }
 
@@ -176,17 +156,17 @@ impl<'a> LossRecovery<'a> {
         let withdraws = message.reject
             && message.get_msg_type() == MessageType::MsgAppendResponse
             && message.context[..] == *LOST
-            && message.term == self.group.raft.term
+            && message.term == self.raft.term
             && message.reject_hint < message.index;
         if withdraws
-            && self.group.is_leader()
-            && let Some(progress) = self.group.raft.mut_prs().get_mut(message.from)
+            && self.is_leader()
+            && let Some(progress) = self.raft.mut_prs().get_mut(message.from)
             && progress.matched >= message.index
         {
             progress.matched = 0;
             progress.become_probe();
             progress.next_idx = message.index + 1;
-            self.group.memory.forget(message.from);
+            self.memory.forget(message.from);
         }
     }
 }

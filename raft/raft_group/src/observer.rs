@@ -75,21 +75,9 @@ impl Group {
             notify(|observer| observer.commit_went_back(at, before, now));
         }
     }
-}
 
-/// Reports a group's events to the observer.
-#[derive(Clone, Copy)]
-pub(crate) struct Observed<'a> {
-    group: &'a Group,
-}
-
-impl<'a> Observed<'a> {
-    pub(crate) fn of(group: &'a Group) -> Self {
-        Self { group }
-    }
-
-    pub(crate) fn show_appended(self, indexes: &[u64]) {
-        let (log, at) = (&self.group.raft.raft_log.store, (self.group.id, self.group.replica));
+    pub(crate) fn show_appended(&self, indexes: &[u64]) {
+        let (log, at) = (&self.raft.raft_log.store, (self.id, self.replica));
         for index in indexes {
             let Some(entry) = log.entry(*index) else { continue };
             let (id, previous) = ((*index, Term(entry.term)), log.term_at(index - 1));
@@ -97,39 +85,37 @@ impl<'a> Observed<'a> {
         }
     }
 
-    pub(crate) fn show_committed(self, index: u64, term: Term) {
-        let (at, current) = ((self.group.id, self.group.replica), self.group.term());
+    pub(crate) fn show_committed(&self, index: u64, term: Term) {
+        let (at, current) = ((self.id, self.replica), self.term());
         notify(|observer| observer.committed(at, (index, term), current));
     }
 
-    pub(crate) fn show_elected(self) {
-        let log = &self.group.raft.raft_log.store;
+    pub(crate) fn show_elected(&self) {
+        let log = &self.raft.raft_log.store;
         let term_at = |index| log.term_at(index);
         let with = Elected {
             log: (log.start_index(), log.last_index_known()),
             term_at: &term_at,
-            membership: self.group.membership(),
+            membership: self.membership(),
         };
-        notify(|observer| {
-            observer.elected((self.group.id, self.group.replica), self.group.term(), &with)
-        });
+        notify(|observer| observer.elected((self.id, self.replica), self.term(), &with));
     }
 
-    pub(crate) fn show_started(self) {
-        let (term, vote) = (self.group.term(), self.group.durable.vote);
-        notify(|observer| observer.started((self.group.id, self.group.replica), term, vote));
-        let log = &self.group.raft.raft_log.store;
+    pub(crate) fn show_started(&self) {
+        let (term, vote) = (self.term(), self.durable.vote);
+        notify(|observer| observer.started((self.id, self.replica), term, vote));
+        let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
     }
 
-    pub(crate) fn show_lost_entries(self, index: u64) {
-        let at = (self.group.id, self.group.replica);
+    pub(crate) fn show_lost_entries(&self, index: u64) {
+        let at = (self.id, self.replica);
         notify(|observer| observer.lost_entries(at, index));
     }
 
-    pub(crate) fn show_rejected(self, reason: &'static str) {
-        let at = (self.group.id, self.group.replica);
+    pub(crate) fn show_rejected(&self, reason: &'static str) {
+        let at = (self.id, self.replica);
         notify(|observer| observer.rejected(at, reason));
     }
 }

@@ -112,24 +112,13 @@ impl Group {
     pub(crate) fn unneeded_by_in_sync(&self) -> u64 {
         self.lag_limit.as_ref().and_then(|limit| limit.slowest).unwrap_or(u64::MAX)
     }
-}
-
-/// Tracks and bounds the lag of a group's in-sync followers.
-pub(crate) struct LagControl<'a> {
-    group: &'a mut Group,
-}
-
-impl<'a> LagControl<'a> {
-    pub(crate) fn of(group: &'a mut Group) -> Self {
-        Self { group }
-    }
 
     /// Accounts for new commits and acknowledgements; costs nothing unless a limit is set.
     pub(crate) fn update_lag(&mut self) {
-        let leads_in = self.group.is_leader().then(|| self.group.term());
-        self.group.lag_limit.take_if(|limit| Some(limit.term) != leads_in);
-        let Some(limit) = &mut self.group.lag_limit else { return };
-        let log = &self.group.raft.raft_log;
+        let leads_in = self.is_leader().then(|| self.term());
+        self.lag_limit.take_if(|limit| Some(limit.term) != leads_in);
+        let Some(limit) = &mut self.lag_limit else { return };
+        let log = &self.raft.raft_log;
         let payload_bytes = |index| log.store.entry(index).map_or(0, |entry| entry.payload.len());
         for index in limit.committed.last() + 1..=log.committed {
             limit.committed.push(payload_bytes(index));
@@ -142,7 +131,7 @@ impl<'a> LagControl<'a> {
             limit.appended += 1;
             limit.appended_bytes += payload_bytes(limit.appended) as u64 + ENTRY_OVERHEAD_BYTES;
         }
-        let members = self.group.raft.prs();
+        let members = self.raft.prs();
         let needed = members.iter().map(|(_, at)| at.matched).min().unwrap_or_default();
         limit.committed.forget_before(needed.max(log.store.start_index()));
         let in_sync = limit.in_sync.iter().filter_map(|replica| members.get(replica.0));
@@ -154,11 +143,11 @@ impl<'a> LagControl<'a> {
 
     /// Fails while an in-sync follower lags by more than the bound, or too much is uncommitted.
     pub(crate) fn check_lag(&mut self) -> Result<(), ProposeError> {
-        let Some(limit) = &mut self.group.lag_limit else { return Ok(()) };
+        let Some(limit) = &mut self.lag_limit else { return Ok(()) };
         let Some(bytes) = limit.excess() else {
             let queued_bytes =
                 limit.appended_bytes.saturating_sub(limit.committed.total()) as usize;
-            let queued_bytes_max = self.group.uncommitted_bytes_max;
+            let queued_bytes_max = self.uncommitted_bytes_max;
             return match queued_bytes > queued_bytes_max {
                 true => Err(ProposeError::Backlog { queued_bytes, queued_bytes_max }),
                 false => Ok(()),
@@ -172,14 +161,12 @@ impl<'a> LagControl<'a> {
 
     /// The limit of this term, created without followers on first use; `None` on a follower.
     fn lag_limit(&mut self) -> Option<&mut LagLimit> {
-        if self.group.lag_limit.is_none() && self.group.is_leader() {
-            self.group.lag_limit = Some(LagLimit {
-                term: self.group.term(),
+        if self.lag_limit.is_none() && self.is_leader() {
+            self.lag_limit = Some(LagLimit {
+                term: self.term(),
                 bytes_max: u64::MAX,
                 in_sync: Vec::new(),
-                committed: CommittedBytes::starting_after(
-                    self.group.raft.raft_log.store.start_index(),
-                ),
+                committed: CommittedBytes::starting_after(self.raft.raft_log.store.start_index()),
                 appended: 0,
                 appended_bytes: 0,
                 slowest: None,
@@ -188,12 +175,12 @@ impl<'a> LagControl<'a> {
             });
             self.update_lag();
         }
-        self.group.lag_limit.as_mut()
+        self.lag_limit.as_mut()
     }
 
     fn report_lag(&mut self) -> Option<GroupLag> {
         let waits = std::mem::take(&mut self.lag_limit()?.waits);
-        let (limit, log) = (self.group.lag_limit.as_ref()?, &self.group.raft.raft_log);
+        let (limit, log) = (self.lag_limit.as_ref()?, &self.raft.raft_log);
         let majority_is_idle = limit.is_delaying && log.committed == log.last_index();
         let follower = |(id, at): (&u64, &raft::Progress)| {
             let (replica, bytes) = (ReplicaId(*id), limit.committed.after(at.matched));
@@ -203,11 +190,11 @@ impl<'a> LagControl<'a> {
                 matched: RaftIndex(at.matched),
                 bytes,
                 needs_snapshot: at.state == ProgressState::Snapshot,
-                responded_at: self.group.responses.last_of(replica),
+                responded_at: self.responses.last_of(replica),
                 is_bottleneck: majority_is_idle && exceeds && limit.in_sync.contains(&replica),
             }
         };
-        let others = self.group.raft.prs().iter().filter(|(id, _)| **id != self.group.replica.0);
+        let others = self.raft.prs().iter().filter(|(id, _)| **id != self.replica.0);
         let mut followers: Vec<FollowerLag> = others.map(follower).collect();
         followers.sort_by_key(|follower| follower.replica);
         Some(GroupLag { term: limit.term, committed: RaftIndex(log.committed), followers, waits })
@@ -217,7 +204,7 @@ impl<'a> LagControl<'a> {
 impl<W: FrameLog> RaftShard<W> {
     /// Reports how far the followers of a group lag; `None` if the group is not led here.
     pub fn report_lag(&self, raft_group: RaftGroupId) -> Option<GroupLag> {
-        LagControl::of(self.state.borrow_mut().group_mut(raft_group)?.0).report_lag()
+        self.state.borrow_mut().group_mut(raft_group)?.0.report_lag()
     }
 
     /// Makes [`RaftShard::open_window`] fail with [`ProposeError::Backlog`] while one of
@@ -231,10 +218,9 @@ impl<W: FrameLog> RaftShard<W> {
     ) {
         let mut state = self.state.borrow_mut();
         let Some((group, _, _)) = state.group_mut(raft_group) else { return };
-        let mut control = LagControl::of(group);
-        let Some(limit) = control.lag_limit() else { return };
+        let Some(limit) = group.lag_limit() else { return };
         (limit.in_sync, limit.bytes_max) = (followers, lag_bytes_max);
-        control.update_lag();
+        group.update_lag();
         self.closed.notify_waiters();
     }
 }

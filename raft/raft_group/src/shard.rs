@@ -16,9 +16,6 @@ use local_store::wal::{Wal, WalError};
 use raft::eraftpb::Message;
 use runtime::sync::Notify;
 
-use crate::group_confirmation::LeaderCheck;
-use crate::group_snapshot::SnapshotTransfer;
-use crate::group_suspicion::Suspicion;
 use crate::shard_state::ShardState;
 use crate::{
     ConfChange, Durability, EntryKind, FrameLog, GroupError, GroupProgress, GroupStatus,
@@ -208,7 +205,7 @@ impl<W: FrameLog> RaftShard<W> {
         self.change(|state, wal| {
             let (group, out, _) =
                 state.group_mut(raft_group).ok_or(GroupError::UnknownGroup(raft_group))?;
-            installed = SnapshotTransfer::of(group).install(start, wal, out)?;
+            installed = group.install_snapshot(start, wal, out)?;
             Ok(())
         })?;
         Ok(installed)
@@ -232,7 +229,7 @@ impl<W: FrameLog> RaftShard<W> {
         let mut state = self.state.borrow_mut();
         // An unknown group needs no action.
         let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
-            Suspicion::of(group).suspect(replica, wal, out)
+            group.suspect(replica, wal, out)
         });
     }
 
@@ -407,7 +404,7 @@ impl<W: FrameLog> RaftShard<W> {
         let requested = {
             let mut state = self.state.borrow_mut();
             self.step_group(&mut state, raft_group, |group, out, _, wal| {
-                LeaderCheck::of(group).start_confirmation(wal, out)
+                group.start_confirmation(wal, out)
             })
         };
         let Ok(Some((term, round))) = requested else { return false };

@@ -18,7 +18,7 @@ use protocol::messages::alter_replica_log_dirs_response::{
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Monitoring, Operation, RequestContext};
+use crate::request_context::{Operation, RequestContext};
 use crate::shard::ApiShard;
 
 /// Handles an AlterReplicaLogDirs request. The last directory given for a partition counts.
@@ -40,8 +40,7 @@ pub async fn handle(
                     Ok(cluster) if index == DELETE_STRAY_INDEX => {
                         let error = delete_stray(cluster.shard(), &dir.path, &topic.name).await;
                         if error == ErrorCode::None {
-                            Monitoring::of(&ctx)
-                                .audit_change(&format!("delete stray {}", topic.name.as_str()));
+                            ctx.audit_change(&format!("delete stray {}", topic.name.as_str()));
                         }
                         error
                     }

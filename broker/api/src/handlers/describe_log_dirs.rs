@@ -23,7 +23,7 @@ use protocol::{ErrorCode, StrBytes};
 use recovery::Need;
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext, Routing};
+use crate::request_context::{Operation, RequestContext};
 use crate::shard::ApiShard;
 
 /// First version with a top-level error code. Before it, a denied client gets no directories.
@@ -48,7 +48,7 @@ pub async fn handle(
             .flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.topic, *index)));
         pairs.collect()
     });
-    let mut topics = topics(shard, Routing::of(&ctx), requested).await;
+    let mut topics = topics(shard, &ctx, requested).await;
     let mut results = Vec::new();
     for drive in shard.node.drives.listed() {
         let path = StrBytes::from_string(drive.path.display().to_string());
@@ -115,12 +115,11 @@ struct Replica {
 /// The topics that the client's broker has on each drive.
 async fn topics(
     shard: &Rc<ApiShard>,
-    routing: Routing<'_>,
+    ctx: &RequestContext,
     requested: Option<BTreeSet<(&str, i32)>>,
 ) -> BTreeMap<TopicId, Vec<DescribeLogDirsTopic>> {
     let image = shard.image();
-    let replicas =
-        routing.own_shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
+    let replicas = ctx.own_shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
     let mut partitions: BTreeMap<(TopicId, &str), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for Replica { id, drive, bytes, records, moving } in
         join_all(replicas).await.into_iter().flatten()

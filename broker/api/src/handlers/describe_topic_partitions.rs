@@ -20,7 +20,7 @@ use runtime::task::{collect_sliced, yield_if_slice_used};
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{
-    AuthorizedTopic, MetadataView, Operation, RequestContext, Resource, Routing, TopicError,
+    AuthorizedTopic, MetadataView, Operation, RequestContext, Resource, TopicError,
 };
 
 /// Handles a DescribeTopicPartitions request.
@@ -129,7 +129,7 @@ fn describe(
 ) -> DescribeTopicPartitionsResponseTopic {
     let partition = |index: usize| {
         let mut state = topic.partition_state(index as i32)?;
-        topic.name_brokers(&mut state, Routing::of(ctx).listener());
+        topic.name_brokers(&mut state, ctx.client_listener());
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
         let error = match state.leader {

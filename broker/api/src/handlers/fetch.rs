@@ -26,7 +26,7 @@ use crate::error_codes::KafkaCode;
 use crate::fetch::response_budget::ResponseBudget;
 use crate::fetch::{CachedPartition, FetchContext, Fetched, LongPoll, PartitionKey, Partitions};
 use crate::rejections;
-use crate::request_context::{RequestContext, Routing, is_login_expired};
+use crate::request_context::{RequestContext, is_login_expired};
 
 /// From this version on clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
@@ -61,7 +61,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     let Some((plan, _budget)) = read(&ctx, &fetcher, limits, &mut context).await else {
         return over_quota(&ctx, context);
     };
-    Routing::of(&ctx).record(&plan.parts);
+    ctx.record_traffic(&plan.parts);
     if is_login_expired(&ctx) {
         return over_quota(&ctx, context);
     }

@@ -26,8 +26,7 @@ use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
-    Authorized, AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext,
-    Routing,
+    Authorized, AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext,
 };
 
 /// From this version on topics are named by their ids.
@@ -63,7 +62,7 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     }
     let transaction = transaction_of(&ctx, &request);
     let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
-    Routing::of(&ctx).record(&parts);
+    ctx.record_traffic(&parts);
     permit.grow(outcomes.len() * PARTITION_BYTES);
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
@@ -118,7 +117,7 @@ fn report_failures(ctx: &RequestContext, request: &ProduceRequestView, outcomes:
                     Outcome::Done(Err(rejected)) => rejected.error.to_string(),
                     _ => String::new(),
                 };
-                (Monitoring::of(ctx).partition_name(topic.name, id, partition.index), cause)
+                (ctx.partition_name(topic.name, id, partition.index), cause)
             });
         }
     }
@@ -148,7 +147,7 @@ fn plan(
             let located = match (&rejected, &found) {
                 (Some(code), _) => Err(*code),
                 (None, Err(code)) => Err(*code),
-                (None, Ok(topic)) => Routing::of(ctx).locate(topic, partition.index),
+                (None, Ok(topic)) => ctx.locate(topic, partition.index),
             };
             let records = partition.records.unwrap_or_default();
             let at = || match request.version() >= IDS_FROM {
@@ -159,7 +158,7 @@ fn plan(
                 Err(code) => {
                     if code.is_retriable() {
                         ctx.retries().record_unplaced(at(), &records);
-                        Routing::of(ctx).stay();
+                        ctx.stay_on_shard();
                     }
                     Outcome::Rejected(code)
                 }

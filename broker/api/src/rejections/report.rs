@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use runtime::time::Instant;
 use server::Reply;
 
-use crate::request_context::{Monitoring, RequestContext};
+use crate::request_context::RequestContext;
 
 /// Steps of a protocol rather than problems. They are counted, and logged only at DEBUG.
 const ROUTINE: [ErrorCode; 5] = [
@@ -36,7 +36,7 @@ impl<'a> Rejections<'a> {
             return;
         }
         self.seen.push(error);
-        let (ctx, (row, metrics, limiter)) = (self.ctx, Monitoring::of(self.ctx).rejection_state());
+        let (ctx, (row, metrics, limiter)) = (self.ctx, self.ctx.rejection_state());
         metrics.failed(error.name());
         let (api, client_id) = (metrics.name, excerpt(ctx.header.client_id()));
         let peer = ctx.connection.peer;

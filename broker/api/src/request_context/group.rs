@@ -11,7 +11,7 @@ use runtime::task::yield_if_slice_used;
 use security::{Operation, Resource};
 use server::MemoryPermit;
 
-use super::{Authorized, Denied, RequestContext, Routing};
+use super::{Authorized, Denied, RequestContext};
 use crate::shard::ApiShard;
 
 /// A group, which need not exist.
@@ -41,7 +41,7 @@ impl RequestContext {
         &self,
         request: group_coordinator::ListGroupsRequest,
     ) -> Vec<Result<Response, GroupError>> {
-        let calls = Routing::of(self).own_shards().map(|to| {
+        let calls = self.own_shards().map(|to| {
             let request = Request::ListGroups(request.clone());
             self.shard.on(to, move |there| async move {
                 there.groups.call_local_coordinators(request).await

@@ -13,7 +13,7 @@ use security::{Operation, Resource};
 use server::Reply;
 
 use super::topic::TopicRef;
-use super::{Authorized, AuthorizedTopic, Denied, RequestContext, Routing};
+use super::{Authorized, AuthorizedTopic, Denied, RequestContext};
 use crate::handlers::topics::partition_limit::auto_creation_error;
 use crate::stale_clients;
 
@@ -220,18 +220,18 @@ impl MetadataView<'_> {
 
     /// The brokers that have an endpoint on the client's listener, including fenced ones.
     pub fn brokers(&self) -> impl Iterator<Item = Broker<'_>> {
-        Routing::of(self.ctx).listener().brokers(&self.image)
+        self.ctx.client_listener().brokers(&self.image)
     }
 
     /// The broker that serves `group` on `node`, if the client can be sent there.
     pub fn live_broker(&self, node: NodeId, group: RaftGroupId) -> Option<Broker<'_>> {
-        let broker = Routing::of(self.ctx).listener().broker(&self.image, node, group);
+        let broker = self.ctx.client_listener().broker(&self.image, node, group);
         broker.filter(|broker| !broker.node.fenced)
     }
 
     /// The id of the broker that the client is connected to.
     pub fn own_broker_id(&self) -> NodeId {
-        Routing::of(self.ctx).own_broker_id()
+        self.ctx.own_broker_id()
     }
 
     fn wrap<'a>(&'a self, topic: &'a Topic) -> AuthorizedTopic<'a> {

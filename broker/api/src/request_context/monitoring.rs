@@ -8,23 +8,15 @@ use metadata::TopicId;
 use super::{Authorized, RequestContext};
 use crate::rejections::RejectionLimiter;
 
-/// The part of a request's context that reaches metrics and logs.
-#[derive(Clone, Copy)]
-pub(crate) struct Monitoring<'a>(&'a RequestContext);
-
-impl<'a> Monitoring<'a> {
-    pub(crate) fn of(ctx: &'a RequestContext) -> Self {
-        Self(ctx)
-    }
-
+impl RequestContext {
     /// The request's row in the API table, the metrics of that row, and the limits of the log.
-    pub(crate) fn rejection_state(self) -> (usize, &'a ApiMetrics, &'a RefCell<RejectionLimiter>) {
-        (self.0.row, &self.0.shard.api_metrics[self.0.row], &self.0.shard.rejections)
+    pub(crate) fn rejection_state(&self) -> (usize, &ApiMetrics, &RefCell<RejectionLimiter>) {
+        (self.row, &self.shard.api_metrics[self.row], &self.shard.rejections)
     }
 
     /// Names a partition for the log. The request has given its topic by name or by id.
-    pub(crate) fn partition_name(self, name: &str, id: TopicId, index: i32) -> String {
-        match self.0.shard.image().topic_by_id(id) {
+    pub(crate) fn partition_name(&self, name: &str, id: TopicId, index: i32) -> String {
+        match self.shard.image().topic_by_id(id) {
             Some(topic) => format!("{}-{index}", topic.name),
             None if name.is_empty() => format!("{id}-{index}"),
             None => format!("{name}-{index}"),
@@ -32,12 +24,12 @@ impl<'a> Monitoring<'a> {
     }
 
     /// The log levels of the process, if it has a log.
-    pub(crate) fn log_levels<T>(self, _checked: &Authorized<T>) -> Option<&'static LogLevels> {
-        self.0.shard.node.log_levels.get().copied()
+    pub(crate) fn log_levels<T>(&self, _checked: &Authorized<T>) -> Option<&'static LogLevels> {
+        self.shard.node.log_levels.get().copied()
     }
 
     /// Records a change that is not a change of metadata in the audit log.
-    pub(crate) fn audit_change(self, change: &str) {
-        self.0.audit().changed(&change);
+    pub(crate) fn audit_change(&self, change: &str) {
+        self.audit().changed(&change);
     }
 }

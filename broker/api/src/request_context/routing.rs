@@ -11,51 +11,43 @@ use super::{Authorized, AuthorizedTopic, ByShard, Partition, RequestContext};
 use crate::connection_moves::Traffic;
 use crate::fetch::session_migration::claim_free_slots;
 
-/// The routing of one request.
-#[derive(Clone, Copy)]
-pub struct Routing<'a>(&'a RequestContext);
-
-impl<'a> Routing<'a> {
-    pub fn of(ctx: &'a RequestContext) -> Routing<'a> {
-        Routing(ctx)
-    }
-
+impl RequestContext {
     /// The source of the broker ids and addresses in the response.
-    pub fn listener(self) -> ClientListener<'a> {
-        let connection = &self.0.connection;
+    pub fn client_listener(&self) -> ClientListener<'_> {
+        let connection = &self.connection;
         let shows_shards = connection.entrance != Entrance::InProcess;
         ClientListener { name: &connection.listener, shows_shards }
     }
 
     /// This shard, if the client connected to its shard-direct port.
-    pub fn direct_shard(self) -> Option<ShardId> {
-        (self.0.connection.entrance == Entrance::ShardPort).then_some(self.0.shard.id)
+    pub fn direct_shard(&self) -> Option<ShardId> {
+        (self.connection.entrance == Entrance::ShardPort).then_some(self.shard.id)
     }
 
     /// The id of the broker that the client is connected to.
-    pub fn own_broker_id(self) -> NodeId {
-        broker_id(self.0.shard.node.node_id(), self.direct_shard().unwrap_or(ShardId(0)))
+    pub fn own_broker_id(&self) -> NodeId {
+        broker_id(self.shard.node.node_id(), self.direct_shard().unwrap_or(ShardId(0)))
     }
 
     /// The shards that make up that broker. Clients add up the listings of all brokers.
-    pub fn own_shards(self) -> impl Iterator<Item = ShardId> + use<> {
+    pub fn own_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         let only = self.direct_shard();
-        self.0.shard.shards().filter(move |shard| only.is_none_or(|only| only == *shard))
+        self.shard.shards().filter(move |shard| only.is_none_or(|only| only == *shard))
     }
 
     /// Whether the client must send its writes and reads of a partition to the port of another
     /// shard. Serving them here would leave it on the wrong port until its next metadata refresh.
-    pub fn redirects(self, partition: &Partition) -> bool {
+    pub fn redirects(&self, partition: &Partition) -> bool {
         let redirects = self.direct_shard().is_some_and(|shard| shard != partition.shard);
         if redirects {
-            self.0.metrics().shard_direct_redirects.add(1);
+            self.metrics().shard_direct_redirects.add(1);
         }
         redirects
     }
 
     /// The partition that a Produce or Fetch request names, if this port serves it.
     pub fn locate(
-        self,
+        &self,
         topic: &AuthorizedTopic<'_>,
         index: i32,
     ) -> Result<Authorized<Partition>, ErrorCode> {
@@ -64,8 +56,8 @@ impl<'a> Routing<'a> {
     }
 
     /// Counts a request that writes or reads `parts`, and moves the connection if that is due.
-    pub fn record<P>(self, parts: &ByShard<P>) {
-        let RequestContext { shard, connection, .. } = self.0;
+    pub fn record_traffic<P>(&self, parts: &ByShard<P>) {
+        let RequestContext { shard, connection, .. } = self;
         if shard.count == 1 || parts.0.is_empty() {
             return;
         }
@@ -89,12 +81,12 @@ impl<'a> Routing<'a> {
     }
 
     /// Prepares this shard for a new fetch session.
-    pub fn claim_fetch_session_slots(self) {
-        claim_free_slots(&self.0.shard);
+    pub fn claim_fetch_session_slots(&self) {
+        claim_free_slots(&self.shard);
     }
 
     /// Keeps the connection here for the requests in flight, which need state of this shard.
-    pub fn stay(self) {
-        self.0.connection.update_affinity(ShardAffinity::reset);
+    pub fn stay_on_shard(&self) {
+        self.connection.update_affinity(ShardAffinity::reset);
     }
 }

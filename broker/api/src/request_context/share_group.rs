@@ -11,7 +11,7 @@ use security::{Operation, QuotaKind, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
-use super::{Authorized, Denied, Partition, RequestContext, Routing, is_login_expired};
+use super::{Authorized, Denied, Partition, RequestContext, is_login_expired};
 use crate::fetch::response_budget::{response_budget, wait_for_room};
 
 /// A share group, which need not exist.
@@ -49,7 +49,7 @@ impl ShareGroup<'_> {
 
     /// One of the group's members.
     pub fn member(&self, member_id: &str) -> Member {
-        let direct_shard = Routing::of(self.ctx).direct_shard();
+        let direct_shard = self.ctx.direct_shard();
         Member { group_id: self.id.clone(), member_id: member_id.into(), direct_shard }
     }
 

@@ -16,7 +16,7 @@ use runtime::task::yield_if_slice_used;
 use security::{Operation, OperationSet, Resource, ResourceType};
 
 use super::topic::TopicRef;
-use super::{AuthorizedTopic, MetadataView, PartitionState, RequestContext, Routing};
+use super::{AuthorizedTopic, MetadataView, PartitionState, RequestContext};
 use crate::metadata_cache::{EncodedTopic, EncodedTopics, Key};
 use crate::rejections::Rejections;
 use crate::response_memory::CHARGED_BYTES_MIN;
@@ -49,7 +49,7 @@ impl<'a> TopicList<'a> {
         let writer = TopicWriter { version: ctx.version() };
         TopicList {
             ctx,
-            encoder: Encoder { writer, listener: Routing::of(ctx).listener() },
+            encoder: Encoder { writer, listener: ctx.client_listener() },
             with_operations,
             segments: Vec::new(),
             out: Vec::new(),

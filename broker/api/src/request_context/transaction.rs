@@ -12,7 +12,7 @@ use security::{Operation, Resource};
 use transaction_coordinator::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
 use transactions::{MarkerError, MarkerWriter, TransactionShard};
 
-use super::{Authorized, Cluster, Denied, Partition, RequestContext, Routing};
+use super::{Authorized, Cluster, Denied, Partition, RequestContext};
 use crate::shard::ApiShard;
 
 /// A transactional id, which need not exist.
@@ -52,7 +52,7 @@ impl RequestContext {
         filter: ListFilter,
     ) -> Result<Vec<Listing>, TransactionError> {
         let (shard, request) = (coordinators(&self.shard), Request::List(Arc::new(filter)));
-        let calls = Routing::of(self).own_shards().map(|to| {
+        let calls = self.own_shards().map(|to| {
             let request = request.clone();
             shard.on(to, move |there| async move { there.call_local_coordinators(request).await })
         });

@@ -24,7 +24,7 @@ use crate::codec::{decode, encoding_failed, respond};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
 use crate::rejections::{Rejectable, Rejections};
-use crate::request_context::{Monitoring, Operation, RequestContext};
+use crate::request_context::{Operation, RequestContext};
 
 /// Maximum values that one request looks up. Ten request bytes can ask for dozens of them.
 const VALUES_MAX: usize = 1_000_000;
@@ -112,7 +112,7 @@ async fn write_results(
         Ok(writer.bytes())
     };
     if let Some(checked) = checked {
-        let (view, levels) = (ctx.metadata(), Monitoring::of(ctx).log_levels(&checked));
+        let (view, levels) = (ctx.metadata(), ctx.log_levels(&checked));
         let mut describer = Describer::new(&request, VALUES_MAX);
         for requested in &request.resources {
             yield_if_slice_used().await;

@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 use super::alter_configs::AlterResource;
 use super::api_error::ApiError;
 use super::resource;
-use crate::request_context::{Authorized, Monitoring, RequestContext};
+use crate::request_context::{Authorized, RequestContext};
 
 /// One entry per logger.
 pub(super) fn describe(levels: Option<&LogLevels>) -> Vec<ConfigEntry> {
@@ -44,7 +44,7 @@ pub(super) fn alter(
         let message = format!("Unexpected node id. Expected {node}, but received {name}");
         return Err(ApiError::invalid_request(message));
     }
-    let levels = Monitoring::of(ctx).log_levels(requested);
+    let levels = ctx.log_levels(requested);
     let levels = levels.ok_or_else(|| ApiError::invalid_request("This node has no log."))?;
     let targets: Vec<String> = alterations.iter().map(|it| target(levels, &it.name)).collect();
     let changes = alterations.iter().zip(&targets);
@@ -55,7 +55,7 @@ pub(super) fn alter(
             let level = level.unwrap_or("inherited");
             // A warning, as in Kafka: it explains a gap in the log, or a flood.
             tracing::warn!(logger, to = level, "log level changed");
-            Monitoring::of(ctx).audit_change(&format!("set the log level of {logger} to {level}"));
+            ctx.audit_change(&format!("set the log level of {logger} to {level}"));
         }
         levels.alter(&changes);
     }

@@ -13,7 +13,7 @@ use security::QuotaKind;
 use crate::error_codes::KafkaCode;
 use crate::fetch::{FetchContext, PartitionKey, Reader};
 use crate::request_context::{
-    AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, Routing, TopicError,
+    AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, TopicError,
 };
 
 /// Consumers may read from followers from this version on.
@@ -73,7 +73,6 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
     let (mut parts, mut failed, mut is_redirected) =
         (ByShard::default(), HashSet::default(), false);
     let mut results = Vec::with_capacity(context.due().len());
-    let routing = Routing::of(ctx);
     let reader = Reader { rack: &fetcher.rack, listener: &ctx.connection.listener };
     let selects = !reader.rack.is_empty();
     // A topic's partitions are mostly adjacent, and share one lookup and access check.
@@ -87,7 +86,7 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
         previous = Some((key, topic));
         let located = topic
             .map_err(|error| error.code())
-            .and_then(|topic| Ok((topic, routing.locate(&topic, key.index)?)));
+            .and_then(|topic| Ok((topic, ctx.locate(&topic, key.index)?)));
         let result = match located {
             // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if is_follower => Err(ErrorCode::NotLeaderOrFollower),
@@ -96,7 +95,7 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
                     preferred: selects
                         .then(|| topic.preferred_replica(key.index, &reader))
                         .flatten()
-                        .map(|node| topic.broker_id(key.index, node, routing.listener())),
+                        .map(|node| topic.broker_id(key.index, node, ctx.client_listener())),
                     slot: slot as u32,
                     partition: partition.id,
                     offset: Offset(requested.fetch_offset),

@@ -12,7 +12,7 @@ use super::plan::{PartitionResponse, find_topic, is_same_topic, pace};
 use crate::fetch::{FetchContext, SentState};
 use crate::handlers::leader_hints::LeaderHints;
 use crate::rejections::Rejections;
-use crate::request_context::{MetadataView, Monitoring, RequestContext, Routing};
+use crate::request_context::{MetadataView, RequestContext};
 
 /// The part of a response that its session tracks.
 pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
@@ -73,13 +73,7 @@ pub async fn write_response(
         }
         for response in topic {
             let leader = response.result.as_ref().err().and_then(|code| {
-                let name = || {
-                    Monitoring::of(ctx).partition_name(
-                        &key.topic_name,
-                        key.topic_id,
-                        response.key.index,
-                    )
-                };
+                let name = || ctx.partition_name(&key.topic_name, key.topic_id, response.key.index);
                 rejections.note(*code, || (name(), String::new()));
                 hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });
@@ -101,7 +95,7 @@ fn update_session(
     results: &mut Vec<PartitionResponse>,
 ) -> i32 {
     if matches!(context, FetchContext::Full { .. }) {
-        Routing::of(ctx).claim_fetch_session_slots();
+        ctx.claim_fetch_session_slots();
     }
     let (mut sessions, now_ms) = ctx.fetch_sessions();
     let states = results.iter().map(|response| sent(response, read_committed));

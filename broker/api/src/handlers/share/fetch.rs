@@ -28,7 +28,7 @@ use crate::codec::{decode, subject_of};
 use crate::error_codes::KafkaCode;
 use crate::handlers::leader_hints::LeaderHints;
 use crate::rejections::{Rejectable, Rejections};
-use crate::request_context::{ByShard, RequestContext, Routing, ShareGroup};
+use crate::request_context::{ByShard, RequestContext, ShareGroup};
 
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
@@ -76,11 +76,11 @@ async fn serve(
     let session = session?;
 
     let (view, mut partitions, mut parts) = (ctx.metadata(), Partitions::new(), Vec::new());
-    let (routing, mut owners) = (Routing::of(ctx), ByShard::default());
+    let mut owners = ByShard::default();
     for key in session.partitions.into_iter().filter(|_| !is_renewal) {
         let is_new = session.added.contains(&key);
         match readable(&view, key) {
-            Ok(partition) if routing.redirects(&partition) => {
+            Ok(partition) if ctx.redirects(&partition) => {
                 let message = "Another shard of this node owns the partition.";
                 let failure = Failure::new(ErrorCode::NotLeaderOrFollower, message);
                 set_result(entry(&mut partitions, key), Err(failure));
@@ -96,7 +96,7 @@ async fn serve(
         }
     }
     drop(view);
-    routing.record(&owners);
+    ctx.record_traffic(&owners);
     let deadline = if partitions.values().any(|it| it.error_code != 0) {
         ctx.received
     } else {

@@ -16,7 +16,7 @@ use protocol::messages::{
 use runtime::task::compute;
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext, Routing};
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles a ListPartitionReassignments request.
 pub async fn handle(
@@ -29,7 +29,7 @@ pub async fn handle(
                 return super::balancing::respond(cluster.shard(), query).await;
             }
             let image = cluster.image();
-            let ClientListener { name, shows_shards } = Routing::of(&ctx).listener();
+            let ClientListener { name, shows_shards } = ctx.client_listener();
             let name = name.to_owned();
             compute(move || {
                 let mut response = list(&image, &request);
