@@ -47,6 +47,13 @@ impl TopicOverrides {
         TopicOverrides(map)
     }
 
+    /// These overrides, with `disk` in place of the broker's default durability.
+    pub fn synced_by_default(&self) -> TopicOverrides {
+        let mut map = self.0.clone();
+        map.entry("millrace.durability".to_owned()).or_insert_with(|| "disk".to_owned());
+        TopicOverrides(map)
+    }
+
     /// IncrementalAlterConfigs: all alterations or an error. Only the altered keys are validated.
     pub fn altered(&self, alterations: &[Alteration]) -> Result<TopicOverrides, InvalidConfig> {
         let altered = TopicOverrides(apply(&self.0, alterations, topic_key)?);

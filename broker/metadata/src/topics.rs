@@ -6,6 +6,7 @@
 //!
 //! Invariant: every index describes exactly the topics in `by_id`. Only `Topics::replace` writes.
 
+use std::borrow::Cow;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
@@ -62,6 +63,18 @@ pub(crate) struct Topics {
     pub(crate) defaults: Arc<BrokerValues>,
     /// Shared by all topics without overrides.
     default_config: Arc<TopicConfig>,
+}
+
+impl Topic {
+    /// The overrides that `config` reflects. An internal topic does not inherit `memory`
+    /// durability: its records decide the outcome of transactions on `disk` topics too.
+    pub fn overrides_in_effect(&self, defaults: &BrokerValues) -> Cow<'_, TopicOverrides> {
+        let durability = || TopicConfig::resolve(&self.overrides, defaults).durability;
+        match self.internal && durability() == config::Durability::Memory {
+            true => Cow::Owned(self.overrides.synced_by_default()),
+            false => Cow::Borrowed(&self.overrides),
+        }
+    }
 }
 
 impl Topics {
@@ -141,6 +154,9 @@ impl Topics {
 
     /// Adds a topic, or replaces the one with its id.
     pub(crate) fn insert(&mut self, mut topic: Topic) {
+        if let Cow::Owned(overrides) = topic.overrides_in_effect(&self.defaults) {
+            topic.config = self.resolve(&overrides);
+        }
         if topic.config.read_only != topic.is_read_only() {
             Arc::make_mut(&mut topic.config).read_only = topic.is_read_only();
         }

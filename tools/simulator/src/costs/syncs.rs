@@ -132,6 +132,20 @@ fn the_sync_of_a_transactional_memory_record_is_not_deferred() {
 }
 
 #[test]
+fn the_coordinator_syncs_although_memory_is_the_default_durability() {
+    on_node(1, 1, async |mut node| {
+        node.run.settings.set("millrace.durability=memory\n");
+        node.restart(Crash::Kill).await;
+        node.create("disk", 1).await;
+        let (mut producer, syncs) = (init_producer(&mut node).await, node.syncs());
+        send(&mut node, producer, "disk", 1).await;
+        assert_eq!(node.syncs() - syncs, 2, "the added partition and the record");
+        commit(&mut node, &mut producer).await;
+        assert!(node.syncs() - syncs >= 3, "the outcome is synced before the response");
+    });
+}
+
+#[test]
 fn the_last_record_of_a_transaction_shares_a_sync_with_the_next_transaction() {
     for partitions in [1, 16] {
         on_node(1, 1, async move |mut node| {

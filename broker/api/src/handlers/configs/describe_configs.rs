@@ -202,7 +202,7 @@ fn entries(
     match requested.resource_type {
         resource::TOPIC => {
             let topic = resource::topic(image, name)?;
-            Ok(topic.overrides.describe(image.defaults()))
+            Ok(topic.overrides_in_effect(image.defaults()).describe(image.defaults()))
         }
         resource::BROKER => match resource::broker(image, name)? {
             None => Ok(image.defaults().describe_cluster_default()),
