@@ -86,6 +86,31 @@ fn only_the_first_reassignment_that_skips_corruption_leaves_a_stray() {
 }
 
 #[test]
+fn a_source_that_restarts_after_its_copy_has_skipped_corruption_leaves_a_stray() {
+    let mut cluster = Cluster::start_with(|_| "broker.session.timeout.ms=600000\n".to_owned());
+    cluster.create_configured("t", 1, 1, &[SMALL_SEGMENTS]);
+    let [source, target, absent] = [0, 1, 2].map(|nth| (cluster.leader("t", 0) + nth) % NODES);
+    let stored = fill(&cluster, &[source]);
+    let segment = corrupt(&mut cluster, source, &[3]);
+    // The reassignment cannot finish while one of its nodes is down.
+    cluster.kill(absent);
+    let replicas = vec![target as i32 + 1, absent as i32 + 1];
+    let wanted = [Assigned { topic: "t".to_owned(), partition: 0, replicas }];
+    eventually("the reassignment starts", || cluster.client().reassign(&wanted).ok());
+    let end = &stored[stored.len() - 100..];
+    eventually("the copy has passed the corruption", || {
+        let copy = dir(&cluster, target);
+        (copy.exists() && stored_bytes(&copy).ends_with(end)).then_some(())
+    });
+    cluster.stop(source);
+    let marks = fs::read_dir(dir(&cluster, source)).unwrap().map(|it| it.unwrap().path());
+    assert_eq!(marks.filter(|it| it.extension().is_some_and(|it| it == "unrepairable")).count(), 1);
+    cluster.restart(absent);
+    cluster.restart(source);
+    wait_kept(&cluster, source, &segment);
+}
+
+#[test]
 fn a_shrink_past_a_stuck_repair_keeps_the_removed_replicas() {
     let mut cluster = with_three_replicas(Cluster::start());
     corrupt(&mut cluster, 0, &[3, 8]);

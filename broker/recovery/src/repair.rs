@@ -150,6 +150,9 @@ impl Repairer {
                         let partition = self.partitions.get(partition);
                         if let (Some(partition), CopyError::Corrupt { .. }) = (&partition, &error) {
                             partition.log.note_corruption(base_offset, Corruption::Everywhere);
+                            if let Err(error) = partition.log.mark_unrepairable(base_offset).await {
+                                tracing::debug!(%error, "failed to mark a segment; will retry");
+                            }
                         }
                         let partition = partition.map(|it| it.name());
                         if !matches!(error, CopyError::Corrupt { .. }) {

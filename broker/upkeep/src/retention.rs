@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use local_store::log::{Corruption, LogError, keep_segments};
+use local_store::log::{LogError, keep_segments};
 use local_store::wal::Wal;
 use metadata::PartitionId;
 use replica::{
@@ -234,7 +234,10 @@ impl Retention {
 async fn keep_unrepairable_segments(partition: &Partition) -> Result<(), LogError> {
     let earliest = partition.state.borrow().earliest_offset();
     let released = partition.state.borrow().log_start_offset();
-    for offsets in partition.log.segments_with(Corruption::Everywhere) {
+    if earliest >= released {
+        return Ok(());
+    }
+    for offsets in partition.log.unrepairable_segments().await? {
         let first = offsets.start.max(earliest);
         if first < offsets.end.min(released) {
             keep_segments(&partition.log, first..first + 1).await?;

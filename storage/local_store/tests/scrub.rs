@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use local_store::log::{CompactionBounds, Log, LogConfig, LogError, LogState};
+use local_store::log::{CompactionBounds, Log, LogConfig, LogError, LogState, marked_segments_in};
 use record::{BatchHeader, Codec};
 
 use crate::model::{Model, NOW, check, everything, open, read_from, small, store};
@@ -224,6 +224,25 @@ fn reading_resumes_at_the_first_valid_batch_after_corruption() {
         let log = written.open_without(1, &["log"], false).await;
         assert_eq!(log.resume_point(written.bases[1]).await.unwrap().offset, written.bases[2]);
         assert_eq!(log.resume_point(4).await.unwrap().offset, 4, "nothing is corrupt there");
+    });
+}
+
+#[test]
+fn a_skipped_segment_stays_unrepairable_after_a_restart_until_it_is_deleted() {
+    runtime::block_on(async {
+        let written = Written::new().await;
+        let (name, offsets) = (written.name(1, "log"), written.bases[1]..written.bases[2]);
+        let log = written.open(|it| it.get_mut(&name).unwrap()[8] = 0x7f).await;
+        log.resume_point(0).await.unwrap();
+        assert_eq!(log.unrepairable_segments().await.unwrap(), []);
+        log.resume_point(offsets.start).await.unwrap();
+
+        let log = open(&store(), &log.dir(), small(), written.state);
+        assert_eq!(log.unrepairable_segments().await.unwrap(), std::slice::from_ref(&offsets));
+        log.delete_before(offsets.end);
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        log.delete_segments(NOW).await.unwrap();
+        assert_eq!(marked_segments_in(&log.dir()).await.unwrap(), [0; 0]);
     });
 }
 

@@ -21,7 +21,9 @@ use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{Corruption, Log, LogState, LogStore, Proof, RenameReason};
+use local_store::log::{
+    Corruption, Log, LogState, LogStore, Proof, RenameReason, marked_segments_in,
+};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -276,7 +278,8 @@ impl ReassignedReplicas {
 }
 
 /// What happens to the directory of a removed replica. A reassignment ends without some records
-/// only if every replica is corrupt, so one without known corruption has been copied whole.
+/// only if every replica is corrupt, so one that is neither marked nor known as corrupt has been
+/// copied whole.
 async fn disposal_of(partition: &Partition) -> RenameReason {
     let log = &partition.log;
     if partition.state.borrow().is_adding() {
@@ -285,10 +288,13 @@ async fn disposal_of(partition: &Partition) -> RenameReason {
     if let Err(error) = log.list_segments().await {
         tracing::debug!(%error, "failed to check a removed replica for missing segments");
     }
-    if !log.segments_with(Corruption::Everywhere).is_empty() {
+    let marked = marked_segments_in(&log.dir()).await;
+    if marked.as_ref().is_ok_and(|marked| !marked.is_empty())
+        || !log.segments_with(Corruption::Everywhere).is_empty()
+    {
         // A corrupt header may hide intact batches, also from the comparison with other replicas.
         RenameReason::Stray
-    } else if log.first_known_hole().is_some() {
+    } else if marked.is_err() || log.first_known_hole().is_some() {
         RenameReason::UnconfirmedStray
     } else {
         RenameReason::Deletion(Proof::Unassigned)

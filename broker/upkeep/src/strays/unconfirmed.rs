@@ -9,7 +9,7 @@
 //! - If the partition has both and no hole between them, or has released them, the stray is
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
-//!   records, the stray stays for an operator.
+//!   records, or it has an unrepairable segment, the stray stays for an operator.
 //! - Until it has reached their offsets, the stray is listed like any other.
 //!
 //! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
@@ -25,7 +25,7 @@ use cluster::{CHUNK_BYTES, CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
     Corruption, DirOwner, Log, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
-    RenameReason, first_batch_in, last_batch_in, owner_of_dir,
+    RenameReason, first_batch_in, last_batch_in, marked_segments_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -131,7 +131,9 @@ impl UnconfirmedStrays {
         if sample.is_none() {
             *sample = read_sample(dir).await?;
         }
+        let Ok(marked) = marked_segments_in(dir).await else { return Ok(false) };
         let finding = match *sample {
+            _ if !marked.is_empty() => Finding::Lost,
             Some(sample) => self.examine(dir, sample).await,
             None => Finding::Redundant,
         };

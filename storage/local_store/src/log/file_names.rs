@@ -24,15 +24,18 @@ pub(crate) enum FileKind {
     TimeIndex,
     TxnIndex,
     Snapshot,
+    /// An empty file; see `unrepairable.rs`.
+    Unrepairable,
 }
 
 impl FileKind {
-    pub const ALL: [FileKind; 5] = [
+    pub const ALL: [FileKind; 6] = [
         FileKind::Log,
         FileKind::Index,
         FileKind::TimeIndex,
         FileKind::TxnIndex,
         FileKind::Snapshot,
+        FileKind::Unrepairable,
     ];
 
     pub fn suffix(self) -> &'static str {
@@ -42,6 +45,7 @@ impl FileKind {
             FileKind::TimeIndex => ".timeindex",
             FileKind::TxnIndex => ".txnindex",
             FileKind::Snapshot => ".snapshot",
+            FileKind::Unrepairable => ".unrepairable",
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Code that deletes a replica's files for another reason than expiry consults this: other replicas
 //! may lack the same records. It is in memory only; after a restart, a reader or the scrubber finds
-//! the corruption again.
+//! the corruption again. What must outlast a restart is in `unrepairable.rs`.
 
 use std::ops::Range;
 

@@ -62,6 +62,7 @@ mod txn_index_check;
 mod txn_index_rebuild;
 mod txn_verification;
 mod uncleanable;
+mod unrepairable;
 mod volumes;
 
 pub use append::{Appended, append_copied};
@@ -98,3 +99,4 @@ pub use time_index::TimestampOffset;
 pub use timestamps::{TimestampHit, first_record};
 pub use txn_index::AbortedTransaction;
 pub use txn_index_check::TxnIndexCheck;
+pub use unrepairable::marked_segments_in;

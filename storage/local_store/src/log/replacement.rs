@@ -138,6 +138,7 @@ impl Log {
             }
             self.store.files.close_segment(self.id, *other);
         }
+        self.schedule_deletion(base, FileKind::Unrepairable).await?;
         // Only `.log.swap` marks these segments as replaced, so their deletion must be durable
         // before it is renamed.
         if !others.is_empty() {

@@ -36,11 +36,22 @@ impl ResumePoint {
 
 impl Log {
     /// Where reading continues at or after `offset`; at most the end of that offset's segment.
-    /// Callers have tried every replica, so the segment is noted as [`Corruption::Everywhere`].
+    /// Callers have tried every replica and skip the offsets before it, so a corrupt segment is
+    /// durably marked as unrepairable.
     ///
     /// # Errors
-    /// Those of [`Log::read`], except corruption.
+    /// Those of [`Log::read`], except corruption; or the mark cannot be written.
     pub async fn resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
+        let point = self.find_resume_point(offset).await?;
+        let segments = self.segments_with(Corruption::Everywhere);
+        if let Some(corrupt) = segments.iter().rfind(|it| it.contains(&offset)) {
+            self.mark_unrepairable(corrupt.start).await?;
+        }
+        Ok(point)
+    }
+
+    /// Like [`Log::resume_point`], but notes the corruption only in memory.
+    pub(super) async fn find_resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
         loop {
             let generation = self.generation().await?;
             if offset >= self.end_offset() || self.first_header(offset).await?.is_some() {

@@ -38,7 +38,7 @@ impl Stretch {
             Err(error) if error.is_corruption() => error,
             read => return read,
         };
-        let resume = log.resume_point(offset).await?;
+        let resume = log.find_resume_point(offset).await?;
         if resume.offset <= offset {
             return read_batches(log, offset, resume.read_offset).await;
         }
