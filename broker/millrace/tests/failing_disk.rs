@@ -64,6 +64,17 @@ fn a_node_whose_only_directory_vanishes_stops() {
 }
 
 #[test]
+fn a_node_whose_wal_directory_is_replaced_under_it_stops() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, log) = Node::start_listening(data.path(), 1, &[]);
+    let (wal, other) = (data.path().join(".millrace/wal-0"), data.path().join("other"));
+    std::fs::create_dir(&other).unwrap();
+    let (cwd, exchange) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
+    rustix::fs::renameat_with(cwd, &other, cwd, &wal, exchange).unwrap();
+    assert_fail_stop(node, &log, &["wal-0"]);
+}
+
+#[test]
 fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
     thin_disk::with(|disk| {
         let data = disk.path().join("data");

@@ -375,7 +375,7 @@ async fn coordinate_boot(
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
     match drives {
         Some(drives) => drives::start_monitor(shard, drives),
-        None => drives::watch_sole_drive(shard.node.clone()),
+        None => drives::watch_sole_drive(shard.node.clone()).await,
     }
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;

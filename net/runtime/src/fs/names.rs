@@ -110,6 +110,11 @@ pub async fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     }
 }
 
+/// The device and inode of a path. They differ from those of a copy that has taken its place.
+pub async fn inode(path: impl AsRef<Path>) -> io::Result<(u64, u64)> {
+    world::names::inode(path.as_ref()).await
+}
+
 /// Whether the directory is on another file system than its parent.
 pub async fn is_mount_point(path: impl AsRef<Path>) -> io::Result<bool> {
     world::names::is_mount_point(path.as_ref()).await

@@ -84,6 +84,10 @@ pub async fn exists(path: &Path) -> io::Result<bool> {
     with_path(path, |path| path.try_exists()).await
 }
 
+pub async fn inode(path: &Path) -> io::Result<(u64, u64)> {
+    with_path(path, |path| path.metadata().map(|it| (it.dev(), it.ino()))).await
+}
+
 pub async fn is_mount_point(path: &Path) -> io::Result<bool> {
     with_path(path, |path| Ok(path.metadata()?.dev() != path.join("..").metadata()?.dev())).await
 }

@@ -65,6 +65,11 @@ pub async fn exists(path: &Path) -> io::Result<bool> {
     Ok(disk.borrow().find(path).is_ok())
 }
 
+/// No simulated fault replaces a directory under a running node, so all have the same.
+pub async fn inode(path: &Path) -> io::Result<(u64, u64)> {
+    disk().borrow().find(path).map(|_| (0, 0))
+}
+
 pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
     let disk = disk();
     operate(&disk, DiskOperation::Read, path, 8).await?;
