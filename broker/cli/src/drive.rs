@@ -84,10 +84,10 @@ pub struct Drive {
 
 pub fn run(command: Command) -> Result<()> {
     match command {
-        Command::List { node, connect } => list(&connect, node),
+        Command::List { node, connect } => print_entries(&connect, node, describe_node, print_dirs),
         Command::Move { drive, topic, partition } => move_topic(&drive, &topic, &partition),
         Command::Empty(drive) => empty(&drive),
-        Command::Strays { node, connect } => list_strays(&connect, node),
+        Command::Strays { node, connect } => print_entries(&connect, node, strays_of, print_strays),
         Command::DeleteStray { node, paths, connect } => delete_strays(&connect, node, &paths),
         Command::Cordon(drive) => {
             drive.set_cordoned(&mut drive.connect.client()?, true)?;
@@ -135,14 +135,31 @@ impl Drive {
     }
 }
 
-/// This node, or all live ones.
-fn chosen_nodes(client: &mut Client, node: Option<i32>) -> Result<Vec<i32>> {
+/// Prints the `entries` of this node, or of all live ones. If one of those fails, as a dead node
+/// does until it is fenced, the others are still printed.
+fn print_entries<T>(
+    connect: &Connect,
+    node: Option<i32>,
+    entries: fn(&mut Client, i32) -> Result<Vec<T>>,
+    print: impl FnOnce(Output, &[(i32, T)]) -> Result<()>,
+) -> Result<()> {
+    let mut client = connect.client()?;
     let mut nodes = match node {
         Some(node) => vec![node],
         None => client.live_nodes()?.iter().map(|node| node.id).collect(),
     };
     nodes.sort_unstable();
-    Ok(nodes)
+    let (mut all, mut failures) = (Vec::new(), Vec::new());
+    for &id in &nodes {
+        match entries(&mut client, id) {
+            Ok(entries) => all.extend(entries.into_iter().map(|entry| (id, entry))),
+            Err(error) if nodes.len() == 1 => return Err(error),
+            Err(error) => failures.push(format!("node {id}: {error:#}")),
+        }
+    }
+    print(connect.output, &all)?;
+    ensure!(failures.is_empty(), "the list is incomplete; {}", failures.join("; "));
+    Ok(())
 }
 
 fn ensure_live(client: &mut Client, node: i32) -> Result<()> {
@@ -175,12 +192,7 @@ fn key(replica: &LogDirReplica) -> (String, i32) {
     (replica.topic.clone(), replica.partition)
 }
 
-fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
-    let mut client = connect.client()?;
-    let mut dirs = Vec::new();
-    for node in chosen_nodes(&mut client, node)? {
-        dirs.extend(describe_node(&mut client, node)?.into_iter().map(|dir| (node, dir)));
-    }
+fn print_dirs(output: Output, dirs: &[(i32, LogDir)]) -> Result<()> {
     let state = |dir: &LogDir| match (dir.is_online, dir.is_cordoned) {
         (false, _) => "offline",
         (true, true) => "cordoned",
@@ -188,7 +200,7 @@ fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
     };
     let bytes = |dir: &LogDir| current(dir).map(|replica| replica.bytes).sum::<u64>();
     let incoming = |dir: &LogDir| dir.replicas.len() - current(dir).count();
-    if connect.output == Output::Json {
+    if output == Output::Json {
         let entry = |(node, dir): &(i32, LogDir)| {
             json!({
                 "node": node, "directory": dir.path, "state": state(dir),
@@ -209,12 +221,8 @@ fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
     table(&columns, dirs.iter().map(row))
 }
 
-fn list_strays(connect: &Connect, node: Option<i32>) -> Result<()> {
-    let (mut client, mut strays) = (connect.client()?, Vec::new());
-    for node in chosen_nodes(&mut client, node)? {
-        strays.extend(strays_of(&mut client, node)?.into_iter().map(|stray| (node, stray)));
-    }
-    if connect.output == Output::Json {
+fn print_strays(output: Output, strays: &[(i32, DirContent)]) -> Result<()> {
+    if output == Output::Json {
         let entry = |(node, it): &(i32, DirContent)| json!({"node": node, "directory": it.dir, "path": it.path, "bytes": it.bytes});
         return json(&strays.iter().map(entry).collect());
     }

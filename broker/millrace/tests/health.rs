@@ -72,6 +72,21 @@ fn problems(bootstrap: &str) -> Vec<String> {
 }
 
 #[test]
+fn drive_lists_show_the_other_nodes_and_name_a_dead_one_that_is_not_fenced_yet() {
+    let mut cluster = Cluster::start_with(without_fencing);
+    cluster.kill(1);
+    for (list, nodes) in [("list", json!([1, 3])), ("strays", json!([]))] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        command.args(["drive", list, "-o", "json", "-b", &cluster.bootstrap()]);
+        let output = command.output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && errors.contains("incomplete; node 2"), "{errors}");
+        let entries: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(entries.iter().map(|it| it["node"].clone()).collect::<Value>(), nodes);
+    }
+}
+
+#[test]
 fn a_restarted_replica_is_out_of_the_isr_and_not_ready_until_it_has_caught_up() {
     let mut cluster = Cluster::start_with(with_a_short_log);
     cluster.create("t", 1);
