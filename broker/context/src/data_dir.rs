@@ -60,6 +60,19 @@ pub enum DataDirError {
         /// node.id configured.
         expected: i32,
     },
+    /// Another node has started on the directory, and was rejected or stopped before it joined.
+    #[error(
+        "{path} belongs to node {found}, which has not joined a cluster with it; if the directory \
+         holds no partitions, empty it to start as node {expected}"
+    )]
+    OtherUnjoinedNode {
+        /// Identity file.
+        path: PathBuf,
+        /// node.id in the file.
+        found: i32,
+        /// node.id configured.
+        expected: i32,
+    },
     /// A WAL stream that existed at an earlier start is missing.
     #[error("the WAL in {path} is missing{LOST_WAL_REMEDY}")]
     StreamMissing {
@@ -385,6 +398,9 @@ fn parse_identity(
         Formation::Alone => cluster_id.ok_or_else(|| corrupt("no cluster.id"))?,
         Formation::Agreed => cluster_id.unwrap_or_default(),
     };
+    if found != expected && cluster_id.is_empty() {
+        return Err(DataDirError::OtherUnjoinedNode { path: path.into(), found, expected });
+    }
     if found != expected {
         return Err(DataDirError::OtherNode { path: path.into(), found, expected });
     }
@@ -414,6 +430,13 @@ mod tests {
         let error = parse(&other, Formation::Alone).unwrap_err().to_string();
         assert!(error.contains("node.id=1"), "{error}");
         assert!(matches!(parse("x=1", Formation::Alone), Err(DataDirError::Corrupt { .. })));
+    }
+
+    #[test]
+    fn the_id_of_a_node_that_never_joined_is_not_recommended() {
+        let error = parse("node.id=1\n", Formation::Agreed).unwrap_err().to_string();
+        assert!(error.contains("empty the directory to start as node 3"), "{error}");
+        assert!(!error.contains("node.id=1"), "{error}");
     }
 
     #[test]
