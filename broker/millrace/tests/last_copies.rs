@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use client::{Client, ContentKind, LogDirs};
+use rustix::process::{Signal, kill_process};
 
 use crate::drives::{command, describe, drive, partitions_on, wait_offline};
 use crate::node::place::{Place, create, places, read, sentence, write};
@@ -41,15 +42,11 @@ pub fn put_back(dir: &Path, snapshot: &Files) {
 
 /// A snapshot of a running node's directory.
 fn snapshot(node: &Node, dir: &Path) -> Files {
-    let signal = |name: &str| {
-        let sent = Command::new("kill").args([name, &node.id().to_string()]).status();
-        assert!(sent.unwrap().success());
-    };
-    signal("-STOP");
+    kill_process(node.pid(), Signal::STOP).unwrap();
     let snapshot = eventually("files that no longer change", || {
         Some(files(dir)).filter(|first| *first == files(dir))
     });
-    signal("-CONT");
+    kill_process(node.pid(), Signal::CONT).unwrap();
     snapshot
 }
 
