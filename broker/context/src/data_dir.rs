@@ -435,7 +435,7 @@ mod tests {
     #[test]
     fn the_id_of_a_node_that_never_joined_is_not_recommended() {
         let error = parse("node.id=1\n", Formation::Agreed).unwrap_err().to_string();
-        assert!(error.contains("empty the directory to start as node 3"), "{error}");
+        assert!(error.contains("empty it to start as node 3"), "{error}");
         assert!(!error.contains("node.id=1"), "{error}");
     }
 

@@ -97,7 +97,7 @@ fn a_source_that_restarts_after_its_copy_has_skipped_corruption_leaves_a_stray()
     let replicas = vec![target as i32 + 1, absent as i32 + 1];
     let wanted = [Assigned { topic: "t".to_owned(), partition: 0, replicas }];
     eventually("the reassignment starts", || cluster.client().reassign(&wanted).ok());
-    let end = &stored[stored.len() - 100..];
+    let end = &stored[stored.len() - headers(&stored).last().unwrap().size..];
     eventually("the copy has passed the corruption", || {
         let copy = dir(&cluster, target);
         (copy.exists() && stored_bytes(&copy).ends_with(end)).then_some(())
