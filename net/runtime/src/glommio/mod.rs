@@ -41,6 +41,8 @@ pub mod mailbox;
 pub mod names;
 #[path = "../linux/port_claim.rs"]
 pub mod port_claim;
+#[path = "../linux/prefetch.rs"]
+mod prefetch;
 #[path = "../linux/queue.rs"]
 mod queue;
 #[path = "../linux/random.rs"]
