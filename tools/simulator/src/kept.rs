@@ -142,6 +142,26 @@ pub const ALL: &[RegressionSeed] = &[
             Feature::Watermarks,
             Feature::Complete,
         ]),
+    nodes(1_798_524_000_001, "a checkpoint that listed a partition which was empty again").with(&[
+        Feature::ShareGroup,
+        Feature::Registry,
+        Feature::ProcessCrashes,
+        Feature::ProducerBound,
+        Feature::LaggingReplica,
+        Feature::Access,
+        Feature::RelayedLeaders,
+        Feature::Link,
+        Feature::DriveSnapshot,
+        Feature::Tiered,
+        Feature::ConnectionMoves,
+        Feature::Extents,
+        Feature::Isolation,
+        Feature::WalRollback,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

@@ -93,8 +93,9 @@ impl Checkpointer {
     ) -> Result<Vec<(Rc<Partition>, LogState)>, CheckpointError> {
         let mut recorded = Vec::with_capacity(synced.len());
         for (partition, log, state) in synced {
-            // The state of a spill log is meaningless without the spill log.
-            if Rc::ptr_eq(&log, &partition.flush_log()) {
+            // The state of a spill log is meaningless without the spill log. A partition is empty
+            // again if its leader has stepped down meanwhile, before the first commit.
+            if Rc::ptr_eq(&log, &partition.flush_log()) && partition.is_checkpointed() {
                 if self.partitions.still_has(&partition) {
                     partition.mark.take();
                 }
