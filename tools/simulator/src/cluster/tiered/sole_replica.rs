@@ -38,6 +38,7 @@ const VALUE_BYTES: usize = 300;
 /// Within Kafka's default for `message.timestamp.after.max.ms`.
 const AHEAD_MS: i64 = 3_000_000;
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+const RETRY_WINDOW: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs one of the scenarios in three of four runs.
@@ -82,9 +83,18 @@ impl SoleReplica<'_> {
         }
     }
 
+    /// A node that is at `millrace.producer.ids.max` admits no producer until the retry windows of
+    /// the earlier ones have ended.
+    async fn wait_for_admission(&self) {
+        if self.cluster.has(Feature::ProducerBound) {
+            sleep(RETRY_WINDOW).await;
+        }
+    }
+
     async fn upload_corrupt(&mut self) -> Result<(), String> {
         let cluster = self.cluster;
         step("created", self.create(cluster.plan.small_segment_bytes().max(4_096))).await??;
+        self.wait_for_admission().await;
         step("written", self.write_with_transactions()).await?;
         let all = self.read(Isolation::Uncommitted).await?;
         let committed = self.read(Isolation::Committed).await?;
