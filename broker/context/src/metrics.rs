@@ -196,6 +196,8 @@ shard_metrics! {
         partition_reads,
         /// Partition reads served from segments.
         segment_reads,
+        /// Reads from segments whose batches were sent from the file, without a copy.
+        segment_reads_in_place,
         /// Entries committed.
         entries_committed,
         /// Elections that this node has won, for the metadata or for a Raft group of partitions.

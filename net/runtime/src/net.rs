@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::fs::FileRange;
 use crate::world;
 
 pub use std::net::Shutdown;
@@ -172,6 +173,13 @@ impl TcpStream {
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         bufs.retain(|b| !b.is_empty());
         self.0.write_all(bufs).await
+    }
+
+    /// Sends `range` from the page cache, and advances it. Returns early where the cache lacks the
+    /// rest, which would block the shard; the caller then uses [`FileRange::read`]. Fails if the file
+    /// has become shorter.
+    pub async fn send_file(&self, range: &mut FileRange) -> io::Result<()> {
+        self.0.send_file(range).await
     }
 
     /// Ends one or both directions; a pending read or write returns.

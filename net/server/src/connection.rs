@@ -38,7 +38,7 @@ use crate::{
     responses::ResponseQueue,
     service::{Reply, Request, Service},
     shard_state::ShardState,
-    write_batch::write_batch,
+    write_batch::{write_batch, write_file},
 };
 
 /// Rounds before the task yields to the shard's other tasks.
@@ -66,6 +66,7 @@ where
     /// Serves the connection until it has moved, or is closed and all its requests have completed.
     /// A connection from another shard brings the bytes that it has `received`, and may be muted.
     pub async fn serve(self, received: BytesMut, muted_until: Option<Instant>) {
+        self.info.sends_files.set(self.transport.is_plain());
         let slots = Rc::clone(&self.slots);
         let in_flight_max = self.shard.options.in_flight_max;
         let session = Session {
@@ -296,9 +297,19 @@ where
             if let Err(reason) = poll_fn(|_| self.poll_responses()).await {
                 return reason;
             }
-            let bytes = self.responses.borrow_mut().take_batch(&mut batch);
-            let early = shard.options.detaches_early;
-            match write_batch(transport, deadlines, &self.responses, &mut batch, early).await {
+            let (queued, early) = (&self.responses, shard.options.detaches_early);
+            let file = queued.borrow_mut().take_file();
+            let (bytes, written) = match file {
+                // Boxed to keep the future of every connection small.
+                Some(range) => {
+                    (range.len(), Box::pin(write_file(transport, deadlines, queued, range)).await)
+                }
+                None => {
+                    let bytes = queued.borrow_mut().take_batch(&mut batch);
+                    (bytes, write_batch(transport, deadlines, queued, &mut batch, early).await)
+                }
+            };
+            match written {
                 Ok(Some(blocked)) => self.connection.info.record_blocked_write(blocked),
                 Ok(None) => {}
                 Err(error) => return error.into(),

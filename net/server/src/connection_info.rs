@@ -48,6 +48,8 @@ pub struct ConnectionInfo {
     pub client_software: std::cell::OnceCell<(String, String)>,
     /// Since when the service has responded with metadata that may be stale.
     pub stale_since: Cell<Option<Instant>>,
+    /// Whether a response may include ranges of files: there is a socket, and no TLS.
+    pub sends_files: Cell<bool>,
     /// `None` until the client has authenticated.
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
@@ -87,6 +89,7 @@ impl ConnectionInfo {
             accepted: Instant::now(),
             client_software: Default::default(),
             stale_since: Cell::new(None),
+            sends_files: Cell::new(false),
             identity: RefCell::default(),
             converted: RefCell::default(),
             session_expiry: Cell::new(None),
@@ -119,6 +122,7 @@ impl ConnectionInfo {
             accepted: sent.accepted,
             client_software: sent.client_software,
             stale_since: Cell::new(None),
+            sends_files: Cell::new(false),
             identity: RefCell::new(sent.identity.map(Rc::new)),
             converted: RefCell::default(),
             session_expiry: Cell::new(None),

@@ -1,12 +1,35 @@
-//! Writes one batch of responses to a connection.
+//! Writes one batch of responses, or one range of a file, to a connection.
 
 use std::{cell::RefCell, future::poll_fn, io, pin::pin, task::Poll};
 
 use bytes::Bytes;
-use runtime::{task::yield_if_needed, time::Instant};
+use runtime::{fs::FileRange, task::yield_if_needed, time::Instant};
 use transport::Stream;
 
 use crate::{deadlines::ConnectionDeadlines, responses::ResponseQueue};
+
+/// Like [`write_batch`], for a range of a file.
+pub async fn write_file(
+    stream: &Stream,
+    deadlines: &ConnectionDeadlines,
+    queued: &RefCell<ResponseQueue>,
+    range: FileRange,
+) -> io::Result<Option<Instant>> {
+    let (mut writing, mut blocked) = (pin!(stream.write_file(range)), None);
+    deadlines.stalled.set(false);
+    poll_fn(|cx| {
+        let written = writing.as_mut().poll(cx);
+        if written.is_pending() {
+            blocked.get_or_insert_with(Instant::now);
+            if deadlines.stalled.take() {
+                while queued.borrow_mut().detach_next() {}
+            }
+        }
+        written
+    })
+    .await?;
+    Ok(blocked)
+}
 
 /// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
 /// slice could pin a whole cache slab for as long as a slow consumer takes. Returns since when the

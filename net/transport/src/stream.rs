@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use runtime::fs::FileRange;
 use runtime::net::{self, READ_RESERVE, Shutdown, TcpStream};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
@@ -105,6 +106,23 @@ impl Stream {
         match &self.tls {
             None => self.socket.write_all(segments).await,
             Some(tls) => tls.write_all(&self.socket, segments).await,
+        }
+    }
+
+    /// Whether the bytes are sent as they are, so that a file can be sent without a copy.
+    pub fn is_plain(&self) -> bool {
+        self.tls.is_none()
+    }
+
+    /// Writes all of `range`: from the page cache if possible, and otherwise through memory. The
+    /// stream is unusable if the future is dropped.
+    pub async fn write_file(&self, mut range: FileRange) -> io::Result<()> {
+        if self.is_plain() {
+            self.socket.send_file(&mut range).await?;
+        }
+        match range.is_empty() {
+            true => Ok(()),
+            false => self.write_all(&mut vec![range.read().await?]).await,
         }
     }
 

@@ -143,8 +143,7 @@ async fn read<'a>(
 /// A waiting fetch holds no records; it reads everything again when it wakes up.
 fn drop_records((_, result): &mut ReadResult) {
     if let Ok(read) = result {
-        read.records = Vec::new();
-        read.bytes = 0;
+        read.drop_records();
     }
 }
 
@@ -265,6 +264,7 @@ mod tests {
             bytes_min: 1,
             read_committed: false,
             from_any_replica: true,
+            in_files: false,
             deadline: Instant::now() + wait,
         };
         LongPoll::new(limits, ReadPace::Prompt)

@@ -180,8 +180,7 @@ fn trim(results: &mut [PartitionResponse], context: &FetchContext, bytes_max: us
         let Ok(read) = &mut response.result else { continue };
         let partition_limit = usize::try_from(requested.bytes_max).unwrap_or(0);
         if total > 0 && (total + read.bytes > bytes_max || read.bytes > partition_limit) {
-            read.records.clear();
-            read.bytes = 0;
+            read.drop_records();
         }
         total += read.bytes;
     }

@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use metadata::staleness::{has_leaders_in_doubt, is_cut_off, is_leader_in_doubt};
 use metadata::{Broker, FormatVersion, Image, NodeId, RaftGroupId, Topic, TopicId};
 use protocol::Uuid;
 use protocol::health::Freshness;
+use replica::TopicTraffic;
 use security::{Operation, Resource};
 use server::Reply;
 
@@ -150,17 +150,11 @@ impl MetadataView<'_> {
     }
 
     /// Counts the batches that a response carries for a topic, which has a name or an id.
-    pub fn count_fetched<'b>(
-        &self,
-        name: &str,
-        id: TopicId,
-        partitions: impl Iterator<Item = &'b [Bytes]>,
-    ) {
+    pub fn count_fetched(&self, name: &str, id: TopicId, count: impl FnOnce(&TopicTraffic)) {
         let topic =
             if name.is_empty() { self.image.topic_by_id(id) } else { self.image.topic(name) };
         if let Some(topic) = topic {
-            let traffic = self.ctx.shard.replicas.traffic.of(topic.id);
-            partitions.for_each(|batches| traffic.count_batches_out(batches));
+            count(&self.ctx.shard.replicas.traffic.of(topic.id));
         }
     }
 

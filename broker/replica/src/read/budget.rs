@@ -63,8 +63,8 @@ impl ReadBudget {
     /// Like [`ReadBudget::spend`] for a read under another budget. Drops records that do not fit.
     pub fn admit(&mut self, bytes_max: usize, read: &mut Read) {
         if !self.is_empty && read.bytes > bytes_max.min(self.bytes_left) {
-            (read.records, read.aborted) = (Vec::new(), Vec::new());
-            (read.bytes, read.has_more) = (0, true);
+            read.drop_records();
+            (read.aborted, read.has_more) = (Vec::new(), true);
         }
         self.spend(bytes_max, read);
     }

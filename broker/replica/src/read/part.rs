@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use local_store::log::AbortedTransaction;
+use local_store::log::{AbortedTransaction, BatchesInFile};
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
 use record::BatchHeader;
 use runtime::time::Instant;
@@ -39,6 +39,8 @@ pub struct ReadLimits {
     pub read_committed: bool,
     /// Whether a follower may serve the read (Fetch v11 and later).
     pub from_any_replica: bool,
+    /// Whether the caller can send batches from their file ([`Read::in_file`]).
+    pub in_files: bool,
     /// The latest time to respond.
     pub deadline: Instant,
 }
@@ -54,9 +56,11 @@ pub struct Read {
     pub log_start_offset: Offset,
     /// Whole batches, in order.
     pub records: Vec<Bytes>,
+    /// The batches instead of `records`, if they were left in their segment.
+    pub in_file: Option<Box<BatchesInFile>>,
     /// With `read_committed`, the aborted transactions among `records`.
     pub aborted: Vec<AbortedTransaction>,
-    /// Total size of `records`.
+    /// Total size of the batches.
     pub bytes: usize,
     /// Set if the client's log is not a prefix of ours: the last common epoch and its end offset.
     pub diverging: Option<(LeaderEpoch, Offset)>,
@@ -71,6 +75,13 @@ pub struct Read {
     pub is_deferred: bool,
     /// The cold reader is loading the records, and then wakes the partition's fetches.
     pub is_loading: bool,
+}
+
+impl Read {
+    /// Leaves the batches to a later read.
+    pub fn drop_records(&mut self) {
+        (self.records, self.in_file, self.bytes) = (Vec::new(), None, 0);
+    }
 }
 
 /// Why a partition could not be read.

@@ -1,8 +1,8 @@
 //! Reads the partitions of this shard.
 //!
 //! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
-//! copied. Older offsets come from segments, in one buffer per partition, or from another replica
-//! if the local segments are unreadable. Offsets before the local log come from the cold reader.
+//! copied. Older offsets come from segments, as a range of the file or in one buffer, or from another
+//! replica if the local segments are unreadable. Offsets before the local log come from the cold reader.
 //!
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{Images, ShardContext};
-use local_store::log::{LogError, ReadBatches, ReadRequest};
+use local_store::log::{BatchesInFile, LogError, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{PartitionState, ReadStart};
 use record::BatchHeader;
@@ -164,10 +164,16 @@ impl PartitionReader {
                 min_one_batch: first,
                 offset_end: limit,
             };
-            let stored = self.read_stored(&partition, request).await?;
-            read.has_more = stored.has_more();
-            read.records = stored.finish();
-            read.bytes = read.records.iter().map(Bytes::len).sum();
+            // Boxed to keep the future of every fetch small.
+            if let Some(found) = Box::pin(self.read_in_place(&partition, request, limits)).await {
+                (read.bytes, read.has_more) = (found.range.len(), found.next_offset < limit);
+                read.in_file = Some(Box::new(found));
+            } else {
+                let stored = self.read_stored(&partition, request).await?;
+                read.has_more = stored.has_more();
+                read.records = stored.finish();
+                read.bytes = read.records.iter().map(Bytes::len).sum();
+            }
             if read.bytes > bytes_max {
                 self.shard.node.memory.note_batch(read.bytes);
             }
@@ -193,6 +199,27 @@ impl PartitionReader {
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
         is_leaderless(&self.raft, state.group())
             || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
+    }
+
+    /// Verifies batches in their segment, if the caller can send them from there and nothing else
+    /// needs their contents.
+    async fn read_in_place(
+        &self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+        limits: &ReadLimits,
+    ) -> Option<BatchesInFile> {
+        let is_possible = || {
+            let has_aborts =
+                || partition.state.borrow().transactions().may_have_aborts_from(request.offset);
+            let is_owned = partition.files.are_usable() && self.partitions.still_has(partition);
+            limits.in_files && is_owned && !(limits.read_committed && has_aborts())
+        };
+        is_possible().then_some(())?;
+        let found = partition.log.read_in_place(request).await.filter(|_| is_possible())?;
+        self.shard.metrics.segment_reads.add(1);
+        self.shard.metrics.segment_reads_in_place.add(1);
+        Some(found)
     }
 
     /// Reads for a consumer, starting in the segments and continuing until it finds records.
@@ -296,6 +323,7 @@ pub fn empty_read(state: &PartitionState) -> Read {
         last_stable_offset: Offset(state.last_stable_offset()),
         log_start_offset: Offset(state.earliest_offset()),
         records: Vec::new(),
+        in_file: None,
         aborted: Vec::new(),
         bytes: 0,
         diverging: None,

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::FileRange;
 use super::mirror::{Access, MirroredFile, mirror_of_file};
 use crate::world;
 
@@ -114,6 +115,15 @@ impl File {
         match &self.0 {
             Opened::Plain(file) => file.len().await,
             Opened::Mirrored(file) => Box::pin(file.len()).await,
+        }
+    }
+
+    /// `len` bytes from `pos`, to be sent without a copy. `None` if they are not in the page cache,
+    /// or if no range can be had now.
+    pub fn range(&self, pos: u64, len: usize) -> Option<FileRange> {
+        match &self.0 {
+            Opened::Plain(file) => FileRange::new(file, pos, len),
+            Opened::Mirrored(_) => None,
         }
     }
 

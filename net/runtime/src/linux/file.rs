@@ -29,6 +29,9 @@ const BULK_BYTES_MIN: usize = 64 << 10;
 /// From this size on a write is worth three calls instead of one.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
 
+/// One page in this many bytes shows whether a range is cached.
+const SAMPLED_BYTES: usize = 512 << 10;
+
 /// Gather buffers kept for reuse; more exist only while more writes are in flight.
 const GATHERED_MAX: usize = 2;
 
@@ -46,6 +49,10 @@ pub struct File {
     /// The same file with `O_DIRECT`, opened by the first large write.
     direct: RefCell<Direct>,
 }
+
+/// An open file that any shard may read.
+#[derive(Clone)]
+pub struct SharedFile(pub(super) Arc<OwnedFd>);
 
 #[derive(Default)]
 enum Direct {
@@ -88,22 +95,16 @@ impl File {
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        let mut into = buffer_pool::take(len);
-        let mut at_end = read_cached(&self.fd, pos, &mut into, len)?;
-        if into.len() < len && !at_end {
-            let shard = Shard::current();
-            while into.len() < len && !at_end {
-                let (from, left) = (pos + into.len() as u64, len - into.len());
-                let (result, back) = shard.files.read(&self.fd, from, into, left).await;
-                into = back;
-                match result {
-                    Ok(n) => at_end = n == 0,
-                    Err(e) if is_transient(&e) => {}
-                    Err(e) => return Err(e),
-                }
-            }
-        }
-        Ok(buffer_pool::freeze(into))
+        read_at(&self.fd, pos, len).await
+    }
+
+    /// `None` on glommio, whose sockets cannot wait for room without sending, and with large pages,
+    /// whose folios exceed [`crate::fs::TRUNCATION_BYTES`].
+    pub fn share(&self, _pos: u64, _len: usize) -> Option<SharedFile> {
+        // SAFETY: a plain call without pointers.
+        let has_small_pages = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } <= 4 << 10;
+        (cfg!(not(feature = "glommio")) && has_small_pages)
+            .then(|| SharedFile(Arc::clone(&self.fd)))
     }
 
     pub fn prefetch(&self, pos: u64, len: usize) {
@@ -244,6 +245,40 @@ impl File {
     pub async fn close(self) -> io::Result<()> {
         Ok(())
     }
+}
+
+impl SharedFile {
+    pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
+        read_at(&self.0, pos, len).await
+    }
+
+    /// Looks at samples only: the kernel drops the pages of one read in their order.
+    pub fn is_cached(&self, pos: u64, len: usize) -> bool {
+        let mut byte = Vec::with_capacity(1);
+        (0..len).step_by(SAMPLED_BYTES).chain(len.checked_sub(1)).all(|at| {
+            byte.clear();
+            read_cached(&self.0, pos + at as u64, &mut byte, 1).is_ok() && !byte.is_empty()
+        })
+    }
+}
+
+async fn read_at(fd: &Arc<OwnedFd>, pos: u64, len: usize) -> io::Result<Bytes> {
+    let mut into = buffer_pool::take(len);
+    let mut at_end = read_cached(fd, pos, &mut into, len)?;
+    if into.len() < len && !at_end {
+        let shard = Shard::current();
+        while into.len() < len && !at_end {
+            let (from, left) = (pos + into.len() as u64, len - into.len());
+            let (result, back) = shard.files.read(fd, from, into, left).await;
+            into = back;
+            match result {
+                Ok(n) => at_end = n == 0,
+                Err(e) if is_transient(&e) => {}
+                Err(e) => return Err(e),
+            }
+        }
+    }
+    Ok(buffer_pool::freeze(into))
 }
 
 /// An empty buffer of [`SLAB_BYTES`].

@@ -18,6 +18,7 @@ use super::shard::Shard;
 pub use super::socket::{TcpListener, resolve};
 use super::socket::{cvt, open_socket, set_option, to_sockaddr};
 use super::syscalls::advance;
+use crate::fs::FileRange;
 
 /// Fewer bytes arrive in too few segments to repay two more system calls.
 const GATHER_BYTES_MIN: usize = 64 << 10;
@@ -25,6 +26,7 @@ const GATHER_BYTES_MIN: usize = 64 << 10;
 const GATHER_BYTES_MAX: usize = 256 << 10;
 /// Keeps a slow sender's progress visible to the deadlines of the layers above.
 const GATHER_TIME_MAX: Duration = Duration::from_millis(2);
+const WRITE_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 pub struct TcpStream {
     /// Dropped before the socket.
@@ -153,14 +155,51 @@ impl TcpStream {
     }
 
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
+        let mut has_waited = false;
         while !bufs.is_empty() {
             match self.send(bufs) {
-                Ok(n) => advance(bufs, n),
+                Ok(n) => {
+                    advance(bufs, n);
+                    has_waited = false;
+                }
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    Shard::current().reactor.poll_once(self.fd, libc::POLLOUT).await?;
+                    self.writable(std::mem::replace(&mut has_waited, true)).await?;
                 }
                 Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for room. io_uring ends the wait at once if the peer has closed its sending half, so
+    /// this pauses first if the last wait `was_in_vain`.
+    async fn writable(&self, was_in_vain: bool) -> io::Result<()> {
+        if was_in_vain {
+            // Boxed to keep the future of every connection small.
+            Box::pin(crate::time::sleep(WRITE_RETRY_AFTER)).await;
+        }
+        Shard::current().reactor.poll_once(self.fd, libc::POLLOUT).await
+    }
+
+    pub async fn send_file(&self, range: &mut FileRange) -> io::Result<()> {
+        // `sendfile` has no flag for this.
+        self.socket.set_nonblocking(true)?;
+        let mut has_waited = false;
+        while !range.is_empty() && range.is_cached() {
+            let (file, mut pos) = (range.file.0.as_raw_fd(), range.pos as libc::off_t);
+            // SAFETY: both descriptors are open, and `pos` is valid for reading and writing.
+            let sent = unsafe { libc::sendfile(self.fd, file, &mut pos, range.len) };
+            match usize::try_from(sent).map_err(|_| io::Error::last_os_error()) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(sent) if sent == range.len => range.advance(sent),
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(e),
+                partly => {
+                    let was_in_vain = std::mem::replace(&mut has_waited, true) && partly.is_err();
+                    range.advance(partly.unwrap_or(0));
+                    self.writable(was_in_vain).await?;
+                }
             }
         }
         Ok(())

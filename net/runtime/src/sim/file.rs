@@ -19,6 +19,24 @@ pub struct File {
     handle: Handle,
 }
 
+/// The bytes of a range, which stand for its pages in the cache.
+#[derive(Clone)]
+pub struct SharedFile {
+    pos: u64,
+    bytes: Bytes,
+}
+
+impl SharedFile {
+    pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
+        let start = (pos - self.pos) as usize;
+        Ok(self.bytes.slice(start..start + len))
+    }
+
+    pub fn is_cached(&self, pos: u64, len: usize) -> bool {
+        (pos - self.pos) as usize + len <= self.bytes.len()
+    }
+}
+
 /// An open file.
 pub(super) struct Handle {
     pub path: PathBuf,
@@ -153,6 +171,11 @@ impl Handle {
 impl File {
     pub async fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
         Ok(File { handle: Handle::open(path, options).await? })
+    }
+
+    pub fn share(&self, pos: u64, len: usize) -> Option<SharedFile> {
+        let bytes = Bytes::copy_from_slice(self.handle.data().borrow().read(pos, len));
+        Some(SharedFile { pos, bytes })
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {

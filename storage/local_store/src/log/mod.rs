@@ -37,6 +37,7 @@ mod prepare;
 mod producer_snapshot;
 mod producers;
 mod read;
+mod read_in_place;
 mod reaper;
 mod release;
 mod relocation;
@@ -84,6 +85,7 @@ pub use partition_metadata::{
 pub use prepare::restore_epochs;
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
+pub use read_in_place::BatchesInFile;
 pub use relocation::{FUTURE_DIR_SUFFIX, Relocation};
 pub use removal::{Proof, RenameReason, rename_dirs};
 pub use repair::{Repair, RepairChunk};

@@ -18,8 +18,8 @@ use runtime::task::{self, Class};
 use runtime::time::{self, Instant, timeout};
 
 /// Bytes freed at once, on time and when late.
-const STEP_BYTES: u64 = 1 << 20;
-const LATE_STEP_BYTES: u64 = 4 << 20;
+const STEP_BYTES: u64 = fs::TRUNCATION_BYTES;
+const LATE_STEP_BYTES: u64 = 2 * STEP_BYTES;
 /// A deletion is late this long after it was due. Retention may free more than the slow pace does.
 const LATE_AFTER: Duration = Duration::from_secs(20);
 /// The pause after a step that is on time, as a multiple of the step's duration.
@@ -123,10 +123,12 @@ async fn remove_file(path: &Path, due: Instant, is_urgent: &Cell<bool>) -> std::
         file => file?,
     };
     let mut left = file.len().await?;
-    while left > 2 * STEP_BYTES && !is_urgent.get() {
+    while left > STEP_BYTES && !is_urgent.get() {
         let began = Instant::now();
         let is_late = began.saturating_duration_since(due) > LATE_AFTER;
         left = left.saturating_sub(if is_late { LATE_STEP_BYTES } else { STEP_BYTES });
+        // A socket may still hold pages of the file.
+        left = left.next_multiple_of(STEP_BYTES);
         file.set_len(left).await?;
         let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         time::sleep(if is_late { PAUSE_MIN } else { pause }).await;

@@ -5,6 +5,7 @@ use protocol::fetch::{
 };
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
+use replica::TopicTraffic;
 use security::QuotaKind;
 use server::Reply;
 
@@ -69,7 +70,8 @@ pub async fn write_response(
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
         let reads = topic.iter().flat_map(|response| &response.result);
         if reads.clone().any(|read| read.bytes > 0) {
-            view.count_fetched(&key.topic_name, key.topic_id, reads.map(|read| &read.records[..]));
+            let count = |traffic: &TopicTraffic| reads.for_each(|read| traffic.count_read(read));
+            view.count_fetched(&key.topic_name, key.topic_id, count);
         }
         for response in topic {
             let leader = response.result.as_ref().err().and_then(|code| {
@@ -83,7 +85,10 @@ pub async fn write_response(
         }
     }
     ctx.metrics().fetch_bytes.add(bytes as u64);
-    ctx.throttled(Reply::segments(writer.finish(&hints.endpoints())), throttle_ms)
+    let segments = writer.finish(&hints.endpoints());
+    let reads = results.into_iter().flat_map(|response| response.result);
+    let files = reads.filter_map(|read| Some(read.in_file?.range)).collect();
+    ctx.throttled(Reply::with_files(segments, files), throttle_ms)
 }
 
 /// Records a response in its session, and removes the partitions that it need not include. Returns
@@ -136,7 +141,7 @@ fn write_partition(
     let aborted: Vec<_> = aborted
         .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset })
         .collect();
-    writer.partition(&PartitionData {
+    let data = PartitionData {
         high_watermark: read.high_watermark.0,
         last_stable_offset: read.last_stable_offset.0,
         log_start_offset: read.log_start_offset.0,
@@ -149,7 +154,8 @@ fn write_partition(
             .map(|(epoch, end)| (epoch.0, end.0))
             .map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
         ..PartitionData::failure(index, ErrorCode::None)
-    });
+    };
+    writer.partition_with_gap(&data, read.in_file.as_ref().map_or(0, |it| it.range.len()));
 }
 
 /// The empty response for a client that is still over its quota, as it is when several connections
