@@ -12,7 +12,7 @@ use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, node_
 use raft_group::{
     Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
 };
-use replica::{LeaderTracker, Raft};
+use replica::{Follower, LeaderTracker, Raft};
 use rpc::{BadMessage, Body, PeerId};
 use runtime::time::{Instant, sleep};
 
@@ -78,6 +78,7 @@ pub(crate) struct RaftReceiver {
     shard: ShardContext,
     images: Images,
     raft: Rc<Raft>,
+    follower: Rc<Follower>,
     leadership: Rc<LeaderTracker>,
     admission: Rc<EntryAdmission>,
     quorum: Rc<QuorumMonitor>,
@@ -90,6 +91,7 @@ impl RaftReceiver {
         shard: &ShardContext,
         images: &Images,
         raft: &Rc<Raft>,
+        follower: &Rc<Follower>,
         leadership: &Rc<LeaderTracker>,
         admission: &Rc<EntryAdmission>,
         quorum: &Rc<QuorumMonitor>,
@@ -98,6 +100,7 @@ impl RaftReceiver {
             shard: shard.clone(),
             images: images.clone(),
             raft: raft.clone(),
+            follower: follower.clone(),
             leadership: leadership.clone(),
             admission: admission.clone(),
             quorum: quorum.clone(),
@@ -126,7 +129,7 @@ impl RaftReceiver {
                 continue;
             }
             self.admission.admit_entries(group, &mut message);
-            match self.raft.step(group, message) {
+            match self.follower.step(group, message) {
                 Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
                 // The group is not hosted here yet, or no longer.
                 Err(StepError::UnknownGroup(_)) => {}

@@ -158,6 +158,8 @@ shard_metrics! {
         produce_extents,
         /// Bytes of batches that were written only to their segment, with a reference in the WAL.
         produce_extent_bytes,
+        /// Bytes of batches from other leaders that were written only to their segment.
+        follower_extent_bytes,
         /// Idle producer states evicted to stay within millrace.producer.ids.max.
         producer_state_evictions,
         /// Epochs of idle transactional producers dropped to stay within millrace.producer.ids.max.

@@ -34,8 +34,10 @@ impl FormatVersion {
     /// Adds the records, files, objects and peer calls that `docs/operate/upgrades.md` lists under
     /// version 7.
     pub const V7: FormatVersion = FormatVersion(7);
+    /// Adds runs: the extents of groups with several voters.
+    pub const V8: FormatVersion = FormatVersion(8);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V7;
+    pub const LATEST: FormatVersion = FormatVersion::V8;
 }
 
 impl From<KeyFormat> for FormatVersion {

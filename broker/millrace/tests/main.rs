@@ -36,6 +36,7 @@ mod import;
 mod installation;
 mod isolation;
 mod kept_strays;
+mod large_batches;
 mod large_requests;
 mod largest_requests;
 mod last_copies;

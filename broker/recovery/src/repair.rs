@@ -210,7 +210,8 @@ impl Repairer {
             return nothing_to_do;
         };
         self.checkpointer.checkpoint_now().await?;
-        if !self.partitions.still_has(&partition) {
+        // The checkpoint leaves out the segments of a replica that went offline meanwhile.
+        if !self.partitions.still_has(&partition) || !partition.files.are_usable() {
             return nothing_to_do;
         }
         let done = repair.offsets();

@@ -149,7 +149,7 @@ async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>
     let wal = Wal::start(stream.reader, wal_options(&node.config)).await.unwrap();
     let shard =
         ReplicaShard::new(&Router::new(context.id, context.count, context.mailbox), node, wal);
-    shard.group_host.keep_recovered(stream.groups);
+    shard.group_host.keep_recovered(stream.groups).await.unwrap();
     let node = LoneNode::new(&shard);
     (shard, node)
 }

@@ -23,8 +23,10 @@ use crate::append::large_batch::LargeBatches;
 use crate::apply::applier::Applier;
 use crate::apply::extent_replay::ExtentReplay;
 use crate::apply::handover_stages::HandoverStages;
+use crate::apply::run_replay::RunReplay;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::flush_task::FlushTask;
+use crate::extents::follower::Follower;
 use crate::extents::queue::ExtentQueues;
 use crate::extents::state::ShardExtents;
 use crate::flush::flusher::Flusher;
@@ -142,6 +144,8 @@ pub struct ReplicaShard {
     pub mirrored: Rc<MirroredAppender>,
     /// The handovers of partitions between shards that are in progress.
     pub handovers: Rc<HandoverStages>,
+    /// Passes the messages of other replicas to Raft.
+    pub follower: Rc<Follower>,
     /// Recovers the batches that the WAL refers to.
     pub extent_replay: Rc<ExtentReplay>,
     /// Opens partitions and their logs.
@@ -253,8 +257,12 @@ impl ReplicaShard {
             shard, images, partitions, tail, backlog, disk, observers, cold_logs, events,
             acknowledger, producers, extent_queues, leadership, handovers; state: Default::default()
         });
+        let follower = Rc::new(part! { Follower:
+            partitions, raft, extent_queues; state: Default::default()
+        });
+        let run_replay = Rc::new(part!(RunReplay: shard, extent_queues; state: Default::default()));
         let extent_replay = Rc::new(part! { ExtentReplay:
-            partitions, maintenance, extent_queues, flusher, applier; state: Default::default()
+            partitions, maintenance, extent_queues, flusher, applier, run_replay; state: Default::default()
         });
         let logs = Rc::new(part! { LogOpener:
             shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills,
@@ -289,6 +297,7 @@ impl ReplicaShard {
             transactions,
             mirrored,
             handovers,
+            follower,
             extent_replay,
             logs,
             reassigned,

@@ -31,6 +31,8 @@ pub enum FrameKind {
     /// A copy of an entry that this replica already has, rewritten later in the stream or into
     /// another stream. It never truncates the log.
     Copy(EntryKind),
+    /// An inline entry whose payload is stored elsewhere; the payload of the frame says where.
+    Reference,
     /// Term, vote and commit index; the payload is [`crate::HardState`].
     HardState,
     /// The group starts in this stream, because it was created, was moved here or installed a
@@ -44,6 +46,7 @@ pub enum FrameKind {
 const HARD_STATE: u8 = 32;
 const ORIGIN: u8 = 33;
 const REMOVED: u8 = 34;
+const REFERENCE: u8 = 35;
 /// Added to an entry's kind to mark a copy.
 const COPY: u8 = 64;
 
@@ -78,6 +81,7 @@ impl FrameKind {
         match self {
             FrameKind::Entry(kind) => kind as u8,
             FrameKind::Copy(kind) => COPY + kind as u8,
+            FrameKind::Reference => REFERENCE,
             FrameKind::HardState => HARD_STATE,
             FrameKind::Origin => ORIGIN,
             FrameKind::Removed => REMOVED,
@@ -87,6 +91,7 @@ impl FrameKind {
     /// The kind with this number.
     pub fn from_byte(byte: u8) -> Option<FrameKind> {
         match byte {
+            REFERENCE => Some(FrameKind::Reference),
             HARD_STATE => Some(FrameKind::HardState),
             ORIGIN => Some(FrameKind::Origin),
             REMOVED => Some(FrameKind::Removed),
@@ -109,7 +114,7 @@ mod tests {
     fn every_kind_reads_back_from_its_number_and_no_other_number_is_a_kind() {
         let known = (0..=u8::MAX).filter_map(|b| FrameKind::from_byte(b).map(|k| (b, k)));
         let known: Vec<_> = known.collect();
-        assert_eq!(known.len(), 13);
+        assert_eq!(known.len(), 14);
         for (byte, kind) in known {
             assert_eq!(kind.to_byte(), byte);
             if let FrameKind::Entry(kind) = kind {

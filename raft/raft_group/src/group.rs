@@ -27,9 +27,10 @@ use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
-use crate::group_state::{HardState, LogStart, Membership, Origin};
+use crate::group_state::{EntryId, HardState, LogStart, Membership, Origin};
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
+use crate::references::DroppedTail;
 use crate::replica_lag::LagLimit;
 use crate::window::{Window, WindowLimits, WindowTicket};
 use crate::{
@@ -107,6 +108,12 @@ pub(crate) struct Group {
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
     pub(crate) lost: Option<LostEntries>,
+    /// The part of `lost` that is kept across restarts, until the durable log has made up for it.
+    pub(crate) lost_references: Option<EntryId>,
+    /// The entries that were dropped at startup, until a leader changes the log.
+    pub(crate) dropped: Option<DroppedTail>,
+    /// The index of the entry that is being appended, and the reference to seal for it.
+    pub(crate) reference: Option<(u64, Vec<u8>)>,
     /// Replica acknowledgements beyond the majority that the broker waits for.
     pub(crate) copies: ReplicaAckRequests,
     /// Pending leadership confirmation rounds.
@@ -182,6 +189,9 @@ impl Group {
             leaderless_ticks: 0,
             memory: HeldInMemory::default(),
             lost: None,
+            lost_references: None,
+            dropped: None,
+            reference: None,
             copies: ReplicaAckRequests::default(),
             confirmation: Confirmation::default(),
             responses: Responses::default(),
@@ -212,6 +222,7 @@ impl Group {
             last_index: RaftIndex(last_index),
             last_term,
             generation: self.generation,
+            lost: self.lost_references,
         };
         let tag = FrameKind::Origin.tag(self.id, origin.start.term, origin.start.index);
         let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
@@ -231,7 +242,8 @@ impl Group {
     ) -> Result<(), WalError> {
         let log = &self.raft.raft_log.store;
         let first = index.0.max(log.start_index()) + 1;
-        let Some(needed) = log.whole_entry(first).map(|entry| entry.position) else {
+        let is_released = log.entry(first).is_some() && log.whole_entry(first).is_none();
+        let Some(needed) = self.position_after(index).filter(|_| !is_released) else {
             return Ok(());
         };
         if self.rewriting.is_some() || self.installing.is_some() {
@@ -262,7 +274,7 @@ impl Group {
             );
             self.push_unwritten(written, out);
         }
-        Ok(())
+        self.rewrite_dropped(wal, out)
     }
 
     /// Starts an election if this replica is the sole voter. It is leader when this returns, and is
@@ -400,6 +412,7 @@ impl Group {
             },
             covers_before: WalPosition::START,
             generation: self.generation,
+            lost: self.lost_references,
         })
     }
 

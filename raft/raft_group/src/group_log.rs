@@ -34,9 +34,16 @@ pub(crate) struct LogEntry {
     /// CRC-32C of the payload, if it is known.
     pub checksum: Option<u32>,
     pub position: WalPosition,
+    /// The payload is still the reference that was recovered from the WAL (`references.rs`).
+    pub is_reference: bool,
 }
 
 impl LogEntry {
+    /// An entry with its payload, whose checksum is not known.
+    pub fn new(term: u64, kind: EntryKind, payload: Bytes, position: WalPosition) -> LogEntry {
+        LogEntry { term, kind, payload, checksum: None, position, is_reference: false }
+    }
+
     /// The memory that the entry retains: its aligned frame.
     fn memory_bytes(&self) -> usize {
         (FRAME_HEADER_BYTES + self.payload.len()).next_multiple_of(FRAME_ALIGNMENT)
@@ -327,13 +334,7 @@ mod tests {
     use crate::ReplicaId;
 
     fn entry(term: u64, payload: &'static [u8]) -> LogEntry {
-        LogEntry {
-            term,
-            kind: EntryKind::Inline,
-            payload: Bytes::from_static(payload),
-            checksum: None,
-            position: WalPosition::START,
-        }
+        LogEntry::new(term, EntryKind::Inline, Bytes::from_static(payload), WalPosition::START)
     }
 
     fn log() -> GroupLog {

@@ -113,7 +113,7 @@ impl Group {
         Ok(Ok(ticket))
     }
 
-    fn next_ticket(&self, next_sequence: &mut u64) -> WindowTicket {
+    pub(crate) fn next_ticket(&self, next_sequence: &mut u64) -> WindowTicket {
         *next_sequence += 1;
         WindowTicket {
             raft_group: self.id,

@@ -53,6 +53,7 @@ impl Group {
         self.advance_confirmation(out);
         self.note_leadership(out);
         self.note_lost_entries_restored();
+        self.note_references_restored();
         self.report_replica_acks(out);
         self.update_lag();
         self.pin_election_timeout();
@@ -144,25 +145,22 @@ impl Group {
         let appended: Vec<u64> = log.unstable.entries.iter().map(|entry| entry.index).collect();
         for entry in &log.unstable.entries {
             let kind = kind_of(entry).expect("validated on receipt");
-            let frame = match sealed.take() {
-                Some(frame) => frame,
-                None => {
-                    let (term, index) = (Term(entry.term), RaftIndex(entry.index));
-                    let tag = FrameKind::Entry(kind).tag(self.id, term, index);
-                    seal_rewrite(wal, tag, &entry.data, checksum_of(entry))?
+            let tag = |as_: FrameKind| as_.tag(self.id, Term(entry.term), RaftIndex(entry.index));
+            let reference = self.reference.take_if(|(index, _)| *index == entry.index);
+            let frame = match (sealed.take(), &reference) {
+                (Some(frame), _) => frame,
+                (None, Some((_, to))) => seal_rewrite(wal, tag(FrameKind::Reference), to, None)?,
+                (None, None) => {
+                    seal_rewrite(wal, tag(FrameKind::Entry(kind)), &entry.data, checksum_of(entry))?
                 }
             };
             add(&frame);
-            log.store.append(
-                entry.index,
-                LogEntry {
-                    term: entry.term,
-                    kind,
-                    payload: frame.payload,
-                    checksum: Some(frame.checksum),
-                    position: frame.position,
-                },
-            );
+            let (payload, checksum) = match reference {
+                Some(_) => (entry.data.clone(), checksum_of(entry)),
+                None => (frame.payload, Some(frame.checksum)),
+            };
+            let stored = LogEntry::new(entry.term, kind, payload, frame.position);
+            log.store.append(entry.index, LogEntry { checksum, ..stored });
         }
         if let Some((index, term)) = last_entry {
             log.stable_entries(index, term);

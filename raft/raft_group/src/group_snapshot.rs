@@ -175,6 +175,7 @@ impl Group {
             last_index: start.index,
             last_term: start.term,
             generation: self.generation,
+            lost: self.lost_references,
         };
         let tag = FrameKind::Origin.tag(self.id, start.term, start.index);
         let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;

@@ -23,6 +23,11 @@ pub const MEMBERS_READ_MAX: usize = 4096;
 const VERSION: u8 = 1;
 /// The version that added the generation. Version 1 states decode with generation 0.
 const VERSION_WITH_GENERATION: u8 = 2;
+/// The version of a state with lost entries. Others keep the earlier one, which older builds read.
+const VERSION_WITH_LOST: u8 = 3;
+
+/// The term and the index of an entry. The later of two belongs to the more up-to-date log.
+pub type EntryId = (Term, RaftIndex);
 
 /// Raft's persistent state, excluding the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +70,8 @@ pub struct Origin {
     /// Counts this replica's origins, including this one. Of two copies, the higher generation
     /// wins.
     pub generation: u32,
+    /// See [`GroupCheckpoint::lost`].
+    pub lost: Option<EntryId>,
 }
 
 /// A group's state in the shard's checkpoint. Replay resumes after `start` with `hard_state`.
@@ -78,6 +85,9 @@ pub struct GroupCheckpoint {
     pub covers_before: WalPosition,
     /// The generation of the group's last [`Origin`].
     pub generation: u32,
+    /// The last entry that was dropped with an unresolved reference, until the log is as up to date
+    /// again (`references.rs`).
+    pub lost: Option<EntryId>,
 }
 
 impl HardState {
@@ -286,23 +296,25 @@ impl LogStart {
 
 impl Origin {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION_WITH_GENERATION];
+        let mut out = vec![version_for(self.lost)];
         self.start.put(&mut out);
         self.hard_state.put(&mut out);
         out.extend_from_slice(&self.last_index.0.to_le_bytes());
         out.extend_from_slice(&self.last_term.0.to_le_bytes());
         out.extend_from_slice(&self.generation.to_le_bytes());
+        put_lost(&mut out, self.lost);
         out
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Origin, StateError> {
-        decode_whole(bytes, VERSION_WITH_GENERATION, |from, version| {
+        decode_whole(bytes, VERSION_WITH_LOST, |from, version| {
             Ok(Origin {
                 start: LogStart::take(from)?,
                 hard_state: HardState::take(from)?,
                 last_index: RaftIndex(from.u64()?),
                 last_term: Term(from.u64()?),
                 generation: take_generation(from, version)?,
+                lost: take_lost(from, version)?,
             })
         })
     }
@@ -311,24 +323,26 @@ impl Origin {
 impl GroupCheckpoint {
     /// The owner state for the storage checkpoint.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION_WITH_GENERATION];
+        let mut out = vec![version_for(self.lost)];
         out.extend_from_slice(&self.raft_group.0.to_le_bytes());
         self.start.put(&mut out);
         self.hard_state.put(&mut out);
         out.extend_from_slice(&self.covers_before.encode());
         out.extend_from_slice(&self.generation.to_le_bytes());
+        put_lost(&mut out, self.lost);
         out
     }
 
     /// Inverse of [`GroupCheckpoint::encode`].
     pub fn decode(bytes: &[u8]) -> Result<GroupCheckpoint, StateError> {
-        decode_whole(bytes, VERSION_WITH_GENERATION, |from, version| {
+        decode_whole(bytes, VERSION_WITH_LOST, |from, version| {
             Ok(GroupCheckpoint {
                 raft_group: RaftGroupId(from.u64()?),
                 start: LogStart::take(from)?,
                 hard_state: HardState::take(from)?,
                 covers_before: take_position(from)?,
                 generation: take_generation(from, version)?,
+                lost: take_lost(from, version)?,
             })
         })
     }
@@ -341,6 +355,21 @@ fn take_position(from: &mut ByteReader<'_>) -> Result<WalPosition, StateError> {
 
 fn take_generation(from: &mut ByteReader<'_>, version: u8) -> Result<u32, StateError> {
     if version < VERSION_WITH_GENERATION { Ok(0) } else { from.u32() }
+}
+
+fn version_for(lost: Option<EntryId>) -> u8 {
+    if lost.is_some() { VERSION_WITH_LOST } else { VERSION_WITH_GENERATION }
+}
+
+fn put_lost(out: &mut Vec<u8>, lost: Option<EntryId>) {
+    out.extend(
+        lost.into_iter().flat_map(|(term, index)| [term.0, index.0]).flat_map(u64::to_le_bytes),
+    );
+}
+
+fn take_lost(from: &mut ByteReader<'_>, version: u8) -> Result<Option<EntryId>, StateError> {
+    let mut take = || Ok((Term(from.u64()?), RaftIndex(from.u64()?)));
+    (version >= VERSION_WITH_LOST).then(&mut take).transpose()
 }
 
 fn take_members(from: &mut ByteReader<'_>) -> Result<Vec<ReplicaId>, StateError> {
@@ -368,109 +397,4 @@ fn decode_whole<T>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn membership() -> Membership {
-        Membership {
-            voters: vec![ReplicaId(1), ReplicaId(2), ReplicaId(4)],
-            learners: vec![ReplicaId(9)],
-            voters_outgoing: vec![ReplicaId(1), ReplicaId(2), ReplicaId(3)],
-            learners_next: vec![ReplicaId(3)],
-            auto_leave: true,
-        }
-    }
-
-    fn origin() -> Origin {
-        Origin {
-            start: LogStart { index: RaftIndex(40), term: Term(6), membership: membership() },
-            hard_state: HardState {
-                term: Term(7),
-                vote: Some(ReplicaId(2)),
-                commit: RaftIndex(41),
-            },
-            last_index: RaftIndex(44),
-            last_term: Term(7),
-            generation: 3,
-        }
-    }
-
-    #[test]
-    fn states_read_back_as_written() {
-        let origin = origin();
-        assert_eq!(Origin::decode(&origin.encode()), Ok(origin.clone()));
-        let state = origin.hard_state;
-        assert_eq!(HardState::decode(&state.encode()), Ok(state));
-        let none = HardState::default();
-        assert_eq!(HardState::decode(&none.encode()), Ok(none));
-        let checkpoint = GroupCheckpoint {
-            raft_group: RaftGroupId(3),
-            start: origin.start,
-            hard_state: state,
-            covers_before: WalPosition { sequence: 9, file: 2, offset: 4096 },
-            generation: 3,
-        };
-        assert_eq!(GroupCheckpoint::decode(&checkpoint.encode()), Ok(checkpoint));
-    }
-
-    #[test]
-    fn the_bytes_of_a_hard_state_are_fixed() {
-        let bytes = origin().hard_state.encode();
-        assert_eq!(
-            bytes,
-            [1, 7, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 41, 0, 0, 0, 0, 0, 0, 0]
-        );
-    }
-
-    #[test]
-    fn membership_survives_the_conversion_to_the_raft_crate() {
-        assert_eq!(Membership::from_raft(&membership().to_raft()), membership());
-    }
-
-    #[test]
-    fn truncated_extended_and_oversized_states_are_errors() {
-        let bytes = origin().encode();
-        for len in 0..bytes.len() {
-            assert!(Origin::decode(&bytes[..len]).is_err(), "{len} bytes");
-        }
-        let mut longer = bytes.clone();
-        longer.push(0);
-        assert_eq!(Origin::decode(&longer), Err(StateError::Trailing(1)));
-        let mut many = bytes.clone();
-        many[17..21].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert_eq!(
-            Origin::decode(&many),
-            Err(StateError::TooManyMembers {
-                count: u32::MAX as usize,
-                count_max: MEMBERS_READ_MAX
-            })
-        );
-        let mut other = bytes;
-        other[0] = 3;
-        assert_eq!(Origin::decode(&other), Err(StateError::Version { expected: 2, found: 3 }));
-    }
-
-    #[test]
-    fn an_origin_without_a_generation_is_still_read() {
-        let mut bytes = origin().encode();
-        bytes[0] = 1;
-        bytes.truncate(bytes.len() - 4);
-        assert_eq!(Origin::decode(&bytes), Ok(Origin { generation: 0, ..origin() }));
-    }
-
-    #[test]
-    fn a_later_hard_state_supersedes_an_earlier_one_and_not_the_reverse() {
-        let state = |term, vote, commit| HardState {
-            term: Term(term),
-            vote: Some(ReplicaId(vote)).filter(|vote| vote.0 != 0),
-            commit: RaftIndex(commit),
-        };
-        let written = [state(1, 0, 0), state(1, 3, 0), state(1, 3, 8), state(2, 0, 8)];
-        for (i, earlier) in written.iter().enumerate() {
-            for later in &written[i..] {
-                assert!(later.supersedes(earlier));
-                assert_eq!(earlier.supersedes(later), earlier == later);
-            }
-        }
-    }
-}
+mod tests;

@@ -41,6 +41,7 @@ pub mod observer;
 mod options;
 mod progress;
 mod raft_logger;
+mod references;
 mod replay;
 mod replica_lag;
 mod shard;
@@ -59,7 +60,8 @@ pub use frame_kind::{EntryKind, FrameKind};
 pub use frame_log::FrameLog;
 pub use group_checks::TERMS_AHEAD_MAX;
 pub use group_state::{
-    GroupCheckpoint, HardState, LogStart, MEMBERS_MAX, MEMBERS_READ_MAX, Membership, Origin,
+    EntryId, GroupCheckpoint, HardState, LogStart, MEMBERS_MAX, MEMBERS_READ_MAX, Membership,
+    Origin,
 };
 pub use ids::{RaftGroupId, RaftIndex, ReplicaId, Term};
 pub use leader_epoch::EpochBase;
@@ -71,6 +73,7 @@ pub use options::{
 pub use progress::{GroupProgress, MemberProgress, Replication};
 /// A message from the consensus core to another replica.
 pub use raft::eraftpb::Message;
+pub use references::{StoredPayload, inline_payloads, is_append, split_append};
 pub use replay::{NewestGroups, RecoveredGroup, StreamReplay, newest_of};
 pub use replica_lag::{FollowerLag, GroupLag};
 pub use shard::RaftShard;

@@ -1,4 +1,5 @@
-//! Recovers a follower that lost acknowledged entries because its last WAL write was corrupted.
+//! Recovers a follower that lost acknowledged entries: its last WAL write was corrupted, or a
+//! payload that it stored elsewhere (`references.rs`).
 //!
 //! ```text
 //! leader     each heartbeat carries the last entry that the follower acknowledged (index and term)
@@ -16,9 +17,9 @@ use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 use runtime::Mutant;
 
-use crate::Term;
 use crate::group::Group;
 use crate::group_log::GroupLog;
+use crate::{EntryId, Term};
 
 /// Context of a rejection that withdraws earlier acknowledgements.
 const LOST: &[u8] = b"lost";
@@ -57,6 +58,11 @@ fn compare(heartbeat: &Message, log: &GroupLog, committed: u64) -> Comparison {
 }
 
 impl LostEntries {
+    /// The loss of a log's end that the replica has found itself. It has lost no vote.
+    pub fn up_to((term, index): EntryId) -> LostEntries {
+        LostEntries { last: (term.0, index.0), leader_term: 0 }
+    }
+
     /// Whether `message` could elect a leader that lacks the entries.
     fn forbids(&self, message: &Message) -> bool {
         match message.get_msg_type() {

@@ -6,7 +6,8 @@
 //!
 //! Rules:
 //! - An entry at or before the last index replaces the log from there on. If it has the same index
-//!   and term as the existing entry, it is a copy and the later entries are kept.
+//!   and term as the existing entry, it is a copy and the later entries are kept. A copy replaces
+//!   only a reference, whose payload may have been lost.
 //! - Entries after a gap belong to a tail that a later leader overwrote: the start of that tail may
 //!   precede the checkpoint's position, and its replacement may not have become durable. A gap in
 //!   the last term that remains at the end of the replay is an error.
@@ -23,9 +24,10 @@ use runtime::Mutant;
 use crate::conf_change::ConfChange;
 use crate::frame_kind::FrameKind;
 use crate::group_log::LogEntry;
+use crate::references::DroppedTail;
 use crate::{
-    EntryKind, GroupCheckpoint, HardState, LogStart, Membership, Origin, RaftGroupId, RaftIndex,
-    RecoveryError, ReplicaId, StateError, Term,
+    EntryId, EntryKind, GroupCheckpoint, HardState, LogStart, Membership, Origin, RaftGroupId,
+    RaftIndex, RecoveryError, ReplicaId, StateError, Term,
 };
 
 /// The number of terms that a forced recovery skips.
@@ -42,6 +44,9 @@ pub struct RecoveredGroup {
     pub(crate) entries: VecDeque<LogEntry>,
     /// See [`Origin::generation`].
     pub(crate) generation: u32,
+    /// See [`GroupCheckpoint::lost`].
+    pub lost: Option<EntryId>,
+    pub(crate) dropped: Option<DroppedTail>,
 }
 
 /// Replays one WAL stream, frame by frame, into [`RecoveredGroup`]s.
@@ -58,6 +63,7 @@ struct Replayed {
     hard_state: HardState,
     entries: VecDeque<LogEntry>,
     generation: u32,
+    lost: Option<EntryId>,
     /// The last entry of a move into this stream, until it has been replayed.
     awaited: Option<(RaftIndex, Term)>,
     gap: Option<RecoveryError>,
@@ -74,10 +80,14 @@ impl RecoveredGroup {
         (self.entries.back().map_or(self.start.term, |entry| Term(entry.term)), index)
     }
 
-    /// The entries after the log start, with their kinds and payloads.
+    /// The entries after the log start, with their kinds and payloads. Unresolved references are
+    /// left out.
     pub fn entries(&self) -> impl Iterator<Item = (RaftIndex, EntryKind, &Bytes)> {
         let first = self.start.index.0 + 1;
-        (first..).zip(&self.entries).map(|(at, entry)| (RaftIndex(at), entry.kind, &entry.payload))
+        (first..)
+            .zip(&self.entries)
+            .filter(|(_, entry)| !entry.is_reference)
+            .map(|(at, entry)| (RaftIndex(at), entry.kind, &entry.payload))
     }
 
     /// The membership at the end of the log, assuming single-member changes.
@@ -116,7 +126,7 @@ impl RecoveredGroup {
             }
         }
         self.hard_state.term = Term(self.hard_state.term.0 + RECOVERY_TERMS);
-        self.hard_state.vote = None;
+        (self.hard_state.vote, self.lost) = (None, None);
     }
 
     /// Orders copies of a group by recency. The generation decides; version 1 origins have none, so
@@ -200,13 +210,12 @@ impl StreamReplay {
                 }
             }
             FrameKind::Entry(EntryKind::Inline) if Mutant::ReplaySkipsBatches.is_on() => {
-                let entry = LogEntry {
-                    term: tag.major,
-                    kind: EntryKind::Empty,
-                    payload: Bytes::new(),
-                    checksum: None,
-                    position,
-                };
+                let entry = LogEntry::new(tag.major, EntryKind::Empty, Bytes::new(), position);
+                group.put(raft_group, RaftIndex(tag.minor), entry, false)?;
+            }
+            FrameKind::Reference => {
+                let entry = LogEntry::new(tag.major, EntryKind::Inline, payload, position);
+                let entry = LogEntry { is_reference: true, ..entry };
                 group.put(raft_group, RaftIndex(tag.minor), entry, false)?;
             }
             FrameKind::Entry(kind) | FrameKind::Copy(kind) => {
@@ -214,7 +223,7 @@ impl StreamReplay {
                     ConfChange::decode(&payload).map_err(bad_state)?;
                 }
                 let is_rewrite = matches!(frame, FrameKind::Copy(_));
-                let entry = LogEntry { term: tag.major, kind, payload, checksum: None, position };
+                let entry = LogEntry::new(tag.major, kind, payload, position);
                 group.put(raft_group, RaftIndex(tag.minor), entry, is_rewrite)?;
             }
         }
@@ -240,6 +249,8 @@ impl StreamReplay {
                 hard_state: group.hard_state,
                 entries: group.entries,
                 generation: group.generation,
+                lost: group.lost,
+                dropped: None,
             });
         }
         Ok(found)
@@ -252,6 +263,7 @@ impl Replayed {
             start: Some(checkpoint.start.clone()),
             hard_state: checkpoint.hard_state,
             generation: checkpoint.generation,
+            lost: checkpoint.lost,
             checkpoint: Some(checkpoint),
             ..Replayed::default()
         }
@@ -279,6 +291,7 @@ impl Replayed {
             start: Some(origin.start),
             hard_state: origin.hard_state,
             generation: origin.generation,
+            lost: origin.lost,
             ..Replayed::default()
         };
     }
@@ -337,8 +350,11 @@ impl Replayed {
         if self.awaited == Some((index, term)) {
             self.awaited = None;
         }
-        if self.entries.get(keep).is_some_and(|known| known.term == entry.term) {
+        if let Some(known) = self.entries.get_mut(keep).filter(|known| known.term == entry.term) {
             // Keep the originals: the copies that follow may have been lost in a torn write.
+            if known.is_reference {
+                *known = LogEntry { position: known.position, ..entry };
+            }
             return Ok(());
         }
         if Mutant::ReplacedTailComesBack.is_on() && keep < self.entries.len() {
@@ -357,13 +373,7 @@ mod tests {
     use crate::conf_change::MemberChange;
 
     fn entry(term: u64, kind: EntryKind, payload: Vec<u8>) -> LogEntry {
-        LogEntry {
-            term,
-            kind,
-            payload: payload.into(),
-            checksum: None,
-            position: WalPosition::START,
-        }
+        LogEntry::new(term, kind, payload.into(), WalPosition::START)
     }
 
     #[test]
@@ -384,6 +394,8 @@ mod tests {
                 entry(5, EntryKind::ConfChange, join.encode()),
             ]),
             generation: 1,
+            lost: None,
+            dropped: None,
         };
         assert_eq!(group.last_membership().voters, [1, 2, 3, 4].map(ReplicaId));
         group.force_sole_voter(ReplicaId(3), RaftIndex(12));

@@ -444,7 +444,7 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Runs one step on one group. A failure to seal a frame stops the shard.
-    fn step_group<R>(
+    pub(crate) fn step_group<R>(
         &self,
         state: &mut ShardState,
         raft_group: RaftGroupId,
@@ -471,7 +471,7 @@ impl<W: FrameLog> RaftShard<W> {
 }
 
 /// The reason why a step could not be run on a group.
-enum StepUnavailable {
+pub(crate) enum StepUnavailable {
     UnknownGroup(RaftGroupId),
     Stopped,
 }

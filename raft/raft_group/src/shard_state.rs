@@ -14,6 +14,7 @@ use crate::apply::{Event, Leadership, Outbox};
 use crate::frame_kind::FrameKind;
 use crate::group::{Group, Unwritten, seal_rewrite};
 use crate::group_state::{HardState, LogStart, Membership};
+use crate::lost_entries::LostEntries;
 use crate::options::{FOLLOWED_SHARE, PEER_LOG_BYTES_MIN, RaftOptions};
 use crate::raft_logger::raft_logger;
 use crate::replay::RecoveredGroup;
@@ -104,12 +105,24 @@ impl ShardState {
         if self.groups.contains_key(&id) {
             return Err(GroupError::Exists(id));
         }
-        let RecoveredGroup { start, mut hard_state, entries, stream, generation, .. } = recovered;
+        assert!(recovered.references().next().is_none(), "group {id} has unresolved references");
+        let RecoveredGroup {
+            start,
+            mut hard_state,
+            entries,
+            stream,
+            generation,
+            lost,
+            dropped,
+            ..
+        } = recovered;
         if Mutant::VoteForgotten.is_on() {
             hard_state.vote = None;
         }
         let mut group = Group::new(id, start, hard_state, entries, &self.options, &self.logger)?;
         group.generation = generation;
+        group.lost_references = lost.filter(|_| !Mutant::LostExtentForgotten.is_on());
+        (group.lost, group.dropped) = (group.lost_references.map(LostEntries::up_to), dropped);
         if stream != self.options.stream {
             group.rewrite(wal, &mut self.out)?;
         }
@@ -331,8 +344,7 @@ impl ShardState {
             }
             let index = flushed.get(id).copied().unwrap_or_default();
             let checkpoint = group.checkpoint(index)?;
-            let log = &group.raft.raft_log.store;
-            let first = log.position_after(checkpoint.start.index);
+            let first = group.position_after(checkpoint.start.index);
             let original = group.rewriting.as_ref().map(|rewriting| rewriting.needed);
             for needed in [first, original].into_iter().flatten() {
                 release_before = release_before.min(needed);
@@ -356,7 +368,7 @@ impl ShardState {
             let Some(group) = group.filter(|group| group.removed.is_none()) else { continue };
             group.checkpointed = group.checkpointed.max(done.start.index);
             group.truncate_prefix(done.start.index, share);
-            let needed = group.raft.raft_log.store.position_after(done.start.index);
+            let needed = group.position_after(done.start.index);
             if needed.is_some_and(|needed| needed.file + FILES_BEHIND_MAX < wal.durable_end().file)
             {
                 group.rewrite_forward(done.start.index, wal, &mut self.out)?;

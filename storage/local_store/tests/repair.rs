@@ -258,3 +258,33 @@ fn a_repair_does_not_request_offsets_that_other_replicas_have_deleted() {
         check(&log, &model).await;
     });
 }
+
+#[test]
+fn a_repair_fails_if_its_log_goes_offline_before_the_checkpoint() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (_, state, image) = written(&dir, 3).await;
+        let log = reopen(&dir, &image, state).await;
+        let repair = log.begin_repair(0).await.unwrap().expect("the segment is there");
+        log.take_offline();
+        let repaired = repair.run::<LogError>(async |_| panic!("nothing can be written")).await;
+        assert!(matches!(repaired, Err(LogError::Offline { .. })), "{repaired:?}");
+    });
+}
+
+#[test]
+fn the_repair_of_the_active_segment_is_retried_until_its_extents_are_committed_or_discarded() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (mut model, state, image) = written(&dir, 3).await;
+        let log = reopen(&dir, &image, state).await;
+        let extent = model.append(&[9], 60, Codec::None);
+        assert!(log.write_extent(&[], extent, |_| true).await.unwrap());
+        assert!(log.begin_repair(0).await.is_err());
+        log.discard_uncommitted_extents();
+        assert!(log.begin_repair(0).await.unwrap().is_some());
+        assert_eq!(take_image(&dir).await[FIRST], image[FIRST]);
+    });
+}

@@ -45,6 +45,9 @@ pub struct Args {
     /// Use extents, nodes with two drives and tiered storage; the faults are kills and power cuts
     #[arg(long, conflicts_with = "durability")]
     pub storage_mix: bool,
+    /// Write every batch as an extent on all replicas, however small it is
+    #[arg(long, conflicts_with = "storage_mix")]
+    pub extents: bool,
     /// Run without the Java clients
     #[arg(long)]
     pub no_java: bool,

@@ -55,6 +55,9 @@ impl Node {
         if args.storage_mix {
             settings += &storage_mix::settings(&base.join("store"));
         }
+        if args.extents {
+            settings += storage_mix::ALL_EXTENTS;
+        }
         if let Some(second) = &second_disk {
             let dirs = [member.data(), second.root.join("data")];
             settings += &format!("log.dirs={},{}\n", dirs[0].display(), dirs[1].display());

@@ -157,9 +157,11 @@ impl Running<'_> {
         if let Err(error) = read {
             self.fail(format!("{error:#}"));
         }
-        if self.args.storage_mix {
+        if self.args.storage_mix || self.args.extents {
+            let used =
+                if self.args.extents { storage_mix::BY_EXTENTS } else { storage_mix::BY_MIX };
             let metrics: Result<String> = self.cluster.nodes.iter().map(Node::metrics).collect();
-            self.cluster.note(metrics.and_then(|metrics| storage_mix::check_use(&metrics)));
+            self.cluster.note(metrics.and_then(|metrics| storage_mix::check_use(&metrics, used)));
         }
         self.cluster.stop()?;
         let counts = self.recorder.counts();

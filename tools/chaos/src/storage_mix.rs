@@ -1,7 +1,7 @@
 //! `--storage-mix`: extents, mirrored WALs and tiered storage in one run.
 //!
-//! A node writes extents only for partitions with one replica, and only if it has one drive. So
-//! node 1 has one drive and the others have two, and every second partition has one replica. The
+//! A node writes extents only if it has one drive, and differently for partitions with one replica.
+//! So node 1 has one drive and the others have two, and every second partition has one replica. The
 //! topic is tiered and keeps little locally, so the final read comes from the object store.
 
 use crate::load::TOPIC;
@@ -12,6 +12,10 @@ use std::path::Path;
 
 const EXTENTS: &str = "millrace_produce_extents_total";
 const REMOTE_READS: &str = "millrace_remote_read_bytes_total";
+/// The counters that a run must raise, with `--storage-mix` and with `--extents`.
+pub const BY_MIX: [&str; 2] = [EXTENTS, REMOTE_READS];
+pub const BY_EXTENTS: [&str; 2] = [EXTENTS, "millrace_follower_extent_bytes_total"];
+pub const ALL_EXTENTS: &str = "millrace.extent.min.bytes=1\n";
 
 pub fn has_second_drive(node: usize) -> bool {
     node > 1
@@ -22,7 +26,7 @@ pub fn settings(store: &Path) -> String {
     format!(
         "remote.log.storage.system.enable=true\nmillrace.remote.url=file://{}\n\
          remote.log.manager.task.interval.ms=1000\nlog.retention.check.interval.ms=1000\n\
-         millrace.extent.min.bytes=1\n",
+         {ALL_EXTENTS}",
         store.display()
     )
 }
@@ -45,9 +49,9 @@ pub fn create_topic(bootstrap: &str, nodes: u32, partitions: u32) -> Result<()> 
     })
 }
 
-/// Fails if the nodes' `metrics` show that the run did not use extents or the object store.
-pub fn check_use(metrics: &str) -> Result<()> {
-    for name in [EXTENTS, REMOTE_READS] {
+/// Fails if the nodes' `metrics` show that the run did not raise these counters.
+pub fn check_use(metrics: &str, counters: [&str; 2]) -> Result<()> {
+    for name in counters {
         let samples = metrics.lines().filter(|line| line.starts_with(name));
         let mut values = samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         ensure!(values.any(|value| value > 0.0), "{name} is 0 on every node");
@@ -57,14 +61,14 @@ pub fn check_use(metrics: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{EXTENTS, REMOTE_READS, check_use};
+    use super::{BY_MIX, EXTENTS, REMOTE_READS, check_use};
 
     #[test]
     fn a_run_must_write_extents_and_read_from_the_store() {
         let metrics = |extents: u32| {
             format!("{EXTENTS} 0\n{REMOTE_READS} 9\n{EXTENTS}{{shard=\"1\"}} {extents}\n")
         };
-        assert!(check_use(&metrics(3)).is_ok());
-        assert!(check_use(&metrics(0)).unwrap_err().to_string().contains(EXTENTS));
+        assert!(check_use(&metrics(3), BY_MIX).is_ok());
+        assert!(check_use(&metrics(0), BY_MIX).unwrap_err().to_string().contains(EXTENTS));
     }
 }

@@ -190,6 +190,19 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Link]),
     in_cluster(Mutant::LinkResumesPastItsEnd, "a mirror skips an offset after an interruption")
         .with(&[Feature::Link]),
+    in_cluster(Mutant::ReplacedExtentKept, "an extent stays although a new leader replaced it")
+        .with(&[Feature::ExtentFaults]),
+    in_cluster(Mutant::ReplicaExtentNotSynced, "replicas acknowledge an extent before its sync")
+        .with(&[Feature::ExtentFaults]),
+    in_cluster(
+        Mutant::LostExtentForgotten,
+        "a replica that lost extents votes as if it never had them",
+    )
+    .with(&[Feature::ExtentFaults]),
+    in_cluster(Mutant::LostExtentApplied, "a lost extent is replicated without its records")
+        .with(&[Feature::ExtentFaults]),
+    in_cluster(Mutant::DeletedExtentAwaited, "replicas wait for the extents of a deleted topic")
+        .with(&[Feature::ExtentFaults]),
     in_cluster(Mutant::ScrubberIdle, "corruption that no consumer reads is never found")
         .with(&[Feature::BitRot]),
     in_cluster(Mutant::IsrJoinedEarly, "a replica joins the ISR before it has caught up")

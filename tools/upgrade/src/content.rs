@@ -34,7 +34,7 @@ pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> 
     first_round(&requests)?;
     deployment.cluster.stop(TIMEOUT)?;
     if version >= 6 {
-        // On a single node, the WAL then only refers to the larger batches.
+        // The WAL then only refers to the larger batches; in a cluster from version 8 on.
         deployment.settings = "millrace.extent.min.bytes=135\n";
     }
     deployment.start(if has_checkpoints { FREQUENT_CHECKPOINTS } else { NO_CHECKPOINTS })?;

@@ -154,7 +154,7 @@ async fn run_shard(
     wal.protect_last_write();
     let shard = Shard::new(Router::new(id, count, boot.mailbox.clone()), boot.node.clone(), wal);
     shard.replicas.logs.open_file_system().await;
-    shard.replicas.group_host.keep_recovered(hosted.groups);
+    shard.replicas.group_host.keep_recovered(hosted.groups).await?;
     shard.replicas.logs.keep_recovered_logs(hosted.logs);
     shard.replicas.checkpointer.carry(start.carried);
     if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {

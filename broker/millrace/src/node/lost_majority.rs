@@ -62,6 +62,8 @@ pub struct RecoveryReport {
     arriving: Vec<String>,
     /// Partitions without a replica here.
     lost: Vec<String>,
+    /// Partitions whose most recent batches are not in their segments, each with the reason.
+    damaged: Vec<String>,
     /// Whether the format version can record the replication factors.
     keeps_factors: bool,
 }
@@ -114,6 +116,13 @@ impl fmt::Display for RecoveryReport {
         if !self.lost.is_empty() {
             let (count, named) = count_and_names(&self.lost);
             writeln!(f, "lost entirely: {count} partitions have no replica here: {named}")?;
+        }
+        if !self.damaged.is_empty() {
+            let (count, named) = count_and_names(&self.damaged);
+            writeln!(
+                f,
+                "damaged here, although counted in the entries: {count} partitions: {named}"
+            )?;
         }
         let remedy = match self.keeps_factors {
             true => "topics regain their replication factors when enough nodes have joined",
@@ -169,7 +178,15 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
         }
     }
     let (image, logs) = (writer.latest(), newest_logs(logs));
-    Ok(build_report(&image, &groups, &logs, identity.cluster_id, config.auto_finalize_format))
+    let mut report =
+        build_report(&image, &groups, &logs, identity.cluster_id, config.auto_finalize_format);
+    for group in &groups {
+        let lost = replica::describe_lost_runs(dir, group).await.into_iter();
+        let is_in_group =
+            |id| image.placement_by_id(id).is_some_and(|it| it.group == group.raft_group);
+        report.damaged.extend(lost.filter_map(|(id, text)| is_in_group(id).then_some(text)));
+    }
+    Ok(report)
 }
 
 fn build_report(
@@ -206,6 +223,7 @@ fn build_report(
         groups: found.iter().map(describe).collect(),
         arriving,
         lost,
+        damaged: Vec::new(),
         keeps_factors: auto_finalize || image.format_version() >= FormatVersion::V7,
     }
 }

@@ -20,6 +20,6 @@ mod stream_count;
 mod takeover;
 
 pub use boot::{BootError, shard_main};
-pub use context::NodeContext;
+pub use context::{NodeContext, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};

@@ -382,6 +382,12 @@ impl Appender {
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
             Err(_) => return Err(AppendError::NotLeader),
         };
+        // A queued batch has no index yet. Its commit implies that a majority holds it.
+        let replica_acks = match (&window, replica_acks) {
+            (None, Some(ReplicaAcks::Durable(_))) => return Ok(Attempt::NoRoom),
+            (None, Some(ReplicaAcks::Held) | None) => None,
+            (Some(_), replica_acks) => replica_acks,
+        };
         let bytes = entry::ITEM_HEADER_BYTES + stored.len();
         match window.as_ref().map_or_else(|| queues.check_room(bytes), |it| it.check_room(bytes)) {
             Ok(()) => {}
@@ -413,8 +419,7 @@ impl Appender {
             }
             (AppendOutcome::Duplicate(_), _) => {}
         }
-        // The original of a duplicate batch is already in the log or in this window. A queued batch
-        // has one replica, and needs no index.
+        // The original of a duplicate batch is already in the log or in this window.
         let index = window.map_or(0, |it| it.ticket().index.0 - u64::from(it.is_empty()));
         let replica_acks = replica_acks.map(|replica_acks| (state.group(), replica_acks, index));
         let log_start_offset = state.earliest_offset();

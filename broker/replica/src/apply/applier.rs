@@ -22,7 +22,7 @@ use crate::acks::acknowledger::Acknowledger;
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::apply::handover_stages::HandoverStages;
 use crate::extents::queue::ExtentQueues;
-use crate::format::entry::{self, Item, ItemKind};
+use crate::format::entry::{self, Item, ItemKind, Run};
 use crate::format::extent_ref::ExtentRef;
 use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
@@ -153,6 +153,7 @@ impl Applier {
                 if early && header.base_offset > state.high_watermark() {
                     return false;
                 }
+                partition.log.batch_committed(&header);
                 let bytes = item.body.len();
                 let body = unpinned(item.body);
                 let known = state.producers().counts();
@@ -195,8 +196,14 @@ impl Applier {
     fn apply_entry(&self, committed: &Committed) {
         let (group, index) = (committed.raft_group, committed.index);
         let mut bytes = committed.payload.len();
+        self.extent_queues.term_reached(group, committed.term);
         match committed.kind {
-            EntryKind::Inline => _ = self.apply_items(group, &committed.payload, false),
+            EntryKind::Inline => {
+                if let Some(run) = Run::of(&committed.payload) {
+                    self.extent_queues.run_committed(group, &run);
+                }
+                self.apply_items(group, &committed.payload, false);
+            }
             EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange
                 if group == METADATA_GROUP =>
             {

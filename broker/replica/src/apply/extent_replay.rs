@@ -1,5 +1,5 @@
 //! Reads referenced batches back from their segments at startup, so that the replay applies them
-//! like inline ones.
+//! like inline ones. The extents of groups with several voters differ (`run_replay.rs`).
 //!
 //! Opening a partition protects its extents from truncation and starts reading them. Until all are
 //! read, the Raft groups' entries are deferred from the first reference on
@@ -13,15 +13,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use bytes::Bytes;
-use local_store::log::LogError;
-use metadata::{PartitionId, RaftGroupId};
+use local_store::log::{LogError, read_extent};
+use metadata::{Image, PartitionId, RaftGroupId};
 use raft_group::{EntryKind, RecoveredGroup};
-use record::{BatchHeader, BatchView};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
 
 use crate::apply::applier::Applier;
+use crate::apply::run_replay::RunReplay;
 use crate::extents::queue::ExtentQueues;
 use crate::flush::flusher::Flusher;
 use crate::flush::pace::Pace;
@@ -70,27 +69,39 @@ pub struct ExtentReplay {
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) flusher: Rc<Flusher>,
     pub(crate) applier: Rc<Applier>,
+    pub(crate) run_replay: Rc<RunReplay>,
     pub(crate) state: ReplayState,
 }
 
 impl ExtentReplay {
-    /// Collects the references of a recovered group.
-    pub(crate) fn collect(&self, group: &RecoveredGroup) {
+    /// Collects the references of a recovered group, and reads its runs.
+    pub(crate) async fn collect(&self, group: &mut RecoveredGroup) -> Result<(), UnreadableExtent> {
+        self.run_replay.load(group).await.map_err(UnreadableExtent)?;
         let mut references = self.state.references.borrow_mut();
         for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::ExtentRef) {
             let reference = ExtentRef::decode(payload)
                 .unwrap_or_else(|e| panic!("{e}: written by another version?"));
             references.entry((reference.partition, group.raft_group)).or_default().push(reference);
         }
+        Ok(())
+    }
+
+    /// Prepares a recovered group for its start with `image`.
+    pub(crate) fn group_starts(&self, group: &mut RecoveredGroup, image: &Image) {
+        if self.run_replay.settle_lost(group, image) {
+            self.state.has_corrupt_batches.set(true);
+        }
     }
 
     /// Whether the recovered log of `group` refers to batches of a partition that is not open yet.
     pub(crate) fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
         self.state.references.borrow().contains_key(&(id, group))
+            || self.run_replay.refers_to(id, group)
     }
 
     /// Starts reading the extents of a partition that was just opened.
     pub(crate) fn partition_opened(self: &Rc<Self>, partition: &Rc<Partition>) {
+        self.run_replay.partition_opened(partition);
         let replay = &self.state;
         let (group, end) = {
             let state = partition.state.borrow();
@@ -126,18 +137,17 @@ impl ExtentReplay {
         }
         let (mut corrupt, end) = (Vec::new(), partition.state.borrow().high_watermark());
         for reference in references {
-            let mut rest = partition.log.read_extent(reference.start, reference.bytes()).await?;
+            let found =
+                read_extent(&partition.log.dir(), reference.start, reference.bytes()).await?;
             if !self.partitions.still_has(partition) {
                 return Ok(());
             }
-            for (header, header_bytes) in &reference.headers {
-                let mut batch = rest.split_to(header.size.min(rest.len()));
+            for (header, batch, is_intact) in reference.batches(found) {
                 if header.base_offset < end {
                     continue;
                 }
-                if !is_intact(&batch, header) {
+                if !is_intact {
                     corrupt.push(header);
-                    batch = with_header(header_bytes, &batch, header.size);
                 }
                 self.extent_queues.keep_referenced(partition, header.base_offset, batch);
             }
@@ -179,6 +189,7 @@ impl ExtentReplay {
     pub async fn finish(&self) -> Result<(), UnreadableExtent> {
         let replay = &self.state;
         replay.references.take();
+        self.run_replay.finish();
         if replay.has_corrupt_batches.take() {
             let _lock = self.maintenance.acquire(1).await;
             self.flusher.flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;
@@ -186,16 +197,4 @@ impl ExtentReplay {
         }
         Ok(())
     }
-}
-
-fn is_intact(batch: &[u8], header: &BatchHeader) -> bool {
-    BatchView::parse(batch).is_ok_and(|it| it.header == *header && it.verify_crc().is_ok())
-}
-
-/// A batch of `size` bytes with this header and what was found of its records.
-fn with_header(header: &[u8], found: &[u8], size: usize) -> Bytes {
-    let mut batch = found.to_vec();
-    batch.resize(size, 0);
-    batch[..header.len()].copy_from_slice(header);
-    batch.into()
 }

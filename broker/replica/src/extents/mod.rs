@@ -1,7 +1,6 @@
 //! Large batches are written once: to their segment, with a reference in the WAL.
 //!
-//! Lives on: the shard that owns the partition. Only groups with one voter do this, because their
-//! entries are never replaced and never sent to another node.
+//! Lives on: the shard that owns the partition.
 //!
 //! ```text
 //! queue     the batches have their offsets, and are in no Raft entry yet
@@ -11,6 +10,10 @@
 //! flush     the log takes them without writing them again, and is synced
 //! ```
 //!
+//! With three or more voters the entry is a *run*: an inline entry with the batches themselves, which
+//! the leader sends like any other. Only the WAL has a reference, each replica's to its own segment.
+//! With two, a replica that lost a run could not tell whether the other one needs it.
+//!
 //! Until the reference is proposed, nothing depends on the write, and on any obstacle the batches
 //! go into an inline entry instead. Invariants:
 //! - A partition's batches enter the Raft log in offset order: while any is queued, all later ones
@@ -18,18 +21,27 @@
 //! - A referenced batch is durable, and stays in place until a checkpoint covers it.
 //! - A referenced batch counts as flushed only when its log's synced state includes it. A replica
 //!   that goes offline therefore never has to read one back (`spill/backfill.rs`).
+//! - A flush takes no run that was committed after it began. A checkpoint therefore covers a run only
+//!   together with its entry, and no reference leads into a segment that may be compacted or deleted.
 //!
 //! | file | job |
 //! |---|---|
 //! | `state.rs` | the state of a shard; a partition's is in `partitions/extents.rs` |
 //! | `queue.rs` | decides which batches are queued |
 //! | `writer.rs` | empties a queue into extents and inline entries |
+//! | `follower.rs` | writes the runs that a leader sends |
+//! | `buffer.rs` | the aligned copy of an extent |
+//! | `uncommitted.rs` | finds the extents of a leader that was replaced |
 //!
-//! `format/extent_ref.rs` defines references, `apply/applier.rs` applies them, `flush/flusher.rs`
-//! flushes their batches, and `apply/extent_replay.rs` reads them back after a restart.
+//! `format/extent_ref.rs` and `format/run_ref.rs` define references, `apply/applier.rs` applies them,
+//! `flush/flusher.rs` flushes their batches, and `apply/extent_replay.rs` and `apply/run_replay.rs`
+//! read them back after a restart.
 
+mod buffer;
+pub(crate) mod follower;
 pub(crate) mod queue;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
+mod uncommitted;
 mod writer;

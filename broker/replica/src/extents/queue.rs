@@ -11,14 +11,18 @@ use std::rc::Rc;
 use bytes::Bytes;
 use config::Durability;
 use context::{Images, ShardContext};
-use metadata::FormatVersion;
+use local_store::log::SegmentPosition;
+use metadata::{FormatVersion, RaftGroupId};
 use partition::PartitionState;
-use raft_group::WindowFull;
+use raft_group::{Term, WindowFull};
 use record::{BatchHeader, Validated};
+use runtime::fs::AlignedBuf;
 use runtime::task::{self, Class};
 
+use crate::extents::buffer::ExtentBuffer;
 use crate::extents::state::ShardExtents;
 use crate::extents::writer::run_writer;
+use crate::format::entry::Run;
 use crate::handles::disk_state::DiskState;
 use crate::handles::raft::Raft;
 use crate::partitions::extents::QueuedBatch;
@@ -80,8 +84,17 @@ impl ExtentQueues {
     pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
         let image = self.images.borrow();
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
-        let is_eligible = *image.voters(state.group()) == [image.node]
-            && image.format_version() >= FormatVersion::V6
+        let format = match image.voters(state.group()) {
+            [voter] if *voter == image.node => FormatVersion::V6,
+            // A queued batch has no index yet, for which it could await more than a majority.
+            voters @ [_, _, _, ..] if min_in_sync(state) <= voters.len() / 2 + 1 => {
+                FormatVersion::V8
+            }
+            _ => return false,
+        };
+        let is_eligible = image.format_version() >= format
+            && self.shard.node.config.extent_bytes_min.is_some()
+            && !state.is_adding()
             && !self.shard.node.drives.is_several()
             && !self.disk.is_full()
             && !partition.is_offline()
@@ -97,6 +110,60 @@ impl ExtentQueues {
             self.state.awaits_checkpoint.set(true);
         }
         log.accepts_extents()
+    }
+
+    /// Writes an extent of `bytes`, which `fill` supplies, after the partition's committed batches
+    /// and earlier extents. Returns whether `refer` has kept it (`Log::write_extent`).
+    pub(super) async fn write(
+        &self,
+        partition: &Partition,
+        bytes: usize,
+        fill: impl FnOnce(&mut AlignedBuf),
+        refer: impl FnOnce(SegmentPosition, &ExtentBuffer) -> bool,
+    ) -> bool {
+        let (written_end, position) = partition.log.extents_end();
+        let earlier = partition.state.borrow().tail().batches_from(written_end);
+        let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
+        let slabs = &self.state.slabs;
+        let buffer =
+            ExtentBuffer::new(&mut slabs.borrow_mut(), partition.id, position, bytes, fill);
+        let written =
+            partition.log.write_extent(&earlier, buffer.extent(), |at| refer(at, &buffer));
+        written.await.unwrap_or_else(|error| {
+            // A lasting failure also fails the flush, which handles it.
+            tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");
+            false
+        })
+    }
+
+    /// Must be called before a run is applied, whether or not this replica has written it.
+    pub fn run_committed(&self, group: RaftGroupId, run: &Run) {
+        let is_new = |partition: &Rc<Partition>| {
+            let state = partition.state.borrow();
+            state.group() == group && state.high_watermark() < run.end_offset
+        };
+        let Some(partition) = self.partitions.get(run.partition).filter(is_new) else { return };
+        let (mut stages, flush) = (partition.extents.stages(), self.state.flush.get());
+        stages.committed_end = run.end_offset;
+        stages.first_run_in_flush.take_if(|(number, _)| *number != flush);
+        stages.first_run_in_flush.get_or_insert((flush, run.base_offset));
+        self.state.replayed_bytes.update(|replayed| replayed + run.batches.len() as u64);
+    }
+
+    /// The offset from which the current flush must leave a partition's batches to the next one.
+    pub fn flush_limit(&self, partition: &Partition) -> Option<i64> {
+        let (flush, offset) = partition.extents.read(|stages| stages.first_run_in_flush)?;
+        (flush == self.state.flush.get()).then_some(offset)
+    }
+
+    /// Must be called before an entry of `term` is applied.
+    pub fn term_reached(&self, group: RaftGroupId, term: Term) {
+        let ids = self.state.terms.take_before(group, term);
+        for partition in ids.into_iter().filter_map(|id| self.partitions.get(id)) {
+            if partition.state.borrow().group() == group {
+                partition.log.discard_uncommitted_extents();
+            }
+        }
     }
 
     /// Queues a batch that has just been assigned `base_offset`.
@@ -133,6 +200,7 @@ impl ExtentQueues {
 
     /// Drops the referenced batches of a removed partition. Its writer drops the queued ones.
     pub fn forget(&self, partition: &Partition) {
+        self.state.terms.forget(partition.state.borrow().group(), partition.id);
         if partition.extents.has_unapplied_reference() {
             let referenced = std::mem::take(&mut partition.extents.stages().referenced);
             self.release(referenced.iter().map(|(_, batch)| batch.len()).sum());
@@ -174,4 +242,8 @@ impl ExtentQueues {
         self.release(bytes);
         self.state.replayed_bytes.update(|replayed| replayed + bytes as u64);
     }
+}
+
+fn min_in_sync(state: &PartitionState) -> usize {
+    usize::try_from(state.config().min_insync_replicas).unwrap_or(1)
 }

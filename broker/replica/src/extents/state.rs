@@ -2,11 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use metadata::PartitionId;
 use raft_group::RaftOptions;
 use runtime::fs::SlabRemainders;
 use runtime::sync::{Notify, Semaphore};
+
+use crate::extents::uncommitted::ExtentTerms;
 
 /// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
 /// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
@@ -25,6 +28,11 @@ pub(crate) struct ShardExtents {
     pub(super) slabs: RefCell<SlabRemainders>,
     /// Notified when an entry is applied or a writer ends.
     pub(super) progress: Notify,
+    /// Cloned by each task of a follower that waits for `progress`.
+    followers: Rc<()>,
+    pub(crate) terms: ExtentTerms,
+    /// The number of the flush that began last.
+    pub(super) flush: Cell<u64>,
     /// The referenced bytes that a restart would read back.
     pub(super) replayed_bytes: Cell<u64>,
     /// A large batch went into the WAL only because no checkpoint names its segment.
@@ -41,6 +49,9 @@ impl ShardExtents {
             writes: Semaphore::new(WRITES_MAX),
             slabs: RefCell::new(SlabRemainders::new(1)),
             progress: Notify::new(),
+            followers: Rc::new(()),
+            terms: ExtentTerms::default(),
+            flush: Cell::new(0),
             replayed_bytes: Cell::new(0),
             awaits_checkpoint: Cell::new(false),
         }
@@ -49,9 +60,20 @@ impl ShardExtents {
     /// Wakes the writers that wait for earlier batches. Called after every entry, and when
     /// batches with memory durability have become visible before their commit.
     pub fn entry_applied(&self) {
-        if !self.writers.borrow().is_empty() {
+        if !self.writers.borrow().is_empty() || Rc::strong_count(&self.followers) > 1 {
             self.progress.notify_waiters();
         }
+    }
+
+    /// Waits for the next [`ShardExtents::entry_applied`], without being a writer.
+    pub(super) async fn wait(&self) {
+        let _waiting = self.followers.clone();
+        self.progress.notified().await;
+    }
+
+    /// Must be called when a flush reads the applied indexes.
+    pub fn flush_begins(&self) {
+        self.flush.update(|number| number + 1);
     }
 
     /// Whether a checkpoint would let large batches bypass the WAL again, or a restart would read

@@ -160,3 +160,27 @@ fn a_batch_whose_extent_cannot_be_written_goes_into_the_wal() {
         assert_eq!(bench.shard.extent_queues.state.queued_bytes.get(), 0);
     });
 }
+
+#[test]
+fn a_flush_leaves_a_run_that_was_committed_after_it_began_to_the_next_one() {
+    on_a_shard(|bench| async move {
+        bench.write(0, 1_000).await;
+        let (partition, flusher) = (partition(&bench), &bench.shard.flusher);
+        let mut flush = Box::pin(flusher.flush_throttled());
+        assert!(futures_util::FutureExt::now_or_never(flush.as_mut()).is_none());
+
+        let mut batch = BatchBuilder::new().base_offset(1);
+        batch.push(1_000, None, Some(b"v"), &[]).unwrap();
+        let mut batch = batch.finish().unwrap().to_vec();
+        record::stamp(&mut batch, 1, partition.state.borrow().leader_epoch());
+        let run = [&crate::entry::run_header(partition.id, batch.len())[..], &batch].concat();
+        let group = partition.state.borrow().group();
+        bench.shard.raft.propose(group, raft_group::EntryKind::Inline, &run).unwrap();
+        bench.run_until(|| partition.state.borrow().high_watermark() == 2).await;
+
+        flush.await.unwrap();
+        assert_eq!(partition.log.end_offset(), 1);
+        flusher.flush_throttled().await.unwrap();
+        assert_eq!(partition.log.synced_state().end_offset, 2);
+    });
+}

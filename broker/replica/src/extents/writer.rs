@@ -1,20 +1,21 @@
 //! Empties a partition's queue into the Raft log, as extents where that pays and otherwise inline.
 //!
-//! One task per partition with queued batches. An extent is copied once, into a buffer that is
-//! aligned like its place in the file. The disk and the tail cache share that buffer.
+//! One task per partition with queued batches, on its leader.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use local_store::log::SegmentPosition;
-use raft_group::{Durability, EntryKind, ProposeError};
-use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
+use raft_group::{Durability, EntryKind, ProposeError, StoredPayload};
+use runtime::fs::AlignedBuf;
 use runtime::time::timeout;
 
+use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
 use crate::format::entry::{self, ItemKind};
 use crate::format::extent_ref::ExtentRef;
+use crate::format::run_ref::RunRef;
 use crate::partitions::partition::Partition;
 
 /// An extent takes no further batch once it has this size or count. It is copied without yielding.
@@ -22,8 +23,6 @@ const EXTENT_BYTES_MAX: usize = 4 << 20;
 const EXTENT_BATCHES_MAX: usize = 1024;
 /// A partition's credit is at most this many times the minimum size of an extent.
 const CREDIT_EXTENTS_MAX: usize = 8;
-/// Smaller buffers do not come from slabs, which a long-lived batch would pin.
-const SLAB_BUFFER_BYTES_MIN: usize = 32 << 10;
 /// A waiting writer checks this often whether its partition or Raft group was removed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -52,6 +51,7 @@ pub(super) async fn run_writer(queues: Rc<ExtentQueues>, partition: Rc<Partition
         _ => _ = writers.remove(&partition.id),
     }
     queues.state.progress.notify_waiters();
+    queues.raft.wake_window_waiters();
 }
 
 impl Writer<'_> {
@@ -91,7 +91,9 @@ impl Writer<'_> {
         let mut run = Run::default();
         let bytes_max = EXTENT_BYTES_MAX.max(self.bytes_min());
         for batch in self.partition.extents.stages().queued.iter().take(EXTENT_BATCHES_MAX) {
-            if batch.validated.header.is_control() || run.bytes >= bytes_max {
+            let entry_bytes = entry::ITEM_HEADER_BYTES + run.bytes + batch.bytes().len();
+            let is_full = run.bytes >= bytes_max || entry_bytes > self.queues.state.entry_bytes_max;
+            if batch.validated.header.is_control() || is_full {
                 break;
             }
             run = Run { batches: run.batches + 1, bytes: run.bytes + batch.bytes().len() };
@@ -120,6 +122,10 @@ impl Writer<'_> {
                 return;
             }
             if run.bytes + self.partition.extents.stages().credit >= min {
+                if self.is_backlogged() {
+                    let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
+                    return;
+                }
                 let _write = self.queues.state.writes.acquire(1).await;
                 run = self.run();
                 if self.is_current() && self.write_extent(run).await {
@@ -134,57 +140,41 @@ impl Writer<'_> {
         }
     }
 
+    /// Whether the group takes no batches for now, because its WAL or a follower lags.
+    fn is_backlogged(&self) -> bool {
+        let group = self.partition.state.borrow().group();
+        let window = || self.queues.raft.open_window(group, Durability::Disk).map(drop);
+        self.has_peers() && matches!(window(), Err(ProposeError::Backlog { .. }))
+    }
+
+    fn has_peers(&self) -> bool {
+        self.queues.images.borrow().voters(self.partition.state.borrow().group()).len() > 1
+    }
+
     /// Returns whether the run is in the Raft log.
     async fn write_extent(&self, run: Run) -> bool {
-        let log = &self.partition.log;
-        let (written_end, position) = log.extents_end();
-        let earlier = self.partition.state.borrow().tail().batches_from(written_end);
-        let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
-        let (extent, batches) = self.copy(run, position % ALIGNMENT);
-        match log.write_extent(&earlier, extent, |start| self.refer(run, start, batches)).await {
-            Ok(is_referenced) => is_referenced,
-            Err(error) => {
-                // A lasting failure also fails the flush, which handles it.
-                tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");
-                false
+        let fill = |buffer: &mut AlignedBuf| {
+            for batch in self.partition.extents.stages().queued.range(..run.batches) {
+                let start = buffer.len();
+                buffer.extend_from_slice(batch.bytes());
+                batch.stamp(&mut buffer[start..]);
             }
-        }
-    }
-
-    /// The stored form of the run, `skew` bytes after an aligned address, and of each of its
-    /// batches.
-    fn copy(&self, run: Run, skew: usize) -> (Bytes, Vec<Bytes>) {
-        let mut buffer = match skew + run.bytes {
-            bytes @ SLAB_BUFFER_BYTES_MIN..=SLAB_BYTES => {
-                self.queues.state.slabs.borrow_mut().cut(bytes)
-            }
-            bytes => AlignedBuf::with_capacity(bytes),
         };
-        buffer.resize(skew);
-        let mut ranges = Vec::with_capacity(run.batches);
-        for batch in self.partition.extents.stages().queued.range(..run.batches) {
-            let start = buffer.len();
-            buffer.extend_from_slice(batch.bytes());
-            batch.stamp(&mut buffer[start..]);
-            ranges.push(start..buffer.len());
-        }
-        let buffer = buffer.freeze();
-        (buffer.slice(skew..), ranges.into_iter().map(|range| buffer.slice(range)).collect())
+        let refer = |start, buffer: &ExtentBuffer| self.refer(run, start, buffer);
+        self.queues.write(self.partition, run.bytes, fill, refer).await
     }
 
-    /// Proposes the reference to a durable extent. Returns whether it did.
-    fn refer(&self, run: Run, start: SegmentPosition, batches: Vec<Bytes>) -> bool {
-        let group = self.partition.state.borrow().group();
-        let payload = ExtentRef::encode(self.partition.id, start, &batches);
-        if !self.is_current()
-            || self.partition.is_offline()
-            || self.queues.raft.propose(group, EntryKind::ExtentRef, &payload).is_err()
-        {
+    /// Proposes a durable extent. Returns whether it did.
+    fn refer(&self, run: Run, start: SegmentPosition, buffer: &ExtentBuffer) -> bool {
+        if !self.is_current() || self.partition.is_offline() {
             return false;
         }
-        for (nth, batch) in batches.into_iter().enumerate() {
-            let base_offset = self.partition.extents.stages().queued[nth].base_offset;
-            self.queues.keep_referenced(self.partition, base_offset, batch);
+        let proposed = match self.has_peers() {
+            true => self.propose_run(start, buffer),
+            false => self.propose_reference(start, buffer.batches()),
+        };
+        if proposed.is_err() {
+            return false;
         }
         let (credit, min) = (self.partition.extents.stages().credit, self.bytes_min());
         self.partition.extents.stages().credit =
@@ -193,6 +183,30 @@ impl Writer<'_> {
         self.queues.shard.metrics.produce_extents.add(1);
         self.queues.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
         true
+    }
+
+    fn propose_run(&self, at: SegmentPosition, buffer: &ExtentBuffer) -> Result<(), ProposeError> {
+        let (id, group) = (self.partition.id, self.partition.state.borrow().group());
+        let reference = RunRef::to(&self.partition.log, id, at, &buffer.batches());
+        let stored = StoredPayload { payload: buffer.payload.clone(), reference };
+        let ticket = self.queues.raft.propose_stored(group, stored, buffer.checksum())?;
+        self.queues.state.terms.written(group, id, ticket.term);
+        Ok(())
+    }
+
+    fn propose_reference(
+        &self,
+        at: SegmentPosition,
+        batches: Vec<Bytes>,
+    ) -> Result<(), ProposeError> {
+        let group = self.partition.state.borrow().group();
+        let payload = ExtentRef::encode(self.partition.id, at, &batches);
+        self.queues.raft.propose(group, EntryKind::ExtentRef, &payload)?;
+        for (nth, batch) in batches.into_iter().enumerate() {
+            let base_offset = self.partition.extents.stages().queued[nth].base_offset;
+            self.queues.keep_referenced(self.partition, base_offset, batch);
+        }
+        Ok(())
     }
 
     /// Copies the first queued batch into the open window, once that has room. Returns false if the

@@ -71,6 +71,7 @@ impl Flusher {
         pace: Pace,
     ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
         let applied = self.backlog.all_applied();
+        self.extent_queues.state.flush_begins();
         let pinned = self.backlog.pinned.get();
         // A replica that goes offline in one pass is flushed to its spill log in the next.
         let mut failures = None;
@@ -199,14 +200,18 @@ impl Flusher {
     }
 
     /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset
-    /// up to which the flush continues: the high watermark at the call, or 0 if the replica has
-    /// gone offline. The caller holds the maintenance lock.
+    /// up to which the flush continues: at most the high watermark at the call, and 0 if the replica
+    /// has gone offline. The caller holds the maintenance lock.
     pub(crate) async fn flush_extents(&self, partition: &Rc<Partition>) -> Result<i64, LogError> {
-        let until = partition.state.borrow().high_watermark();
-        if !has_unflushed_extents(partition) {
+        let mut until = partition.state.borrow().high_watermark();
+        if let Some(limit) = self.extent_queues.flush_limit(partition) {
+            self.backlog.mark_dirty(partition);
+            until = until.min(limit);
+        }
+        let end = partition.extents.committed_end().min(until);
+        if !has_unflushed_extents(partition) || end <= partition.state.borrow().flushed_end() {
             return Ok(until);
         }
-        let end = partition.extents.committed_end();
         let (batches, aborted) = {
             let state = partition.state.borrow();
             let unflushed =

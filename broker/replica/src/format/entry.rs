@@ -6,22 +6,28 @@
 //!
 //! | offset | size | field |
 //! |--:|--:|---|
-//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log |
+//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log, 3 run |
 //! | 1 | 1 | durability: 0 disk, 1 memory |
 //! | 2 | 2 | reserved, zero |
 //! | 4 | 4 | partition index |
 //! | 8 | 16 | topic id |
 //! | 24 | 4 | length of the body |
-//! | 28 | n | body: one record batch as stored, an i64 offset, or bytes of the cold log's owner |
+//! | 28 | n | body: one record batch as stored, an i64 offset, bytes of the cold log's owner, or several batches |
+//!
+//! A *run* is consecutive batches that the leader has written as an extent (`extents/`). It is the
+//! only item of its entry, and exists from format version 8 on. Readers get one item per batch.
 //!
 //! Invariant: the leader assigns a batch's base offset and stores it in the batch. A reader checks
 //! that offset and never computes it.
 
 use bytes::Bytes;
 use metadata::{PartitionId, TopicId};
+use record::BatchHeader;
 
 /// Bytes of an item before its body.
 pub const ITEM_HEADER_BYTES: usize = 28;
+/// The kind of a run.
+const RUN: u8 = 3;
 
 /// The operation that an item applies to its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,24 +84,86 @@ pub fn item_header(
     h
 }
 
+/// Encodes the header that precedes a run of `len` bytes.
+pub(crate) fn run_header(partition: PartitionId, len: usize) -> [u8; ITEM_HEADER_BYTES] {
+    let mut header = item_header(ItemKind::Batch, false, partition, len);
+    header[0] = RUN;
+    header
+}
+
+/// The contents of an entry that is a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Run {
+    pub partition: PartitionId,
+    pub batches: Bytes,
+    pub base_offset: i64,
+    pub end_offset: i64,
+    pub leader_epoch: i32,
+}
+
+impl Run {
+    /// `None` if the payload of an inline entry is something else.
+    pub fn of(payload: &Bytes) -> Option<Run> {
+        if payload.first() != Some(&RUN) {
+            return None;
+        }
+        let (_, Item { partition, body: batches, .. }) = items(payload).parse().ok()?;
+        let mut headers = record::batches(&batches).map(|batch| batch.map(|it| it.header));
+        let first = headers.next()?.ok()?;
+        let end_offset = headers.last().unwrap_or(Ok(first)).ok()?.next_offset();
+        let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
+        (ITEM_HEADER_BYTES + batches.len() == payload.len()).then_some(Run {
+            partition,
+            batches,
+            base_offset,
+            end_offset,
+            leader_epoch,
+        })
+    }
+
+    /// Whether one leader has appended this run directly after `earlier`.
+    pub fn continues(&self, earlier: &Run) -> bool {
+        (self.base_offset, self.leader_epoch) == (earlier.end_offset, earlier.leader_epoch)
+    }
+}
+
 /// Walks the items of a payload; the iterator ends after the first error.
 pub fn items(payload: &Bytes) -> Items {
-    Items { payload: payload.clone(), position: 0 }
+    Items { payload: payload.clone(), position: 0, run: None }
 }
 
 /// The iterator that [`items`] returns.
 pub struct Items {
     payload: Bytes,
     position: usize,
+    /// The batches of a run that were not returned yet.
+    run: Option<Item>,
 }
 
 impl Items {
-    fn parse(&mut self) -> Result<Item, EntryError> {
+    /// The next item or batch of a run.
+    fn next_item(&mut self) -> Result<Item, EntryError> {
+        let (is_run, mut item) = match self.run.take() {
+            Some(rest) => (true, rest),
+            None => self.parse()?,
+        };
+        if is_run {
+            let (position, len) = (self.position - item.body.len(), self.payload.len());
+            let header =
+                BatchHeader::parse(&item.body).map_err(|_| EntryError { position, len })?;
+            let body = item.body.split_off(header.size);
+            self.run = (!body.is_empty()).then_some(Item { body, ..item });
+        }
+        Ok(item)
+    }
+
+    /// The item at the position, and whether it is a run.
+    fn parse(&mut self) -> Result<(bool, Item), EntryError> {
         let at = self.position;
         let malformed = EntryError { position: at, len: self.payload.len() };
         let h = self.payload.get(at..at + ITEM_HEADER_BYTES).ok_or(malformed)?;
         let kind = match h[0] {
-            0 => ItemKind::Batch,
+            0 | RUN => ItemKind::Batch,
             1 => ItemKind::LogStart,
             2 => ItemKind::ColdLog,
             _ => return Err(malformed),
@@ -111,7 +179,8 @@ impl Items {
         }
         self.position = start + len;
         let partition = PartitionId { topic: TopicId(topic), index };
-        Ok(Item { kind, memory, partition, body: self.payload.slice(start..start + len) })
+        let body = self.payload.slice(start..start + len);
+        Ok((h[0] == RUN, Item { kind, memory, partition, body }))
     }
 }
 
@@ -119,10 +188,10 @@ impl Iterator for Items {
     type Item = Result<Item, EntryError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.position >= self.payload.len() {
+        if self.position >= self.payload.len() && self.run.is_none() {
             return None;
         }
-        let parsed = self.parse();
+        let parsed = self.next_item();
         if parsed.is_err() {
             self.position = self.payload.len();
         }
@@ -133,6 +202,27 @@ impl Iterator for Items {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_yields_its_batches_and_one_that_ends_within_a_batch_is_an_error() {
+        let batches = [5, 6].map(|offset| {
+            let mut batch = record::BatchBuilder::new().base_offset(offset);
+            batch.push(1_000, None, Some(b"value"), &[]).unwrap();
+            batch.finish().unwrap().to_vec()
+        });
+        let (p, all) = (PartitionId { topic: TopicId([7; 16]), index: 3 }, batches.concat());
+        let payload = |len: usize| Bytes::from([&run_header(p, len), &all[..len]].concat());
+        let whole = payload(all.len());
+        assert_eq!(whole[..8], [3, 0, 0, 0, 3, 0, 0, 0]);
+        assert_eq!(items(&whole).map(|it| it.unwrap().body).collect::<Vec<_>>(), batches);
+        let run = Run::of(&whole).unwrap();
+        assert_eq!((run.partition, run.base_offset, run.end_offset), (p, 5, 7));
+        for len in 0..all.len() {
+            let is_whole = len == batches[0].len();
+            assert_eq!(items(&payload(len)).all(|it| it.is_ok()), is_whole, "{len}");
+            assert_eq!(Run::of(&payload(len)).is_some(), is_whole, "{len}");
+        }
+    }
 
     #[test]
     fn items_round_trip_and_a_truncated_payload_is_an_error() {

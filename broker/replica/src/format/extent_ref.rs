@@ -15,8 +15,8 @@
 use bytes::Bytes;
 use local_store::log::SegmentPosition;
 use metadata::{PartitionId, TopicId};
-use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
+use record::{BatchHeader, BatchView};
 
 use crate::format::entry::EntryError;
 
@@ -64,6 +64,23 @@ impl ExtentRef {
         };
         let headers = (PREFIX_BYTES..payload.len()).step_by(BATCH_OVERHEAD).map(header);
         Ok(ExtentRef { partition, start, headers: headers.collect::<Result<_, _>>()? })
+    }
+
+    /// Splits the bytes that were `found` at the start into the batches, each with whether it is
+    /// intact. One that is not gets its header and size, and what was found of its records.
+    pub fn batches(&self, mut found: Bytes) -> impl Iterator<Item = (&BatchHeader, Bytes, bool)> {
+        self.headers.iter().map(move |(header, stored_header)| {
+            let batch = found.split_to(header.size.min(found.len()));
+            if BatchView::parse(&batch)
+                .is_ok_and(|it| it.header == *header && it.verify_crc().is_ok())
+            {
+                return (header, batch, true);
+            }
+            let mut batch = batch.to_vec();
+            batch.resize(header.size, 0);
+            batch[..stored_header.len()].copy_from_slice(stored_header);
+            (header, batch.into(), false)
+        })
     }
 
     /// The size of the batches.

@@ -9,4 +9,5 @@ mod golden_tests;
 pub(crate) mod offline_checkpoint;
 pub(crate) mod partition_extra;
 pub(crate) mod replica_drives;
+pub(crate) mod run_ref;
 pub(crate) mod stored_metadata;

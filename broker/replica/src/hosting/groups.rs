@@ -16,7 +16,7 @@ use runtime::task::{self, Class};
 use runtime::time::timeout;
 
 use crate::apply::applier::Applier;
-use crate::apply::extent_replay::ExtentReplay;
+use crate::apply::extent_replay::{ExtentReplay, UnreadableExtent};
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::extents::queue::ExtentQueues;
 use crate::handles::raft::Raft;
@@ -102,12 +102,21 @@ impl GroupHost {
     }
 
     /// Keeps the groups found in a WAL until metadata says which are hosted here.
-    pub fn keep_recovered(&self, groups: Vec<RecoveredGroup>) {
-        groups.iter().for_each(|group| self.extent_replay.collect(group));
+    ///
+    /// # Errors
+    /// The only copy of some batches cannot be read. The node must not start.
+    pub async fn keep_recovered(
+        &self,
+        mut groups: Vec<RecoveredGroup>,
+    ) -> Result<(), UnreadableExtent> {
+        for group in &mut groups {
+            self.extent_replay.collect(group).await?;
+        }
         let me = replica_of(self.shard.node.node_id());
         groups.iter().for_each(|group| self.recovered.wal_ends.collect(group, me));
         let mut recovered = self.state.recovered.borrow_mut();
         recovered.extend(groups.into_iter().map(|g| (g.raft_group, g)));
+        Ok(())
     }
 
     /// The records after an index in the metadata log recovered from the WAL, committed or not.
@@ -172,6 +181,9 @@ impl GroupHost {
     fn start_group(self: &Rc<Self>, image: &Image, group: RaftGroupId) {
         let voters = image.voters(group);
         let members = Membership::of_voters(voters.iter().map(|node| replica_of(*node)));
+        if let Some(recovered) = self.state.recovered.borrow_mut().get_mut(&group) {
+            self.extent_replay.group_starts(recovered, image);
+        }
         match self.bring_up(group, members, RaftIndex(0)) {
             Ok(true) if voters.len() > 1 && voters[0] == image.node => {
                 let host = self.clone();

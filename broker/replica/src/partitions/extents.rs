@@ -39,6 +39,8 @@ pub(crate) struct Stages {
     pub referenced: VecDeque<(i64, Bytes)>,
     /// The offset after the last batch that was committed by reference.
     pub committed_end: i64,
+    /// The last flush during which a run was committed, and the base offset of the first such run.
+    pub first_run_in_flush: Option<(u64, i64)>,
     /// The bytes by which recent extents exceeded the minimum size. Smaller ones may spend them.
     pub credit: usize,
 }

@@ -26,6 +26,15 @@ pub struct Appended {
     pub rolled: usize,
 }
 
+/// Where appended batches come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The Raft log, like the extents.
+    Committed,
+    /// Another replica, which may have compacted them.
+    Copied,
+}
+
 /// Batches that go to the active segment in one write, and the state after it.
 struct AppendPlan {
     taken: usize,
@@ -51,9 +60,22 @@ impl Log {
         batches: &'a [Bytes],
         aborted: &'a [AbortedTransaction],
     ) -> LocalBoxFuture<'a, Result<Appended, LogError>> {
+        self.append_from(Source::Committed, batches, aborted)
+    }
+
+    fn append_from<'a>(
+        &'a self,
+        source: Source,
+        batches: &'a [Bytes],
+        aborted: &'a [AbortedTransaction],
+    ) -> LocalBoxFuture<'a, Result<Appended, LogError>> {
         Box::pin(async move {
             let _permit = self.lock().await?;
             self.prepare().await?;
+            if source == Source::Copied && !batches.is_empty() {
+                let end_offset = self.end_offset();
+                self.inner.borrow_mut().discard_ahead_from(end_offset);
+            }
             let mut appended = Appended::default();
             let mut rest = self.inner.borrow().skip_known(batches)?;
             appended.skipped = batches.len() - rest.len();
@@ -74,6 +96,7 @@ impl Log {
                 appended.bytes += plan.bytes;
                 self.execute_append(plan, taken).await?;
             }
+            self.truncate_discarded().await?;
             Ok(appended)
         })
     }
@@ -90,7 +113,7 @@ pub async fn append_copied(
         let end_offset = parse(last, log.end_offset())?.next_offset();
         log.inner.borrow_mut().indexes.distrust_before(end_offset);
     }
-    log.append(batches, aborted).await
+    log.append_from(Source::Copied, batches, aborted).await
 }
 
 impl Log {
@@ -149,6 +172,7 @@ impl Log {
             inner.state.closed_bytes += closed.bytes;
             inner.state.active = ActiveState::new(end_offset, now_ms);
             inner.needs_roll = false;
+            inner.has_discarded = false;
             inner.is_full_for_extents = false;
             inner.is_active_name_synced = false;
             Ok(())
@@ -156,7 +180,7 @@ impl Log {
     }
 
     /// Truncates any partial write that a full disk left after the end of the active segment.
-    async fn truncate_failed_write(&self, base: i64) -> Result<(), LogError> {
+    pub(super) async fn truncate_failed_write(&self, base: i64) -> Result<(), LogError> {
         let expected = u64::from(self.inner.borrow().state.active.log_bytes);
         let path = self.path(base, FileKind::Log);
         let file = self.store.files.open((self.id, base, FileKind::Log), &path, true).await?;

@@ -4,9 +4,14 @@
 //! are committed, [`Log::append`] takes them like any other batches and skips only the write.
 //!
 //! Invariants, for as long as a log has bytes ahead of its end ([`WrittenAhead`]):
-//! - They are exactly the batches that will be appended next, without a gap.
+//! - They follow the log without a gap. Those that are committed are appended next.
+//! - The uncommitted ones are from one leader epoch, so they are one leader's history. If another
+//!   batch is committed in the place of one, that one and all later ones are discarded.
 //! - The active segment is neither rolled nor truncated below them.
 //! - The last checkpoint names that segment as active, so recovery finds the same positions.
+
+use std::io;
+use std::path::Path;
 
 use bytes::Bytes;
 use record::BatchHeader;
@@ -15,7 +20,7 @@ use runtime::fs::{self, File, OpenOptions};
 
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
-use super::file_names::FileKind;
+use super::file_names::{FileKind, segment_path};
 use super::partition_log::{Inner, Log};
 use super::state::ActiveState;
 
@@ -36,8 +41,18 @@ pub(super) struct WrittenAhead {
     /// The active segment once they are appended. After a restart only `log_bytes` is exact.
     pub active: ActiveState,
     pub end_offset: i64,
-    /// False if the file turned out to be shorter, so that appends must write the batches.
+    /// False if the file may lack the batches, so that appends must write them.
     pub is_in_file: bool,
+    /// False if `log_bytes` is only an upper bound. No extent can follow then.
+    is_exact: bool,
+    uncommitted: Option<UncommittedExtents>,
+}
+
+/// The last of the batches that are written ahead, which another leader may still replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UncommittedExtents {
+    pub base_offset: i64,
+    pub leader_epoch: i32,
 }
 
 impl Log {
@@ -54,7 +69,41 @@ impl Log {
             && !inner.is_full_for_extents
             && !inner.needs_roll
             && inner.failed.is_none()
-            && inner.written_end().is_in_file
+            && inner.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
+    }
+
+    /// Whether a batch directly follows uncommitted extents of its own leader epoch.
+    pub fn continues_extents(&self, base_offset: i64, leader_epoch: i32) -> bool {
+        let end = self.inner.borrow().written_end();
+        end.end_offset == base_offset
+            && end.uncommitted.is_some_and(|it| it.leader_epoch == leader_epoch)
+    }
+
+    /// Must be called for each batch when it is committed. Discards the extents that it replaces.
+    pub fn batch_committed(&self, batch: &BatchHeader) {
+        let mut inner = self.inner.borrow_mut();
+        let Some(ahead) = &mut inner.ahead else { return };
+        let next_offset = batch.next_offset();
+        let Some(next) = ahead.uncommitted.filter(|it| it.base_offset < next_offset) else {
+            return;
+        };
+        // A leader assigns an offset once.
+        if next.leader_epoch == batch.partition_leader_epoch || Mutant::ReplacedExtentKept.is_on() {
+            let rest = UncommittedExtents { base_offset: next_offset, ..next };
+            ahead.uncommitted = (next_offset < ahead.end_offset).then_some(rest);
+        } else {
+            inner.discard_ahead_from(next.base_offset.min(batch.base_offset));
+        }
+    }
+
+    /// Discards the uncommitted extents, which can no longer be committed.
+    pub fn discard_uncommitted_extents(&self) {
+        let mut inner = self.inner.borrow_mut();
+        if let Some(uncommitted) = inner.written_end().uncommitted
+            && !Mutant::ReplacedExtentKept.is_on()
+        {
+            inner.discard_ahead_from(uncommitted.base_offset);
+        }
     }
 
     /// Whether the active segment is newer than the last checkpoint.
@@ -67,9 +116,9 @@ impl Log {
     /// batches before it, from [`Log::extents_end`] or below; those that the file lacks are written
     /// too.
     ///
-    /// `refer` then gets the extent's position, and returns whether it has put a reference into the
-    /// WAL. Only then are the bytes kept. Returns false, with the log unchanged, if it has not or
-    /// if the active segment cannot take the batches.
+    /// `refer` then gets the extent's position, and returns whether the WAL may refer to it, which
+    /// it must not if any of its offsets is committed. Only then are the bytes kept. Returns false,
+    /// with the log unchanged, if it may not or if the active segment cannot take the batches.
     ///
     /// # Errors
     /// Those of [`Log::append`] and [`Log::sync`]. Nothing refers to the extent then.
@@ -81,10 +130,15 @@ impl Log {
     ) -> Result<bool, LogError> {
         let _permit = self.lock().await?;
         self.prepare().await?;
-        if !self.accepts_extents() {
+        let start = self.inner.borrow().written_end();
+        let first = BatchHeader::parse(&extent)
+            .map_err(|source| LogError::BadBatch { offset: start.end_offset, source })?;
+        let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
+        let follows =
+            start.uncommitted.is_none() || self.continues_extents(base_offset, leader_epoch);
+        if !self.accepts_extents() || !follows {
             return Ok(false);
         }
-        let start = self.inner.borrow().written_end();
         let is_written = |batch: &Bytes| {
             BatchHeader::parse(batch).is_ok_and(|it| it.base_offset < start.end_offset)
         };
@@ -95,11 +149,20 @@ impl Log {
         };
         let segment = start.active.base_offset;
         let position = end.active.log_bytes - extent.len() as u32;
+        let had_discarded = std::mem::replace(&mut self.inner.borrow_mut().has_discarded, true);
         self.write_and_sync_extent(segment, start.active.log_bytes, earlier, extent).await?;
         self.check()?;
-        let is_kept = refer(SegmentPosition { segment, position });
+        // The extents before it may have been committed or discarded meanwhile.
+        let before = self.inner.borrow().written_end();
+        let is_kept = before.is_exact
+            && before.end_offset == start.end_offset
+            && refer(SegmentPosition { segment, position });
         if is_kept {
-            self.inner.borrow_mut().ahead = Some(Box::new(end));
+            let own = UncommittedExtents { base_offset, leader_epoch };
+            let uncommitted = before.uncommitted.or(Some(own));
+            let mut inner = self.inner.borrow_mut();
+            inner.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
+            inner.has_discarded = had_discarded;
         }
         Ok(is_kept)
     }
@@ -155,7 +218,8 @@ impl Log {
         }
         file.write_all_at(position, extent).await.map_err(LogError::io("write", &path))?;
         // A failed sync may also have lost earlier appends, so it fails the log.
-        if !Mutant::ExtentNotSynced.is_on() {
+        let is_replica = Mutant::ReplicaExtentNotSynced.is_on() && self.config().has_replicas;
+        if !Mutant::ExtentNotSynced.is_on() && !is_replica {
             file.sync_data().await.map_err(|error| self.fail(&path, &error))?;
         }
         if !self.inner.borrow().is_active_name_synced {
@@ -172,39 +236,96 @@ impl Log {
         let mut inner = self.inner.borrow_mut();
         let state = inner.state;
         if end.segment == state.active.base_offset && end_offset > state.end_offset {
-            let active = ActiveState { log_bytes: end.position, ..state.active };
-            inner.ahead = Some(Box::new(WrittenAhead { active, end_offset, is_in_file: true }));
+            let log_bytes = end.position.max(state.active.log_bytes);
+            let active = ActiveState { log_bytes, ..state.active };
+            inner.ahead = Some(Box::new(WrittenAhead::of_log(active, end_offset)));
         }
     }
 
-    /// Reads up to `bytes` at a position, whatever the log's state; none if the file is missing.
-    ///
-    /// # Errors
-    /// The file exists but cannot be read.
-    pub async fn read_extent(&self, at: SegmentPosition, bytes: usize) -> Result<Bytes, LogError> {
-        let path = self.path(at.segment, FileKind::Log);
-        match File::open(&path, &OpenOptions::READ).await.map_err(LogError::io("open", &path)) {
-            Ok(file) => {
-                file.read_at(at.position.into(), bytes).await.map_err(LogError::io("read", &path))
-            }
-            Err(error) if error.is_not_found() => Ok(Bytes::new()),
-            Err(error) => Err(error),
+    /// Like [`Log::restore_extent`], for a log with replicas. The file may hold another history by
+    /// now, so appends write every batch again. Those that are in place keep their bytes.
+    pub fn restore_replicated_extent(
+        &self,
+        end: SegmentPosition,
+        end_offset: i64,
+        uncommitted: UncommittedExtents,
+    ) {
+        self.restore_extent(end, end_offset);
+        let base_offset = uncommitted.base_offset.max(self.end_offset());
+        if let Some(ahead) = &mut self.inner.borrow_mut().ahead {
+            ahead.uncommitted = Some(UncommittedExtents { base_offset, ..uncommitted });
+            (ahead.is_in_file, ahead.is_exact) = (false, false);
         }
+    }
+
+    /// Rolls the active segment, or fails if extents defer that. The caller holds the lock.
+    pub(super) async fn roll_now(&self) -> Result<(), LogError> {
+        let base = self.inner.borrow().state.active.base_offset;
+        self.roll_segment(runtime::time::wall_clock_ms()).await?;
+        if self.inner.borrow().state.active.base_offset == base {
+            let waiting = io::Error::new(io::ErrorKind::WouldBlock, "the roll waits for an extent");
+            return Err(LogError::io("roll", &self.path(base, FileKind::Log))(waiting));
+        }
+        Ok(())
+    }
+
+    /// Removes the bytes of discarded extents, unless others are written ahead. The caller holds
+    /// the lock.
+    pub(super) async fn truncate_discarded(&self) -> Result<(), LogError> {
+        let (is_due, base) = {
+            let inner = self.inner.borrow();
+            (inner.has_discarded && inner.ahead.is_none(), inner.state.active.base_offset)
+        };
+        if is_due {
+            self.truncate_failed_write(base).await?;
+            self.inner.borrow_mut().has_discarded = false;
+        }
+        Ok(())
+    }
+}
+
+/// Reads up to `bytes` at a position of the log in `dir`; none if the file is missing.
+///
+/// # Errors
+/// The file exists but cannot be read.
+pub async fn read_extent(dir: &Path, at: SegmentPosition, bytes: usize) -> Result<Bytes, LogError> {
+    let path = segment_path(dir, at.segment, FileKind::Log);
+    match File::open(&path, &OpenOptions::READ).await.map_err(LogError::io("open", &path)) {
+        Ok(file) => {
+            file.read_at(at.position.into(), bytes).await.map_err(LogError::io("read", &path))
+        }
+        Err(error) if error.is_not_found() => Ok(Bytes::new()),
+        Err(error) => Err(error),
+    }
+}
+
+impl WrittenAhead {
+    fn of_log(active: ActiveState, end_offset: i64) -> WrittenAhead {
+        WrittenAhead { active, end_offset, is_in_file: true, is_exact: true, uncommitted: None }
     }
 }
 
 impl Inner {
     /// The end of the bytes written ahead, or of the log if there are none.
     fn written_end(&self) -> WrittenAhead {
-        let (active, end_offset) = (self.state.active, self.state.end_offset);
-        let of_log = WrittenAhead { active, end_offset, is_in_file: true };
-        self.ahead.as_deref().copied().unwrap_or(of_log)
+        let of_log = || WrittenAhead::of_log(self.state.active, self.state.end_offset);
+        self.ahead.as_deref().copied().unwrap_or_else(of_log)
+    }
+
+    /// Discards the batches that are written ahead from `offset` on.
+    pub fn discard_ahead_from(&mut self, offset: i64) {
+        if let Some(ahead) = &mut self.ahead {
+            (ahead.end_offset, ahead.is_exact, ahead.uncommitted) = (offset, false, None);
+            self.has_discarded = true;
+            self.release_ahead();
+        }
     }
 
     /// Forgets the bytes written ahead once the log has reached their end.
     pub fn release_ahead(&mut self) {
         let state = self.state;
-        if let Some(ahead) = self.ahead.take_if(|ahead| ahead.end_offset <= state.end_offset) {
+        let released = self.ahead.take_if(|ahead| ahead.end_offset <= state.end_offset);
+        if let Some(ahead) = released.filter(|ahead| ahead.is_exact) {
             assert_eq!(
                 (state.end_offset, state.active.log_bytes),
                 (ahead.end_offset, ahead.active.log_bytes),

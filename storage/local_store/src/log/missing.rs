@@ -55,6 +55,8 @@ impl Log {
         if offsets.start != state.end_offset || offsets.is_empty() {
             return Err(LogError::Gap { expected: state.end_offset, found: offsets.start });
         }
+        self.inner.borrow_mut().discard_ahead_from(offsets.start);
+        self.truncate_discarded().await?;
         if state.active.log_bytes > 0 {
             self.roll_segment(now_ms).await?;
         }

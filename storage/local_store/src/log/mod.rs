@@ -70,7 +70,7 @@ pub use append::{Appended, append_copied};
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use error::LogError;
-pub use extents::SegmentPosition;
+pub use extents::{SegmentPosition, UncommittedExtents, read_extent};
 pub use file_check::Probe;
 pub use file_names::{PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 pub use kept_segments::keep_segments;

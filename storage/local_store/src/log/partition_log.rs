@@ -84,6 +84,8 @@ pub(super) struct Inner {
     /// The active segment must be rolled before the first append after `ahead`.
     pub needs_roll: bool,
     pub ahead: Option<Box<WrittenAhead>>,
+    /// The active segment's file may continue with extents that nothing needs.
+    pub has_discarded: bool,
     /// An extent did not fit into the active segment.
     pub is_full_for_extents: bool,
     pub is_active_name_synced: bool,
@@ -179,6 +181,7 @@ impl Log {
                 loose_snapshot: None,
                 needs_roll: false,
                 ahead: None,
+                has_discarded: false,
                 is_full_for_extents: false,
                 is_active_name_synced: false,
                 dirty: BTreeMap::new(),

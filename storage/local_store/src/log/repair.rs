@@ -49,7 +49,7 @@ impl Log {
     /// segment no longer exists.
     ///
     /// # Errors
-    /// Errors from listing the directory and from rolling the segment.
+    /// Errors from listing the directory and from rolling the segment, which extents may delay.
     pub async fn begin_repair(&self, base_offset: i64) -> Result<Option<Repair<'_>>, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
         let _permit = self.lock().await?;
@@ -60,7 +60,7 @@ impl Log {
         self.prepare().await?;
         let active = self.inner.borrow().state.active;
         if active.base_offset == base_offset && active.log_bytes > 0 {
-            self.roll_segment(runtime::time::wall_clock_ms()).await?;
+            self.roll_now().await?;
         }
         let mut inner = self.inner.borrow_mut();
         let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
@@ -108,6 +108,8 @@ impl Repair<'_> {
     ) -> Result<u64, E> {
         let (log, mut bytes) = (self.log, 0);
         for (segment, end_offset) in &self.segments {
+            // A checkpoint leaves out a log that has gone offline.
+            log.check()?;
             let (base, known) = (segment.base_offset, log.inner.borrow().checkpointed_base);
             assert!(
                 base < known,

@@ -8,9 +8,9 @@
 //! The WAL may have taken new writes at those offsets, and the node crashed, before the directory was
 //! first used. The surplus then begins at the first batch that differs from the WAL's.
 //!
-//! A crash leaves surplus too. In a partition's only replica it consists of extents that the WAL never
-//! came to refer to, and that were therefore never committed (`extents.rs`). They are truncated. In
-//! other replicas it consists of batches that were copied, or that a majority elsewhere committed.
+//! A crash leaves surplus too. Extents that the WAL never came to refer to were never acknowledged by
+//! this replica (`extents.rs`), and are truncated. A partition with other replicas may also have
+//! batches that were copied, or that a majority elsewhere committed.
 //! Nothing local tells those from a rollback, so their stray is *unconfirmed*: the caller deletes it
 //! once it has seen that the partition has the records.
 
@@ -142,10 +142,7 @@ impl Log {
         if last_batch_of(&dir, last).await?.is_none_or(|batch| batch.next_offset() <= from) {
             return Ok(false);
         }
-        let is_replicated = self.inner.borrow().is_surplus_replicated;
-        Ok(is_replicated
-            || last > active.base_offset
-            || !self.is_unreferenced_extent(from, listing).await?)
+        Ok(last > active.base_offset || !self.is_unreferenced_extent(from, listing).await?)
     }
 
     /// The segment with surplus records that compaction has put in the active one's place, if the
@@ -166,6 +163,10 @@ impl Log {
     /// Only committed batches get index entries and producer snapshots.
     async fn is_unreferenced_extent(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
         let Some(bytes_min) = self.store.extent_batch_bytes_min.get() else { return Ok(false) };
+        if from == 0 && self.config().compact && self.inner.borrow().is_surplus_replicated {
+            // The whole log of a stale replica, which may be too short to have an index entry.
+            return Ok(false);
+        }
         let base = self.inner.borrow().state.active.base_offset;
         let indexed = last_index_entry(&self.dir(), base).await?;
         if indexed.is_some_and(|(offset, _)| offset >= from)

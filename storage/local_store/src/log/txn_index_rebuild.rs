@@ -8,7 +8,6 @@
 //! Reads and appends continue meanwhile. The new file replaces the old one atomically, and after a
 //! crash it is verified like any other (`txn_verification.rs`).
 
-use std::io;
 use std::ops::Range;
 
 use runtime::fs;
@@ -86,13 +85,9 @@ async fn close_segment(log: &Log, base: i64, generation: u64) -> Result<Option<i
     }
     let active = log.inner.borrow().state.active;
     if active.base_offset == base && active.log_bytes > 0 {
-        log.roll_segment(runtime::time::wall_clock_ms()).await?;
+        log.roll_now().await?;
     }
     let inner = log.inner.borrow();
-    if inner.needs_roll && inner.state.active.base_offset == base {
-        let waiting = io::Error::new(io::ErrorKind::WouldBlock, "the roll waits for an extent");
-        return Err(LogError::io("rebuild", &log.path(base, FileKind::TxnIndex))(waiting));
-    }
     Ok(inner.closed_segment(base).map(|segment| inner.end_of(segment)))
 }
 

@@ -5,6 +5,7 @@
 //! its drives and WAL copies again.
 
 use super::client::Client;
+use super::destroyed_drive::DestroyedDrive;
 use super::features::Feature;
 use super::liveness::{self, view};
 use super::plan::Plan;
@@ -151,7 +152,7 @@ pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
         node.crash(faults::any_crash(cluster));
         node.ended().await;
     }
-    node.with_disk(|disk| disk.delete(dir)).expect("the drive is mounted");
+    *cluster.destroyed_drive.borrow_mut() = Some(DestroyedDrive::destroy(cluster, index, dir));
     if is_down {
         cluster.start(index);
     }

@@ -71,8 +71,10 @@ pub enum Feature {
     ShardDirect,
     /// Each node has a consumer that reads all its partitions in a fetch session
     FetchSessions,
-    /// A topic with one replica, and small batches that bypass the WAL
+    /// Small batches bypass the WAL, often in a topic with one replica too
     Extents,
+    /// Instead of all else: three replicas of extents crash, are replaced or get lost
+    ExtentFaults,
     /// A replica is cut off from its peers only, and its consumers must move on
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
@@ -122,6 +124,7 @@ impl Feature {
             Feature::Extents => 30,
             Feature::Tombstones => 25,
             Feature::SmallVolume => 5,
+            Feature::ExtentFaults => 2,
         }
     }
 }
@@ -132,6 +135,9 @@ pub struct Features(BTreeSet<Feature>);
 
 impl Features {
     pub fn of(features: &[Feature]) -> Features {
+        if features.contains(&Feature::ExtentFaults) {
+            return Features([Feature::ExtentFaults].into());
+        }
         let mut features: BTreeSet<Feature> = features.iter().copied().collect();
         if features.contains(&Feature::BitRot) {
             // Nothing else finds corruption on a follower.

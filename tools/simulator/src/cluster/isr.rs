@@ -7,6 +7,9 @@
 //! Corruption excuses a missing batch in two cases. A fault destroyed that batch on that node,
 //! which cannot know before it reads it. Or the node has a placeholder for it, and a fault hit its
 //! segment on some node: a copy skips what no available replica can supply.
+//!
+//! The monitor sees a join only at its next poll, and a drive may be destroyed in between. The
+//! batches that were on it count for that join, but not for a later one or for staying in the ISR.
 
 use super::client::Client;
 use super::partition_view::{LATEST, PartitionView};
@@ -84,7 +87,9 @@ impl Monitor {
         let at = &self.at;
         if let Some(out_at) = replica.out_at.take() {
             self.cluster.mark("a replica rejoined the ISR");
-            if let Some(offset) = self.missing(node, replica, out_at, STALENESS) {
+            if let Some(offset) = self.missing(node, replica, out_at, STALENESS)
+                && !self.is_lost_with_drive(node, offset, out_at)
+            {
                 return Err(format!(
                     "node {node} joined the ISR of {at:?} without offset {offset}"
                 ));
@@ -123,6 +128,17 @@ impl Monitor {
         }
         replica.verified_offset = batch.next_offset();
         None
+    }
+
+    /// Whether the node had the batch at `offset` on a drive that was destroyed after `out_at`.
+    fn is_lost_with_drive(&self, node: usize, offset: i64, out_at: Instant) -> bool {
+        let drive = self.cluster.destroyed_drive.borrow();
+        let is_lost =
+            drive.as_ref().is_some_and(|it| it.lost_after(&self.at, node, offset, out_at));
+        if is_lost {
+            self.cluster.mark("a drive was destroyed right after its replica joined the ISR");
+        }
+        is_lost
     }
 
     /// Whether injected corruption explains why the node lacks the batch at `offset`.

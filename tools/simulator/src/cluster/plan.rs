@@ -2,6 +2,7 @@
 //! swarm testing, every seed leaves something out.
 
 use super::TopicPartition;
+use super::extent_faults;
 use super::features::{self, Feature, Features};
 use super::topic_kind::TopicKind;
 use runtime::sim::{Crash, DiskFaults, NetworkFaults, World};
@@ -229,8 +230,12 @@ impl Plan {
         if self.has(Feature::FailingPartition) {
             self.tail_cache_bytes = 1 << 20;
         }
-        if self.has(Feature::Extents) && !self.needs_redundancy() {
+        let keeps_replicas = self.topics.len() == 1 && self.choice("replicated extents", 3) > 0;
+        if self.has(Feature::Extents) && !self.needs_redundancy() && !keeps_replicas {
             self.topics[0].replication = 1;
+        }
+        if self.has(Feature::ExtentFaults) {
+            (self.nodes, self.voters) = (extent_faults::NODES, extent_faults::NODES);
         }
         let added = [
             (Feature::ProcessCrashes, Fault::KillAfterAcknowledgement),

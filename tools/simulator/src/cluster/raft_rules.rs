@@ -3,7 +3,8 @@
 //! - **election safety**: a group has at most one leader per term, elected by a majority in that
 //!   term;
 //! - **log matching**: an entry with a given index and term is identical everywhere and follows the
-//!   same entry, so logs that agree at an entry agree before it, including recovered logs;
+//!   same entry, so logs that agree at an entry agree before it, including recovered logs. Only a
+//!   run may be recovered as a metadata barrier, once its partition has left the group;
 //! - **leader completeness**: a leader has every entry that was committed in an earlier term;
 //! - **state machine safety**: no two replicas commit different entries at one index;
 //! - **monotonic commit**: a replica's commit index never decreases while it runs;
@@ -17,6 +18,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+/// The first byte of a run, and the size of a metadata barrier.
+const RUN: u8 = 3;
+const BARRIER_BYTES: usize = 8;
+
 type Place = (RaftGroupId, ReplicaId);
 
 /// The violations found so far.
@@ -29,6 +34,8 @@ struct GroupSeen {
     voters: BTreeMap<(Term, ReplicaId), BTreeSet<ReplicaId>>,
     /// For each index and term: the hash of the payload and the term of the previous entry.
     entries: BTreeMap<(u64, Term), (u64, Option<Term>)>,
+    /// The entries that are runs of batches.
+    runs: BTreeSet<(u64, Term)>,
     committed: BTreeMap<u64, Term>,
     /// The highest index that was first known as committed in a term.
     reached: BTreeMap<Term, u64>,
@@ -83,7 +90,11 @@ impl Observer for Rules {
         if self.last.insert(at, index).is_some_and(|last| last >= index) {
             (self.hooks.replaced)(at.1);
         }
-        if known.0 != hash {
+        if payload.len() > BARRIER_BYTES && payload[0] == RUN && known.0 == hash {
+            self.seen(at.0).runs.insert(entry);
+        }
+        let replaces_run = payload.len() == BARRIER_BYTES && self.seen(at.0).runs.contains(&entry);
+        if known.0 != hash && !replaces_run {
             self.violated(at, &format!("entry {index} of term {term} differs between replicas"));
         }
         if previous.is_some() && known.1.is_some() && previous != known.1 {

@@ -1,6 +1,8 @@
 //! The run of one seed: its nodes, the state that its tasks share, and its result.
 
 use super::corrupt_batches::CorruptBatches;
+use super::destroyed_drive::DestroyedDrive;
+use super::extent_faults::Scenario;
 use super::features::{Feature, Features};
 use super::lasting::Lasting;
 use super::ledger::{Commits, Ledger};
@@ -17,7 +19,7 @@ use crate::last_copy::LastCopies;
 use crate::shared::{RunState, TopicPartition, Verdict};
 use client::Client;
 use config::NodeConfig;
-use millrace::node::{NodeContext, shard_main};
+use millrace::node::{NodeContext, ShardMetrics, shard_main};
 use raft_group::ReplicaId;
 use runtime::sim::{Crash, NodeHandle, World};
 use runtime::sync::Notify;
@@ -62,6 +64,7 @@ pub struct Cluster {
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
     pub(super) corrupt_batches: CorruptBatches,
+    pub(super) destroyed_drive: RefCell<Option<DestroyedDrive>>,
     pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
     pub(super) acknowledgement: Notify,
@@ -142,6 +145,7 @@ fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         commits: RefCell::default(),
         lasting: Lasting::default(),
         corrupt_batches: CorruptBatches::default(),
+        destroyed_drive: RefCell::default(),
         store: Default::default(),
         acknowledgement: Notify::new(),
         acknowledged_by: Cell::default(),
@@ -173,6 +177,9 @@ impl Drop for PrintPlanOnPanic<'_> {
 }
 
 async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
+    if cluster.has(Feature::ExtentFaults) {
+        return super::extent_faults::run(cluster.clone(), Scenario::draw(&cluster)).await;
+    }
     (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
     for (name, topic) in cluster.plan.all_topics() {
         let mut client = Client::new(&cluster);
@@ -320,7 +327,16 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with an edited config file.
     pub(super) fn start_with(&self, index: usize, edit: impl FnOnce(String) -> String) {
-        let shards = 1 + self.below(SHARDS_MAX) as usize;
+        self.start_shards(index, 1 + self.below(SHARDS_MAX) as usize, edit);
+    }
+
+    /// Like [`Cluster::start_with`], with this number of shards.
+    pub(super) fn start_shards(
+        &self,
+        index: usize,
+        shards: usize,
+        edit: impl FnOnce(String) -> String,
+    ) {
         let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
         let text = edit(self.plan.properties(index, &ips, shards));
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
@@ -355,11 +371,28 @@ impl Cluster {
 
     /// Takes the error with which the node's last incarnation exited, if any.
     pub(super) fn take_exit_error(&self, index: usize) -> Option<String> {
+        if self.follower_extent_bytes(index) > 0 {
+            self.mark("batches bypassed the WAL of a follower");
+        }
+        if self.count(index, |shard| shard.segment_reads_in_place.get()) > 0 {
+            self.mark("batches were sent from their file");
+        }
         let incarnation = self.incarnations.borrow_mut()[index].take();
         if incarnation.as_deref().is_some_and(crate::faults::has_written_extents) {
             self.mark("batches bypassed the WAL");
         }
         incarnation.and_then(|incarnation| incarnation.failure.get().cloned())
+    }
+
+    /// The bytes that the node's current incarnation has written once as a follower.
+    pub(super) fn follower_extent_bytes(&self, index: usize) -> u64 {
+        self.count(index, |shard| shard.follower_extent_bytes.get())
+    }
+
+    /// The sum of a counter over the shards of the node's current incarnation.
+    fn count(&self, index: usize, counter: impl Fn(&ShardMetrics) -> u64) -> u64 {
+        let node = self.incarnations.borrow()[index].clone();
+        node.map_or(0, |node| node.metrics.shards.iter().map(|shard| counter(shard)).sum())
     }
 
     pub(super) fn is_ready(&self, index: usize) -> bool {

@@ -2,12 +2,13 @@
 
 use super::form;
 use crate::cluster::client::Client;
+use crate::cluster::extent_faults::{self, Scenario};
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Topic;
 use crate::cluster::produce::{Producer, repeat_last};
-use crate::cluster::{Cluster, Features, reassign, voters};
+use crate::cluster::{Cluster, Feature, Features, reassign, voters};
 use protocol::messages::{BrokerId, MetadataRequest};
-use runtime::sim::World;
+use runtime::sim::{Crash, World};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -170,4 +171,44 @@ async fn cancel_a_request(cluster: Rc<Cluster>) {
 #[test]
 fn a_client_does_not_take_the_response_to_a_cancelled_request_for_the_next_one() {
     assert_ends(cancel_a_request);
+}
+
+/// Runs a scenario; returns whether a node crashed at the disk change that it names.
+fn survives(seed: u64, scenario: Scenario) -> bool {
+    let world = World::with_seed(seed);
+    let (cluster, _) = form(&world, Features::of(&[Feature::ExtentFaults]));
+    let result = cluster.world.run(extent_faults::run(cluster.clone(), scenario));
+    raft_group::observer::observe(None);
+    (0..cluster.nodes.len()).for_each(|index| cluster.check_last_exit(index));
+    assert_eq!((result, cluster.violations.take()), (Ok(()), Vec::new()), "{seed}: {scenario:?}");
+    cluster.marks.borrow().contains_key("a node crashed while it wrote extents")
+}
+
+#[test]
+fn a_crash_anywhere_in_writing_the_extents_of_three_replicas_loses_no_acknowledged_batch() {
+    for (of_leader, crash, takes_all) in [
+        (true, Crash::PowerCut, true),
+        (false, Crash::PowerCut, true),
+        (true, Crash::Kill, false),
+        (false, Crash::Kill, false),
+    ] {
+        let crashes = |nth| survives(nth, Scenario::Crash { of_leader, nth, crash, takes_all });
+        let operations = (1..200).find(|nth| !crashes(*nth)).expect("the writes end");
+        assert!(operations > 4, "only {operations} operations");
+    }
+}
+
+#[test]
+fn extents_that_a_new_leader_replaces_leave_no_trace_wherever_their_node_crashes() {
+    (1..=12).for_each(|nth| _ = survives(nth, Scenario::Replaced { nth }));
+}
+
+#[test]
+fn a_replica_that_lost_extents_elects_no_leader_without_them() {
+    (1..=4).for_each(|seed| _ = survives(seed, Scenario::Lost { is_file_missing: seed % 2 == 0 }));
+}
+
+#[test]
+fn the_extents_of_a_deleted_topic_do_not_hold_up_their_groups() {
+    (1..=3).for_each(|seed| _ = survives(seed, Scenario::Deleted));
 }

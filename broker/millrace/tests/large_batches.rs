@@ -1,0 +1,63 @@
+//! Large batches on three real nodes: written once, recovered, and sent from their files.
+
+use crate::node::cluster::{Cluster, NODES, wait_ready};
+use crate::node::eventually;
+use crate::node::segments::{fetch_batches, headers, stored_bytes, write_record};
+
+const KEYS: u32 = 12;
+const VALUE_BYTES: usize = 300_000;
+
+fn written_cluster() -> Cluster {
+    let mut cluster =
+        Cluster::start_with(|_| "millrace.checkpoint.interval.ms=600000\n".to_owned());
+    cluster.create_with("t", 1, 3);
+    cluster.wait_in_sync("t");
+    for key in 0..KEYS {
+        write_record(&cluster.bootstrap(), 0, key, Some(vec![key as u8; VALUE_BYTES]));
+    }
+    for node in 0..NODES {
+        eventually("the node has written the batches once", || {
+            let bytes = ["produce_extent_bytes_total", "follower_extent_bytes_total"]
+                .map(|name| cluster.metric(node, name));
+            (bytes.iter().sum::<u64>() > u64::from(KEYS / 2) * VALUE_BYTES as u64).then_some(())
+        });
+    }
+    (0..NODES).for_each(|node| cluster.kill(node));
+    cluster
+}
+
+/// Reads the partition from one node, which must know its whole content.
+fn fetch_all(cluster: &Cluster, node: usize) -> Vec<u8> {
+    let (mut connection, mut all) = (cluster.connect(node), Vec::new());
+    eventually("the node has served every batch", || {
+        let offset = headers(&all).last().map_or(0, |header| header.next_offset());
+        all.extend(fetch_batches(&mut connection, offset).unwrap_or_default());
+        (headers(&all).len() >= KEYS as usize).then_some(())
+    });
+    all
+}
+
+fn start_all(cluster: &mut Cluster) {
+    let starting: Vec<_> =
+        (0..NODES).map(|node| cluster.spawn(node, &cluster.home(node))).collect();
+    cluster.running = starting.into_iter().map(|it| Some(wait_ready(it))).collect();
+}
+
+#[test]
+fn a_replica_fetches_the_extents_that_it_lost_and_then_sends_them_from_its_file() {
+    let mut cluster = written_cluster();
+    let dir = cluster.home(0).join("data/t-0");
+    let written = stored_bytes(&dir);
+    std::fs::remove_dir_all(&dir).unwrap();
+    start_all(&mut cluster);
+    let served = fetch_all(&cluster, 0);
+    assert!(!written.is_empty() && served.starts_with(&written));
+
+    // After a clean stop the batches are in no cache of the node.
+    cluster.stop(0);
+    cluster.restart(0);
+    assert!(fetch_all(&cluster, 0) == served);
+    assert!(stored_bytes(&dir) == served);
+    let in_place = cluster.metric(0, "segment_reads_in_place_total");
+    assert_eq!(in_place > 0, cfg!(not(feature = "glommio")), "{in_place} reads");
+}

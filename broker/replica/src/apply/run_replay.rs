@@ -1,0 +1,203 @@
+//! Reads runs back from their segments at startup, before their Raft groups start: a leader may have
+//! to send them to other replicas.
+//!
+//! A run that is missing or corrupt is never applied or sent. Once the metadata is known:
+//!
+//! | its partition | the entry |
+//! |---|---|
+//! | is deleted, or in another group | becomes a barrier for that metadata, with which every replica skips the batches anyway |
+//! | is in this group | is dropped with all later ones, and fetched from the next leader |
+//! | the same, but no other replica is left | keeps its offsets, and reads of them fail |
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use context::ShardContext;
+use futures_util::future::join_all;
+use local_store::log::{LogError, SegmentPosition, UncommittedExtents, read_extent};
+use metadata::{Image, PartitionId, RaftGroupId};
+use raft_group::{EntryKind, RaftIndex, RecoveredGroup, Term};
+use runtime::Mutant;
+
+use crate::extents::queue::ExtentQueues;
+use crate::format::entry;
+use crate::format::run_ref::RunRef;
+use crate::partitions::partition::Partition;
+
+/// The most runs that are read at a time.
+const CONCURRENT_READS_MAX: usize = 16;
+
+/// Where the last run of a partition ends.
+struct RunsEnd {
+    position: SegmentPosition,
+    offset: i64,
+    term: Term,
+    /// The runs of earlier terms were committed before a later one was written.
+    uncommitted: UncommittedExtents,
+}
+
+/// Why a run could not be read back.
+#[derive(Debug, thiserror::Error)]
+enum Loss {
+    #[error(transparent)]
+    Unreadable(LogError),
+    #[error("no valid batch at offset {offset}")]
+    Corrupt { offset: i64 },
+}
+
+/// A run that could not be read back.
+struct LostRun {
+    index: RaftIndex,
+    partition: PartitionId,
+    payload: Bytes,
+    dir: PathBuf,
+    cause: String,
+}
+
+/// What the replay has found, until the groups are started and the partitions opened.
+#[derive(Default)]
+pub(crate) struct RunReplayState {
+    ends: RefCell<BTreeMap<(PartitionId, RaftGroupId), RunsEnd>>,
+    lost: RefCell<BTreeMap<RaftGroupId, Vec<LostRun>>>,
+}
+
+/// Recovers the runs that the WAL refers to.
+pub(crate) struct RunReplay {
+    pub shard: ShardContext,
+    pub extent_queues: Rc<ExtentQueues>,
+    pub state: RunReplayState,
+}
+
+impl RunReplay {
+    /// Resolves the references of a recovered group, except those to lost runs.
+    ///
+    /// # Errors
+    /// No other replica is left, and a file cannot be read. Its records may be intact.
+    pub async fn load(&self, group: &mut RecoveredGroup) -> Result<(), LogError> {
+        // Extents were written while the node had only its first drive.
+        let drive = self.shard.node.drives.find(None);
+        for together in references(group).chunks(CONCURRENT_READS_MAX) {
+            let reads = together.iter().map(|(.., reference)| read(&drive.path, reference));
+            for ((index, term, reference), read) in together.iter().zip(join_all(reads).await) {
+                self.note_end(group.raft_group, *term, reference);
+                let (index, partition, (payload, loss)) =
+                    (*index, reference.extent.partition, read);
+                let cause = match loss {
+                    None => {
+                        group.resolve(index, EntryKind::Inline, payload);
+                        continue;
+                    }
+                    Some(Loss::Unreadable(error)) if self.is_alone() => return Err(error),
+                    Some(loss) => loss.to_string(),
+                };
+                let dir = drive.path.join(&reference.dir_name);
+                let lost = LostRun { index, partition, payload, dir, cause };
+                self.state.lost.borrow_mut().entry(group.raft_group).or_default().push(lost);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_alone(&self) -> bool {
+        self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
+    }
+
+    fn note_end(&self, group: RaftGroupId, term: Term, RunRef { extent, .. }: &RunRef) {
+        let (first, _) = &extent.headers[0];
+        let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
+        let mut ends = self.state.ends.borrow_mut();
+        let earlier = ends.get(&(extent.partition, group)).filter(|it| it.term == term);
+        let uncommitted =
+            earlier.map_or(UncommittedExtents { base_offset, leader_epoch }, |it| it.uncommitted);
+        let end =
+            RunsEnd { position: extent.end(), offset: extent.end_offset(), term, uncommitted };
+        ends.insert((extent.partition, group), end);
+    }
+
+    /// Decides about the lost runs of a group that is about to start with `image`. Returns whether
+    /// it keeps any, which it does only if no other replica is left.
+    pub fn settle_lost(&self, group: &mut RecoveredGroup, image: &Image) -> bool {
+        let id = group.raft_group;
+        let mut keeps_any = false;
+        for lost in self.state.lost.borrow_mut().remove(&id).unwrap_or_default() {
+            let LostRun { index, partition, payload, dir, cause } = lost;
+            let dir = dir.display();
+            let is_gone = image.placement_by_id(partition).is_none_or(|it| it.group != id);
+            if is_gone && !Mutant::DeletedExtentAwaited.is_on() {
+                let barrier = Bytes::copy_from_slice(&image.index.to_le_bytes());
+                group.resolve(index, EntryKind::Control, barrier);
+            } else if self.is_alone() || Mutant::LostExtentApplied.is_on() {
+                tracing::error!(%dir, cause, "batches are lost; reads of them fail with CORRUPT_MESSAGE");
+                group.resolve(index, EntryKind::Inline, payload);
+                keeps_any = true;
+            } else {
+                tracing::warn!(
+                    %dir, cause, raft_group = %id, %index,
+                    "recent batches are not in their segment; this replica waits for a leader that has them"
+                );
+                group.lose_entries_from(index);
+                break;
+            }
+        }
+        keeps_any
+    }
+
+    /// Whether the recovered log of `group` refers to runs of a partition that is not open yet.
+    pub fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
+        self.state.ends.borrow().contains_key(&(id, group))
+    }
+
+    /// Protects the runs of a partition that was just opened from truncation.
+    pub fn partition_opened(&self, partition: &Partition) {
+        let group = partition.state.borrow().group();
+        if let Some(end) = self.state.ends.borrow_mut().remove(&(partition.id, group)) {
+            partition.log.restore_replicated_extent(end.position, end.offset, end.uncommitted);
+            self.extent_queues.state.terms.written(group, partition.id, end.term);
+        }
+    }
+
+    /// Forgets the partitions that this shard no longer owns.
+    pub fn finish(&self) {
+        self.state.ends.take();
+    }
+}
+
+/// Describes the runs of a recovered group that the drive at `dir` has lost, one per partition.
+pub async fn describe_lost_runs(dir: &Path, group: &RecoveredGroup) -> Vec<(PartitionId, String)> {
+    let mut lost = BTreeMap::new();
+    for (.., reference) in references(group) {
+        if let (_, Some(loss)) = read(dir, &reference).await {
+            let described = || format!("{} ({loss})", reference.dir_name);
+            lost.entry(reference.extent.partition).or_insert_with(described);
+        }
+    }
+    lost.into_iter().collect()
+}
+
+fn references(group: &RecoveredGroup) -> Vec<(RaftIndex, Term, RunRef)> {
+    let decode = |(index, term, payload): (_, _, &Bytes)| match RunRef::decode(payload) {
+        Ok(reference) => (index, term, reference),
+        Err(error) => panic!("{error}: written by another version?"),
+    };
+    group.references().map(decode).collect()
+}
+
+/// The payload of a run, and why it is lost if it is. A lost batch gets its header and no records.
+async fn read(drive: &Path, reference: &RunRef) -> (Bytes, Option<Loss>) {
+    let (dir, extent) = (drive.join(&reference.dir_name), &reference.extent);
+    let (found, mut loss) = match read_extent(&dir, extent.start, extent.bytes()).await {
+        Ok(found) => (found, None),
+        Err(error) => (Bytes::new(), Some(Loss::Unreadable(error))),
+    };
+    let mut payload = Vec::with_capacity(entry::ITEM_HEADER_BYTES + extent.bytes());
+    payload.extend_from_slice(&entry::run_header(extent.partition, extent.bytes()));
+    for (header, batch, is_intact) in extent.batches(found) {
+        loss = loss.or((!is_intact).then_some(Loss::Corrupt { offset: header.base_offset }));
+        payload.extend_from_slice(&batch);
+    }
+    (payload.into(), loss)
+}

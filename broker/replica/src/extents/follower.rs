@@ -1,0 +1,291 @@
+//! A follower writes a run to its segment before Raft sees the append that carries it.
+//!
+//! Lives on: the shard that hosts the group. While a group has such an append, its later appends
+//! wait in order. Other messages pass, which Raft tolerates. One task per group takes the appends
+//! in rounds: it writes the runs of different partitions concurrently, then steps Raft.
+//!
+//! Nothing depends on a write. On any obstacle the entry goes into the WAL whole, and an extent
+//! whose append Raft rejects is discarded like one that a new leader replaces.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
+use raft_group::{
+    Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append, split_append,
+};
+use runtime::fs::AlignedBuf;
+use runtime::sync::Semaphore;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, timeout};
+
+use crate::extents::buffer::ExtentBuffer;
+use crate::extents::queue::ExtentQueues;
+use crate::format::entry::Run;
+use crate::format::run_ref::RunRef;
+use crate::handles::raft::Raft;
+use crate::partitions::partition::Partition;
+use crate::partitions::table::Partitions;
+
+/// The most extents that a shard writes at a time as a follower.
+const WRITES_MAX: usize = 8;
+/// How long a round waits for its writes, so that one partition's files cannot stall its group.
+const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long after its arrival a run may wait for the commit of the batches before it.
+const COMMIT_WAIT_MAX: Duration = Duration::from_millis(200);
+/// A run that has waited longer still gets this much time, to apply what is committed already.
+const APPLY_WAIT: Duration = Duration::from_millis(2);
+/// Counted for each waiting append besides its payloads.
+const APPEND_OVERHEAD_BYTES: usize = 512;
+
+/// An append of at most one entry.
+struct Append {
+    message: Message,
+    run: Option<Run>,
+    arrived: Instant,
+}
+
+/// When a run can be written.
+enum Readiness {
+    Now(Rc<Partition>),
+    /// Once the batches before it are committed. The segment must have them first.
+    Later,
+    Never,
+}
+
+/// The runs of one partition in a round, each with the number of its append.
+type PartitionRuns = (Rc<Partition>, Vec<(usize, Term, Run)>);
+
+/// The results of a round's writes, by append; `None` once the round no longer waits for them.
+type Stored = Rc<RefCell<Option<BTreeMap<usize, StoredPayload>>>>;
+
+/// The waiting appends of a shard.
+pub(crate) struct FollowerState {
+    /// A group is listed for as long as its task runs.
+    waiting: RefCell<BTreeMap<RaftGroupId, VecDeque<Append>>>,
+    waiting_bytes: Cell<usize>,
+    /// The partitions with a write in progress. One whose files hang takes no second permit.
+    writing: RefCell<BTreeSet<PartitionId>>,
+    writes: Semaphore,
+}
+
+impl Default for FollowerState {
+    fn default() -> FollowerState {
+        let (waiting, waiting_bytes, writing) = Default::default();
+        FollowerState { waiting, waiting_bytes, writing, writes: Semaphore::new(WRITES_MAX) }
+    }
+}
+
+/// Passes the messages of other replicas to Raft.
+pub struct Follower {
+    pub(crate) partitions: Partitions,
+    pub(crate) raft: Rc<Raft>,
+    pub(crate) extent_queues: Rc<ExtentQueues>,
+    pub(crate) state: FollowerState,
+}
+
+impl Follower {
+    /// Steps a group with a message, now or after the runs in it and before it are written.
+    ///
+    /// # Errors
+    /// Those of [`Raft::step`], for a message that does not wait.
+    pub fn step(self: &Rc<Self>, group: RaftGroupId, message: Message) -> Result<(), StepError> {
+        let mut waiting = self.state.waiting.borrow_mut();
+        let has_run = || inline_payloads(&message).any(|payload| Run::of(payload).is_some());
+        let has_task = waiting.contains_key(&group);
+        if group == METADATA_GROUP || !is_append(&message) || !(has_task || has_run()) {
+            return self.raft.step(group, message);
+        }
+        let extents = &self.extent_queues.state;
+        if has_task && self.state.waiting_bytes.get() >= extents.queued_bytes_max {
+            // The leader sends it again.
+            return Ok(());
+        }
+        let queue = waiting.entry(group).or_default();
+        for message in split_append(message) {
+            self.state.waiting_bytes.update(|bytes| bytes + memory_bytes(&message));
+            let run = inline_payloads(&message).find_map(Run::of);
+            queue.push_back(Append { message, run, arrived: Instant::now() });
+        }
+        match has_task {
+            true => extents.entry_applied(),
+            false => task::spawn(Class::Latency, self.clone().run_group(group)).detach(),
+        }
+        Ok(())
+    }
+
+    async fn run_group(self: Rc<Self>, group: RaftGroupId) {
+        while !self.state.waiting.borrow()[&group].is_empty() {
+            self.wait_for_earlier_batches(group).await;
+            let (appends, runs) = self.take_round(group);
+            let mut stored = self.write_round(group, runs).await;
+            for (nth, message) in appends.into_iter().enumerate() {
+                self.state.waiting_bytes.update(|bytes| bytes - memory_bytes(&message));
+                let stepped = match stored.remove(&nth) {
+                    Some(stored) => self.raft.step_stored(group, message, stored),
+                    None => self.raft.step(group, message),
+                };
+                if let Err(StepError::Malformed { reason, .. }) = stepped {
+                    self.extent_queues.shard.metrics.raft_messages_rejected.add(1);
+                    tracing::debug!(%group, reason, "dropped an invalid Raft message");
+                }
+                task::yield_if_needed().await;
+            }
+        }
+        self.state.waiting.borrow_mut().remove(&group);
+    }
+
+    fn readiness(&self, group: RaftGroupId, run: &Run) -> Readiness {
+        let Some(partition) = self.partitions.get(run.partition) else { return Readiness::Never };
+        let committed_end = {
+            let state = partition.state.borrow();
+            if state.group() != group || !self.extent_queues.may_write(&partition, &state) {
+                return Readiness::Never;
+            }
+            state.high_watermark()
+        };
+        if run.base_offset < committed_end.max(partition.log.extents_end().0) {
+            Readiness::Never
+        } else if run.base_offset == committed_end
+            || partition.log.continues_extents(run.base_offset, run.leader_epoch)
+        {
+            Readiness::Now(partition)
+        } else {
+            Readiness::Later
+        }
+    }
+
+    /// Waits until the first append's run can be written, if a commit is all that it needs.
+    async fn wait_for_earlier_batches(&self, group: RaftGroupId) {
+        let mut until = None;
+        loop {
+            let left = {
+                let waiting = self.state.waiting.borrow();
+                let Append { message, run: Some(run), arrived } = &waiting[&group][0] else {
+                    return;
+                };
+                // Entries of earlier terms are committed only with a later one.
+                if message.entries[0].term != message.term
+                    || !self.raft.is_next_append(group, message)
+                    || !matches!(self.readiness(group, run), Readiness::Later)
+                {
+                    return;
+                }
+                let mut of_term =
+                    waiting[&group].iter().filter(|it| it.message.term == message.term);
+                let commit = of_term.next_back().map_or(0, |last| last.message.commit);
+                self.raft.commit_before(group, message, RaftIndex(commit));
+                let now = Instant::now();
+                until
+                    .get_or_insert((*arrived + COMMIT_WAIT_MAX).max(now + APPLY_WAIT))
+                    .saturating_duration_since(now)
+            };
+            if left.is_zero() || timeout(left, self.extent_queues.state.wait()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Takes the first append, and the consecutive ones whose runs need not wait for a commit.
+    fn take_round(&self, group: RaftGroupId) -> (Vec<Message>, Vec<PartitionRuns>) {
+        let mut waiting = self.state.waiting.borrow_mut();
+        let queue = waiting.get_mut(&group).expect("its task is running");
+        let mut appends: Vec<Message> = Vec::new();
+        let mut runs = BTreeMap::<PartitionId, PartitionRuns>::new();
+        let is_accepted = self.raft.is_next_append(group, &queue[0].message);
+        while let Some(Append { message, run, .. }) = queue.front() {
+            if appends.last().is_some_and(|last| !is_accepted || !follows(last, message)) {
+                break;
+            }
+            if let Some(run) = run.as_ref().filter(|_| is_accepted) {
+                let readiness = match runs.get(&run.partition) {
+                    None if self.state.writing.borrow().contains(&run.partition) => {
+                        Readiness::Never
+                    }
+                    None => self.readiness(group, run),
+                    Some((partition, earlier)) => match earlier.last() {
+                        Some((.., last)) if run.continues(last) => {
+                            Readiness::Now(partition.clone())
+                        }
+                        _ => Readiness::Later,
+                    },
+                };
+                match readiness {
+                    Readiness::Now(partition) => {
+                        let (_, own) = runs.entry(run.partition).or_insert((partition, Vec::new()));
+                        own.push((appends.len(), Term(message.entries[0].term), run.clone()));
+                    }
+                    Readiness::Later if !appends.is_empty() => break,
+                    Readiness::Later | Readiness::Never => {}
+                }
+            }
+            appends.extend(queue.pop_front().map(|append| append.message));
+        }
+        (appends, runs.into_values().collect())
+    }
+
+    /// Writes the runs of a round. A write that takes too long continues, but is not referred to.
+    async fn write_round(
+        self: &Rc<Self>,
+        group: RaftGroupId,
+        runs: Vec<PartitionRuns>,
+    ) -> BTreeMap<usize, StoredPayload> {
+        if runs.is_empty() {
+            return BTreeMap::new();
+        }
+        let stored: Stored = Rc::new(RefCell::new(Some(BTreeMap::new())));
+        let running = Semaphore::new(runs.len());
+        let count = runs.len();
+        for runs in runs {
+            let (follower, stored, permit) = (self.clone(), stored.clone(), running.try_acquire(1));
+            let id = runs.0.id;
+            self.state.writing.borrow_mut().insert(id);
+            let write = async move {
+                follower.write_runs(group, runs, &stored).await;
+                follower.state.writing.borrow_mut().remove(&id);
+                drop(permit);
+            };
+            task::spawn(Class::Latency, write).detach();
+        }
+        let _ = timeout(WRITE_WAIT_MAX, running.acquire(count)).await;
+        stored.take().unwrap_or_default()
+    }
+
+    async fn write_runs(&self, group: RaftGroupId, runs: PartitionRuns, stored: &Stored) {
+        let (partition, runs) = runs;
+        let (queues, _write) = (&self.extent_queues, self.state.writes.acquire(1).await);
+        for (nth, term, run) in runs {
+            let is_wanted = || {
+                stored.borrow().is_some()
+                    && self.partitions.still_has(&partition)
+                    && matches!(self.readiness(group, &run), Readiness::Now(_))
+            };
+            let fill = |buffer: &mut AlignedBuf| buffer.extend_from_slice(&run.batches);
+            let refer = |start, buffer: &ExtentBuffer| {
+                let reference = RunRef::to(&partition.log, partition.id, start, &buffer.batches());
+                let payload = StoredPayload { payload: buffer.payload.clone(), reference };
+                is_wanted()
+                    && stored
+                        .borrow_mut()
+                        .as_mut()
+                        .is_some_and(|all| all.insert(nth, payload).is_none())
+            };
+            if !is_wanted() || !queues.write(&partition, run.batches.len(), fill, refer).await {
+                return;
+            }
+            queues.state.terms.written(group, partition.id, term);
+            queues.shard.metrics.follower_extent_bytes.add(run.batches.len() as u64);
+        }
+    }
+}
+
+/// Whether `next` is of the same leader as `last`, and begins where that ends.
+fn follows(last: &Message, next: &Message) -> bool {
+    next.term == last.term && next.index == last.index + last.entries.len() as u64
+}
+
+fn memory_bytes(append: &Message) -> usize {
+    APPEND_OVERHEAD_BYTES + append.entries.iter().map(|entry| entry.data.len()).sum::<usize>()
+}
