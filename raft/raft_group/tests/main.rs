@@ -7,6 +7,7 @@ mod members;
 mod node;
 mod on_disk;
 mod promises;
+mod references;
 mod refused_messages;
 mod rehoming;
 mod replaced_tail;

@@ -86,6 +86,7 @@ impl ExtentQueues {
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.
         let format = match image.voters(state.group()) {
             [voter] if *voter == image.node => FormatVersion::V6,
+            _ if self.state.is_stalled() => return false,
             // A queued batch has no index yet, for which it could await more than a majority.
             voters @ [_, _, _, ..] if min_in_sync(state) <= voters.len() / 2 + 1 => {
                 FormatVersion::V8

@@ -3,17 +3,21 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use metadata::PartitionId;
 use raft_group::RaftOptions;
 use runtime::fs::SlabRemainders;
 use runtime::sync::{Notify, Semaphore};
+use runtime::time::Instant;
 
 use crate::extents::uncommitted::ExtentTerms;
 
 /// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
 /// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
 const WRITES_MAX: usize = 4;
+/// How long replicated partitions keep to the WAL after a stalled write has ended.
+const STALL_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The extents of one shard.
 pub(crate) struct ShardExtents {
@@ -31,6 +35,9 @@ pub(crate) struct ShardExtents {
     /// Cloned by each task of a follower that waits for `progress`.
     followers: Rc<()>,
     pub(crate) terms: ExtentTerms,
+    /// The writes that a leader has given up waiting for, and when the backoff after the last ends.
+    stalled_writes: Cell<usize>,
+    backoff_end: Cell<Option<Instant>>,
     /// The number of the flush that began last.
     pub(super) flush: Cell<u64>,
     /// The referenced bytes that a restart would read back.
@@ -51,6 +58,8 @@ impl ShardExtents {
             progress: Notify::new(),
             followers: Rc::new(()),
             terms: ExtentTerms::default(),
+            stalled_writes: Cell::new(0),
+            backoff_end: Cell::new(None),
             flush: Cell::new(0),
             replayed_bytes: Cell::new(0),
             awaits_checkpoint: Cell::new(false),
@@ -69,6 +78,21 @@ impl ShardExtents {
     pub(super) async fn wait(&self) {
         let _waiting = self.followers.clone();
         self.progress.notified().await;
+    }
+
+    /// Whether the disk has stalled lately. Followers can commit a whole entry without this disk,
+    /// whereas a run waits for it.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled_writes.get() > 0
+            || self.backoff_end.get().is_some_and(|end| Instant::now() < end)
+    }
+
+    /// Counts as stalled until `write` ends, and for a while afterwards.
+    pub(super) async fn stalled_on(&self, write: impl Future) {
+        self.stalled_writes.update(|count| count + 1);
+        write.await;
+        self.stalled_writes.update(|count| count - 1);
+        self.backoff_end.set(Some(Instant::now() + STALL_BACKOFF));
     }
 
     /// Must be called when a flush reads the applied indexes.

@@ -2,10 +2,13 @@
 //!
 //! One task per partition with queued batches, on its leader.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join;
 use local_store::log::SegmentPosition;
 use raft_group::{Durability, EntryKind, ProposeError, StoredPayload};
 use runtime::fs::AlignedBuf;
@@ -23,6 +26,8 @@ const EXTENT_BYTES_MAX: usize = 4 << 20;
 const EXTENT_BATCHES_MAX: usize = 1024;
 /// A partition's credit is at most this many times the minimum size of an extent.
 const CREDIT_EXTENTS_MAX: usize = 8;
+/// A write that takes longer counts as a stall of the disk.
+const WRITE_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A waiting writer checks this often whether its partition or Raft group was removed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -126,9 +131,16 @@ impl Writer<'_> {
                     let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
                     return;
                 }
-                let _write = self.queues.state.writes.acquire(1).await;
+                let mut permit = pin!(self.queues.state.writes.acquire(1));
+                let _write = loop {
+                    match timeout(WRITE_WAIT_MAX, permit.as_mut()).await {
+                        Ok(permit) => break permit,
+                        Err(_) if !self.may_write() => return,
+                        Err(_) => {}
+                    }
+                };
                 run = self.run();
-                if self.is_current() && self.write_extent(run).await {
+                if self.is_current() && self.may_write() && self.write_unless_stalled(run).await {
                     return;
                 }
             }
@@ -151,8 +163,29 @@ impl Writer<'_> {
         self.queues.images.borrow().voters(self.partition.state.borrow().group()).len() > 1
     }
 
+    /// Returns whether the run has left the queue. If the write stalls and the group has peers, the
+    /// whole queue goes into inline entries meanwhile.
+    async fn write_unless_stalled(&self, run: Run) -> bool {
+        let is_abandoned = Cell::new(false);
+        let mut write = pin!(self.write_extent(run, &is_abandoned));
+        if !self.has_peers() {
+            return write.await;
+        }
+        if let Ok(is_proposed) = timeout(WRITE_WAIT_MAX, write.as_mut()).await {
+            return is_proposed;
+        }
+        is_abandoned.set(true);
+        let append_all = async {
+            while self.next_offset().is_some() {
+                self.append_inline().await;
+            }
+        };
+        join(self.queues.state.stalled_on(write), append_all).await;
+        true
+    }
+
     /// Returns whether the run is in the Raft log.
-    async fn write_extent(&self, run: Run) -> bool {
+    async fn write_extent(&self, run: Run, is_abandoned: &Cell<bool>) -> bool {
         let fill = |buffer: &mut AlignedBuf| {
             for batch in self.partition.extents.stages().queued.range(..run.batches) {
                 let start = buffer.len();
@@ -160,7 +193,8 @@ impl Writer<'_> {
                 batch.stamp(&mut buffer[start..]);
             }
         };
-        let refer = |start, buffer: &ExtentBuffer| self.refer(run, start, buffer);
+        let refer =
+            |start, buffer: &ExtentBuffer| !is_abandoned.get() && self.refer(run, start, buffer);
         self.queues.write(self.partition, run.bytes, fill, refer).await
     }
 

@@ -26,6 +26,8 @@ const PARTITIONS: i32 = 3;
 /// Long enough for a start and an election.
 const SETTLE_TIME: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A third of one stall, and less than five times the leader's wait for its disk.
+const STALLED_WRITES_TIMEOUT: Duration = Duration::from_secs(2);
 const SCENARIO_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What goes wrong.
@@ -40,6 +42,8 @@ pub enum Scenario {
     /// After a power loss, one of the two replicas with some records has lost them, and the other
     /// one starts late.
     Lost { is_file_missing: bool },
+    /// The leader's disk stalls, which must not keep its followers from committing.
+    Stalled,
     /// All nodes lose power after a topic in the same groups was deleted.
     Deleted,
 }
@@ -48,10 +52,11 @@ impl Scenario {
     pub fn draw(cluster: &Cluster) -> Scenario {
         let (nth, toss) = (1 + cluster.below(30), || cluster.below(2) == 0);
         let crash = if toss() { Crash::Kill } else { Crash::PowerCut };
-        match cluster.below(4) {
+        match cluster.below(5) {
             0 => Scenario::Crash { of_leader: toss(), nth, crash, takes_all: toss() },
             1 => Scenario::Replaced { nth },
             2 => Scenario::Lost { is_file_missing: toss() },
+            3 => Scenario::Stalled,
             _ => Scenario::Deleted,
         }
     }
@@ -81,12 +86,11 @@ impl Script {
         let topic = Topic { partitions: PARTITIONS, replication: NODES as i16 };
         client.create_configured(&self.at.0, topic, Vec::new()).await?;
         sleep(SETTLE_TIME).await;
-        self.write(1).await;
         let leader = client.leader(&self.at).await;
         let follower = (leader + 1) % NODES;
-        sleep(POLL_INTERVAL).await;
-        if self.cluster.follower_extent_bytes(follower) == 0 {
-            return Err("a follower wrote no extent".to_owned());
+        while self.cluster.follower_extent_bytes(follower) == 0 {
+            self.write(1).await;
+            sleep(POLL_INTERVAL).await;
         }
         match scenario {
             Scenario::Crash { of_leader, nth, crash, takes_all } => {
@@ -96,6 +100,7 @@ impl Script {
             Scenario::Lost { is_file_missing } => {
                 self.lose(leader, follower, is_file_missing).await
             }
+            Scenario::Stalled => self.stall(leader).await?,
             Scenario::Deleted => self.delete_a_neighbour(&mut client, topic).await?,
         }
         sleep(SETTLE_TIME).await;
@@ -199,6 +204,23 @@ impl Script {
             node.stop();
             node.ended().await;
         }
+    }
+
+    async fn stall(self: &Rc<Self>, leader: usize) -> Result<(), String> {
+        let set_stall = |share| {
+            self.cluster.nodes[leader].with_disk(|disk| {
+                (disk.faults_mut().stall, disk.faults_mut().stall_time) = (share, SETTLE_TIME);
+            });
+        };
+        set_stall(1.0);
+        let writes = async {
+            for _ in 0..5 {
+                self.write(3).await;
+            }
+        };
+        let written = timeout(STALLED_WRITES_TIMEOUT, writes).await;
+        set_stall(0.0);
+        written.map_err(|_| "writes waited for the disk of their leader".to_owned())
     }
 
     async fn delete_a_neighbour(

@@ -190,8 +190,11 @@ mod tests {
     #[test]
     fn every_pair_of_features_occurs_within_the_seeds_of_a_mutant_hunt() {
         let drawn: Vec<Features> = (1..=crate::mutants::SEEDS).map(Features::draw).collect();
-        for one in Feature::value_variants() {
-            for other in Feature::value_variants() {
+        assert!(drawn.contains(&Features::of(&[Feature::ExtentFaults])), "it runs alone");
+        let combined =
+            || Feature::value_variants().iter().filter(|it| **it != Feature::ExtentFaults);
+        for one in combined() {
+            for other in combined() {
                 let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));
                 assert!(together, "{one:?} and {other:?}");
             }

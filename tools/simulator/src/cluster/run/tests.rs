@@ -212,3 +212,8 @@ fn a_replica_that_lost_extents_elects_no_leader_without_them() {
 fn the_extents_of_a_deleted_topic_do_not_hold_up_their_groups() {
     (1..=3).for_each(|seed| _ = survives(seed, Scenario::Deleted));
 }
+
+#[test]
+fn followers_commit_large_batches_while_the_disk_of_their_leader_stalls() {
+    (1..=3).for_each(|seed| _ = survives(seed, Scenario::Stalled));
+}
