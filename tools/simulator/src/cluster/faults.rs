@@ -140,6 +140,7 @@ pub fn clear_faults(cluster: &Cluster) {
         cluster.mark("a node lost power when it voted");
     }
     cluster.world.heal_all();
+    cluster.cut_links.take();
     cluster.world.set_network(cluster.plan.network());
     for node in &cluster.nodes {
         node.with_disk(|disk| {
@@ -330,11 +331,13 @@ fn cut(cluster: &Cluster, index: usize, kind: Fault) {
         Fault::Cut => {
             cluster.mark("the link between two nodes was cut");
             world.cut(&nodes[index], &nodes[other]);
+            cluster.cut_links.borrow_mut().push([index, other]);
         }
         Fault::Alone => isolate(cluster, index),
         Fault::OneWay => {
             cluster.mark("a node's outgoing traffic was cut");
             let all = cluster.below(2) == 0;
+            cluster.cut_links.borrow_mut().extend((!all).then_some([index, other]));
             let heard = |at: usize| at != index && (all || at == other);
             let deaf = (0..nodes.len()).filter(|at| heard(*at));
             deaf.for_each(|at| world.cut_one_way(&nodes[index], &nodes[at]));

@@ -2,6 +2,9 @@
 //!
 //! A partition is exempt while it is being reassigned, and while the metadata voters lack a healthy
 //! majority. Exemptions are evaluated after every failed write, because more nodes may crash.
+//!
+//! A cut link counts against one of its nodes. It counts against the other one too if the first is
+//! the metadata leader: that node is fenced and gets no metadata, as in Kafka.
 
 use super::client::Client;
 use super::features::Feature;
@@ -70,6 +73,10 @@ async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: TopicPartit
             return cluster.mark("a partition had no healthy majority");
         }
         if began.elapsed() > PROGRESS_TIMEOUT {
+            if needs_a_node_without_metadata(&mut client, &healthy, &at).await {
+                return cluster
+                    .mark("a partition needed a node that the metadata leader could not reach");
+            }
             return cluster.violation(format!(
                 "{at:?} accepted no write for {PROGRESS_TIMEOUT:?} while nodes {healthy:?} were \
                  healthy; node {node} reports {view:?} at {:?}",
@@ -78,6 +85,25 @@ async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: TopicPartit
         }
         sleep(4 * RETRY_PAUSE).await;
     }
+}
+
+/// Whether the partition has no majority among the `healthy` nodes that reach the metadata leader.
+async fn needs_a_node_without_metadata(
+    client: &mut Client,
+    healthy: &[usize],
+    at: &TopicPartition,
+) -> bool {
+    let links = client.cluster.cut_links.borrow().clone();
+    for &node in healthy {
+        if let Ok(quorum) = voters::describe(client, node).await
+            && let Ok(leader) = usize::try_from(quorum.leader_id.0 - 1)
+            && let Some(view) = PartitionView::from_node(client, node, at).await
+        {
+            let reaches = |it| healthy.contains(&it) && !links.contains(&[leader, it]);
+            return !has_majority(&view.replicas, reaches);
+        }
+    }
+    false
 }
 
 async fn is_exempt(

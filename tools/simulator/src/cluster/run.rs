@@ -64,6 +64,8 @@ pub struct Cluster {
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
     pub(super) corrupt_batches: CorruptBatches,
+    /// The single links that a fault has cut, in one direction or both.
+    pub(super) cut_links: RefCell<Vec<[usize; 2]>>,
     pub(super) destroyed_drive: RefCell<Option<DestroyedDrive>>,
     pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
@@ -145,6 +147,7 @@ fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         commits: RefCell::default(),
         lasting: Lasting::default(),
         corrupt_batches: CorruptBatches::default(),
+        cut_links: RefCell::default(),
         destroyed_drive: RefCell::default(),
         store: Default::default(),
         acknowledgement: Notify::new(),
