@@ -215,6 +215,20 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(1_798_535_900_104, "a spill log was trimmed to an offset within a batch").with(&[
+        Feature::FailingPartition,
+        Feature::WalTail,
+        Feature::Transactions,
+        Feature::DriveSnapshot,
+        Feature::ConnectionMoves,
+        Feature::ShardDirect,
+        Feature::Extents,
+        Feature::Tombstones,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
+use local_store::log::ReadRequest;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
+use record::BatchHeader;
 use replica::{
     Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver,
     Spills,
@@ -153,7 +155,18 @@ impl OfflineMonitor {
 
     async fn trim(&self, partition: &Partition, offset: i64) {
         let spill = partition.flush_log();
-        spill.delete_before(offset.min(spill.end_offset()));
+        let offset = offset.max(spill.log_start_offset()).min(spill.end_offset());
+        // A rebuild may restart the segments where the spill log starts, and a log start offset may
+        // lie within a batch.
+        let request =
+            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        // The read yields, and a rebuild that has begun meanwhile reads the spill log.
+        if let Ok(first) = spill.read(request).await
+            && partition.log.is_offline()
+        {
+            let header = BatchHeader::parse(&first.bytes);
+            spill.delete_before(header.map_or(offset, |it| it.base_offset));
+        }
         match spill.apply_retention(wall_clock_ms()).await {
             Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),
             Ok(_) => {}
