@@ -2,7 +2,8 @@
 
 use crate::node::cluster::{Cluster, NODES, wait_ready};
 use crate::node::eventually;
-use crate::node::segments::{fetch_batches, headers, stored_bytes, write_record};
+use crate::node::requests::{BY_NAME_MAX, fetch};
+use crate::node::segments::{headers, stored_bytes, write_record};
 
 const KEYS: u32 = 12;
 const VALUE_BYTES: usize = 300_000;
@@ -26,12 +27,16 @@ fn written_cluster() -> Cluster {
     cluster
 }
 
-/// Reads the partition from one node, which must know its whole content.
+/// Reads the partition from one node, in pieces of a consumer's default size.
 fn fetch_all(cluster: &Cluster, node: usize) -> Vec<u8> {
     let (mut connection, mut all) = (cluster.connect(node), Vec::new());
     eventually("the node has served every batch", || {
         let offset = headers(&all).last().map_or(0, |header| header.next_offset());
-        all.extend(fetch_batches(&mut connection, offset).unwrap_or_default());
+        let mut request = fetch("t", 0..1);
+        let partition = &mut request.topics[0].partitions[0];
+        (partition.fetch_offset, partition.partition_max_bytes) = (offset, 1 << 20);
+        let mut response = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
+        all.extend(response.responses.remove(0).partitions.remove(0).records.unwrap_or_default());
         (headers(&all).len() >= KEYS as usize).then_some(())
     });
     all
