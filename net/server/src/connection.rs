@@ -302,7 +302,8 @@ where
             let (bytes, written) = match file {
                 // Boxed to keep the future of every connection small.
                 Some(range) => {
-                    (range.len(), Box::pin(write_file(transport, deadlines, queued, range)).await)
+                    let bytes = range.len();
+                    (bytes, Box::pin(write_file(transport, deadlines, queued, range, early)).await)
                 }
                 None => {
                     let bytes = queued.borrow_mut().take_batch(&mut batch);

@@ -8,32 +8,34 @@ use transport::Stream;
 
 use crate::{deadlines::ConnectionDeadlines, responses::ResponseQueue};
 
-/// Like [`write_batch`], for a range of a file.
-pub async fn write_file(
-    stream: &Stream,
-    deadlines: &ConnectionDeadlines,
-    queued: &RefCell<ResponseQueue>,
-    range: FileRange,
-) -> io::Result<Option<Instant>> {
-    let (mut writing, mut blocked) = (pin!(stream.write_file(range)), None);
-    deadlines.stalled.set(false);
-    poll_fn(|cx| {
-        let written = writing.as_mut().poll(cx);
-        if written.is_pending() {
-            blocked.get_or_insert_with(Instant::now);
-            if deadlines.stalled.take() {
-                while queued.borrow_mut().detach_next() {}
-            }
-        }
-        written
-    })
-    .await?;
-    Ok(blocked)
+/// Watches one write for a client that does not read. Its responses are then copied: otherwise each
+/// small slice could pin a whole cache slab for as long as a slow consumer takes.
+struct StallWatch<'a> {
+    deadlines: &'a ConnectionDeadlines,
+    /// Whether the next wait counts as a stall.
+    detaches_early: bool,
+    /// Since when the write has waited, if it had to.
+    blocked: Option<Instant>,
 }
 
-/// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
-/// slice could pin a whole cache slab for as long as a slow consumer takes. Returns since when the
-/// write has waited, if it had to.
+impl StallWatch<'_> {
+    fn new(deadlines: &ConnectionDeadlines, detaches_early: bool) -> StallWatch<'_> {
+        deadlines.stalled.set(false);
+        StallWatch { deadlines, detaches_early, blocked: None }
+    }
+
+    /// Returns the result of the write, or `None` if the responses are to be copied first.
+    fn check<T>(&mut self, write: Poll<T>) -> Poll<Option<T>> {
+        if write.is_ready() {
+            return write.map(Some);
+        }
+        self.blocked.get_or_insert_with(Instant::now);
+        let detaches = self.deadlines.stalled.take() | std::mem::take(&mut self.detaches_early);
+        if detaches { Poll::Ready(None) } else { Poll::Pending }
+    }
+}
+
+/// Writes all of `batch`. Returns since when the write has waited, if it had to.
 pub async fn write_batch(
     stream: &Stream,
     deadlines: &ConnectionDeadlines,
@@ -41,29 +43,83 @@ pub async fn write_batch(
     batch: &mut Vec<Bytes>,
     detaches_early: bool,
 ) -> io::Result<Option<Instant>> {
-    let (mut is_detached, mut blocked) = (false, None);
-    deadlines.stalled.set(false);
+    let (mut watch, mut is_detached) = (StallWatch::new(deadlines, detaches_early), false);
     loop {
         let written = {
             let mut writing = pin!(stream.write_all(batch));
-            poll_fn(|cx| {
-                if let Poll::Ready(written) = writing.as_mut().poll(cx) {
-                    return Poll::Ready(Some(written));
-                }
-                blocked.get_or_insert_with(Instant::now);
-                let detaches = deadlines.stalled.take() || (detaches_early && !is_detached);
-                if detaches { Poll::Ready(None) } else { Poll::Pending }
-            })
-            .await
+            poll_fn(|cx| watch.check(writing.as_mut().poll(cx))).await
         };
         if let Some(written) = written {
-            return written.map(|()| blocked);
+            return written.map(|()| watch.blocked);
         }
         if !std::mem::replace(&mut is_detached, true) {
             batch.iter_mut().for_each(|part| *part = Bytes::copy_from_slice(part));
         }
-        while queued.borrow_mut().detach_next() {
-            yield_if_needed().await;
+        detach(queued).await;
+    }
+}
+
+/// Like [`write_batch`], for a range of a file. This write cannot be dropped and begun again.
+pub async fn write_file(
+    stream: &Stream,
+    deadlines: &ConnectionDeadlines,
+    queued: &RefCell<ResponseQueue>,
+    range: FileRange,
+    detaches_early: bool,
+) -> io::Result<Option<Instant>> {
+    let mut watch = StallWatch::new(deadlines, detaches_early);
+    let mut writing = pin!(stream.write_file(range));
+    loop {
+        match poll_fn(|cx| watch.check(writing.as_mut().poll(cx))).await {
+            Some(written) => return written.map(|()| watch.blocked),
+            None => detach(queued).await,
         }
+    }
+}
+
+async fn detach(queued: &RefCell<ResponseQueue>) {
+    while queued.borrow_mut().detach_next() {
+        yield_if_needed().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::fs::{self, File, OpenOptions};
+    use runtime::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::service::Outcome;
+
+    /// More than the buffers of both sockets take.
+    const FILE_BYTES: usize = 16 << 20;
+
+    #[test]
+    fn a_write_from_a_file_that_has_to_wait_detaches_the_queued_responses_if_memory_is_tight() {
+        runtime::block_on(async {
+            let path = std::env::temp_dir().join(format!("write-file-{}", std::process::id()));
+            let file = File::open(&path, &OpenOptions::READ_WRITE_CREATE).await.unwrap();
+            fs::remove_file(&path).await.unwrap();
+            file.write_cached(0, vec![Bytes::from(vec![7; FILE_BYTES])]).unwrap();
+            let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
+            for detaches_early in [false, true] {
+                let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+                let socket = listener.accept().await.unwrap().0;
+                socket.set_buffer_sizes(Some(4096), None).unwrap();
+                let (stream, slab) = (Stream::plain(socket), Bytes::from(vec![5; 4096]));
+                let queued = RefCell::new(ResponseQueue::default());
+                queued.borrow_mut().push(Outcome::Frame(slab.slice(..1)));
+                let deadlines = ConnectionDeadlines::new(Instant::now());
+                let range = file.range(0, FILE_BYTES).unwrap();
+                let mut write =
+                    pin!(write_file(&stream, &deadlines, &queued, range, detaches_early));
+                assert!(poll_fn(|cx| Poll::Ready(write.as_mut().poll(cx))).await.is_pending());
+                assert_eq!(slab.is_unique(), detaches_early);
+
+                deadlines.stalled.set(true);
+                assert!(poll_fn(|cx| Poll::Ready(write.as_mut().poll(cx))).await.is_pending());
+                assert!(slab.is_unique());
+            }
+        });
     }
 }
