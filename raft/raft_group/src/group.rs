@@ -263,18 +263,27 @@ impl Group {
         out: &mut Outbox,
     ) -> Result<(), WalError> {
         for index in first..=self.raft.raft_log.store.last_index_known() {
-            let log = &mut self.raft.raft_log.store;
-            let entry = log.entry(index).expect("no gaps").clone();
-            let tag = FrameKind::Copy(entry.kind).tag(self.id, Term(entry.term), RaftIndex(index));
-            let sealed = seal_rewrite(wal, tag, &entry.payload, entry.checksum)?;
-            let written = Unwritten::at(sealed.position, sealed.frame.len());
-            log.replace(
-                index,
-                LogEntry { payload: sealed.payload, position: sealed.position, ..entry },
-            );
-            self.push_unwritten(written, out);
+            let entry = self.raft.raft_log.store.entry(index).expect("no gaps").clone();
+            let copy = self.seal_copy(index, &entry, wal, out)?;
+            self.raft.raft_log.store.replace(index, copy);
         }
         self.rewrite_dropped(wal, out)
+    }
+
+    /// Seals a copy of the entry at `index`. Returns the entry as its new frame holds it.
+    pub(crate) fn seal_copy<W: FrameLog>(
+        &mut self,
+        index: u64,
+        entry: &LogEntry,
+        wal: &W,
+        out: &mut Outbox,
+    ) -> Result<LogEntry, WalError> {
+        let kind =
+            if entry.is_reference { FrameKind::Reference } else { FrameKind::Copy(entry.kind) };
+        let tag = kind.tag(self.id, Term(entry.term), RaftIndex(index));
+        let sealed = seal_rewrite(wal, tag, &entry.payload, entry.checksum)?;
+        self.push_unwritten(Unwritten::at(sealed.position, sealed.frame.len()), out);
+        Ok(LogEntry { payload: sealed.payload, position: sealed.position, ..*entry })
     }
 
     /// Starts an election if this replica is the sole voter. It is leader when this returns, and is

@@ -17,8 +17,7 @@ use local_store::wal::{WalError, WalPosition};
 use raft::eraftpb::{Message, MessageType};
 
 use crate::apply::Outbox;
-use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_rewrite};
+use crate::group::Group;
 use crate::group_log::{LogEntry, kind_of, raft_entry};
 use crate::{
     EntryId, EntryKind, FrameLog, ProposeError, RaftGroupId, RaftIndex, RaftShard, RecoveredGroup,
@@ -83,12 +82,7 @@ impl Group {
     ) -> Result<(), WalError> {
         let Some(mut dropped) = self.dropped.take() else { return Ok(()) };
         for (index, entry) in (dropped.after.1.0 + 1..).zip(&mut dropped.entries) {
-            let kind =
-                if entry.is_reference { FrameKind::Reference } else { FrameKind::Copy(entry.kind) };
-            let tag = kind.tag(self.id, Term(entry.term), RaftIndex(index));
-            let sealed = seal_rewrite(wal, tag, &entry.payload, None)?;
-            self.push_unwritten(Unwritten::at(sealed.position, sealed.frame.len()), out);
-            (entry.payload, entry.position) = (sealed.payload, sealed.position);
+            *entry = self.seal_copy(index, entry, wal, out)?;
         }
         self.dropped = Some(dropped);
         Ok(())
