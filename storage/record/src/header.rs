@@ -204,6 +204,11 @@ impl BatchHeader {
         self.attributes.is_control()
     }
 
+    /// The number of records, not counting a transaction marker.
+    pub fn data_records(&self) -> u64 {
+        if self.is_control() { 0 } else { self.records_count.max(0) as u64 }
+    }
+
     pub fn timestamp_type(&self) -> TimestampType {
         self.attributes.timestamp_type()
     }

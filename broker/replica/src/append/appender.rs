@@ -49,7 +49,6 @@ use crate::hooks::hook::Hook;
 use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::partitions::traffic::data_records;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
 use crate::producers::limiter::ProducerLimiter;
 use crate::producers::retries::RetryTracker;
@@ -427,8 +426,8 @@ impl Appender {
             AppendOutcome::Appended { base_offset, last_offset } => {
                 self.shard.metrics.produce_batches.add(1);
                 self.shard.metrics.produce_bytes.add(stored.len() as u64);
-                self.shard.metrics.produce_records.add(data_records(batch));
-                partition.traffic.count_in(data_records(batch), stored.len());
+                self.shard.metrics.produce_records.add(batch.data_records());
+                partition.traffic.count_in(batch.data_records(), stored.len());
                 partition.load.count_in(stored.len());
                 (base_offset, last_offset, validated.log_append_time_ms())
             }

@@ -36,7 +36,6 @@ use crate::mirrored::part::{MirroredAppend, MirroredAppendError};
 use crate::mirrored::plan::{AppendPlan, view};
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::partitions::traffic::data_records;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
 use crate::producers::limiter::ProducerLimiter;
 use crate::spill::access::{check_online_replicas, rejects_as_offline};
@@ -246,7 +245,7 @@ impl MirroredAppender {
         let known = state.producers().counts();
         state.extend(&header, batch, self.producers.clock_ms());
         self.producers.count_added(known, state.producers().counts());
-        partition.traffic.count_in(data_records(&header), batch.len());
+        partition.traffic.count_in(header.data_records(), batch.len());
         partition.load.count_in(batch.len());
         Ok(Some(window.ticket().index.0))
     }

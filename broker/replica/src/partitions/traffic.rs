@@ -47,17 +47,12 @@ impl TopicTraffic {
         for buffer in buffers {
             let (mut rest, mut records) = (&buffer[..], 0);
             while let Ok(header) = BatchHeader::parse_prefix(rest) {
-                records += data_records(&header);
+                records += header.data_records();
                 rest = rest.get(header.size..).unwrap_or_default();
             }
             self.count_out(records, buffer.len());
         }
     }
-}
-
-/// The records of a batch, not counting a transaction marker.
-pub(crate) fn data_records(batch: &BatchHeader) -> u64 {
-    if batch.is_control() { 0 } else { batch.records_count.max(0) as u64 }
 }
 
 /// The counters of all topics on one shard.

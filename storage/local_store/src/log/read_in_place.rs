@@ -85,7 +85,7 @@ impl Log {
                 break;
             }
             (bytes, next_offset) = (bytes + header.size, header.next_offset());
-            records += if header.is_control() { 0 } else { header.records_count as u64 };
+            records += header.data_records();
             runtime::task::yield_if_needed().await;
         }
         let mut inner = self.inner.borrow_mut();
