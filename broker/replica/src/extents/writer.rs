@@ -119,7 +119,8 @@ impl Writer<'_> {
         let (mut run, min) = (self.run(), self.bytes_min());
         if run.batches > 0 && self.may_write() {
             // The bytes of an uncommitted inline batch are not at hand, and a small run may grow.
-            let follows_extent = self.partition.log.extents_end().0 == base_offset;
+            let leader_epoch = self.partition.extents.stages().queued[0].leader_epoch;
+            let follows_extent = self.partition.log.continues_extents(base_offset, leader_epoch);
             if self.partition.state.borrow().high_watermark() < base_offset
                 && !(follows_extent && run.bytes >= min)
             {
