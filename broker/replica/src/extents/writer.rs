@@ -33,7 +33,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The batches at the front of a queue that may form one extent.
 #[derive(Clone, Copy, Default)]
-struct Run {
+struct QueueFront {
     batches: usize,
     bytes: usize,
 }
@@ -92,18 +92,20 @@ impl Writer<'_> {
     }
 
     /// Markers are never part of an extent: recovery must know their outcome from the WAL alone.
-    fn run(&self) -> Run {
-        let mut run = Run::default();
+    fn front(&self) -> QueueFront {
+        let mut front = QueueFront::default();
         let bytes_max = EXTENT_BYTES_MAX.max(self.bytes_min());
         for batch in self.partition.extents.stages().queued.iter().take(EXTENT_BATCHES_MAX) {
-            let entry_bytes = entry::ITEM_HEADER_BYTES + run.bytes + batch.bytes().len();
-            let is_full = run.bytes >= bytes_max || entry_bytes > self.queues.state.entry_bytes_max;
+            let entry_bytes = entry::ITEM_HEADER_BYTES + front.bytes + batch.bytes().len();
+            let is_full =
+                front.bytes >= bytes_max || entry_bytes > self.queues.state.entry_bytes_max;
             if batch.validated.header.is_control() || is_full {
                 break;
             }
-            run = Run { batches: run.batches + 1, bytes: run.bytes + batch.bytes().len() };
+            front =
+                QueueFront { batches: front.batches + 1, bytes: front.bytes + batch.bytes().len() };
         }
-        run
+        front
     }
 
     fn bytes_min(&self) -> usize {
@@ -116,18 +118,18 @@ impl Writer<'_> {
 
     /// Moves the batches from `base_offset` on into the Raft log, or waits for earlier ones.
     async fn step(&self, base_offset: i64) {
-        let (mut run, min) = (self.run(), self.bytes_min());
-        if run.batches > 0 && self.may_write() {
-            // The bytes of an uncommitted inline batch are not at hand, and a small run may grow.
+        let (mut front, min) = (self.front(), self.bytes_min());
+        if front.batches > 0 && self.may_write() {
+            // The bytes of an uncommitted inline batch are not at hand, and a small front may grow.
             let leader_epoch = self.partition.extents.stages().queued[0].leader_epoch;
             let follows_extent = self.partition.log.continues_extents(base_offset, leader_epoch);
             if self.partition.state.borrow().high_watermark() < base_offset
-                && !(follows_extent && run.bytes >= min)
+                && !(follows_extent && front.bytes >= min)
             {
                 let _ = timeout(RECHECK_INTERVAL, self.queues.state.progress.notified()).await;
                 return;
             }
-            if run.bytes + self.partition.extents.stages().credit >= min {
+            if front.bytes + self.partition.extents.stages().credit >= min {
                 if self.is_backlogged() {
                     let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
                     return;
@@ -140,13 +142,13 @@ impl Writer<'_> {
                         Err(_) => {}
                     }
                 };
-                run = self.run();
-                if self.is_current() && self.may_write() && self.write_unless_stalled(run).await {
+                front = self.front();
+                if self.is_current() && self.may_write() && self.write_unless_stalled(front).await {
                     return;
                 }
             }
         }
-        for _ in 0..run.batches.max(1) {
+        for _ in 0..front.batches.max(1) {
             if !self.append_inline().await {
                 return;
             }
@@ -164,11 +166,11 @@ impl Writer<'_> {
         self.queues.images.borrow().voters(self.partition.state.borrow().group()).len() > 1
     }
 
-    /// Returns whether the run has left the queue. If the write stalls and the group has peers, the
-    /// whole queue goes into inline entries meanwhile.
-    async fn write_unless_stalled(&self, run: Run) -> bool {
+    /// Returns whether the batches have left the queue. If the write stalls and the group has
+    /// peers, the whole queue goes into inline entries meanwhile.
+    async fn write_unless_stalled(&self, front: QueueFront) -> bool {
         let is_abandoned = Cell::new(false);
-        let mut write = pin!(self.write_extent(run, &is_abandoned));
+        let mut write = pin!(self.write_extent(front, &is_abandoned));
         if !self.has_peers() {
             return write.await;
         }
@@ -185,22 +187,22 @@ impl Writer<'_> {
         true
     }
 
-    /// Returns whether the run is in the Raft log.
-    async fn write_extent(&self, run: Run, is_abandoned: &Cell<bool>) -> bool {
+    /// Returns whether the batches are in the Raft log.
+    async fn write_extent(&self, front: QueueFront, is_abandoned: &Cell<bool>) -> bool {
         let fill = |buffer: &mut AlignedBuf| {
-            for batch in self.partition.extents.stages().queued.range(..run.batches) {
+            for batch in self.partition.extents.stages().queued.range(..front.batches) {
                 let start = buffer.len();
                 buffer.extend_from_slice(batch.bytes());
                 batch.stamp(&mut buffer[start..]);
             }
         };
         let refer =
-            |start, buffer: &ExtentBuffer| !is_abandoned.get() && self.refer(run, start, buffer);
-        self.queues.write(self.partition, run.bytes, fill, refer).await
+            |start, buffer: &ExtentBuffer| !is_abandoned.get() && self.refer(front, start, buffer);
+        self.queues.write(self.partition, front.bytes, fill, refer).await
     }
 
     /// Proposes a durable extent. Returns whether it did.
-    fn refer(&self, run: Run, start: SegmentPosition, buffer: &ExtentBuffer) -> bool {
+    fn refer(&self, front: QueueFront, start: SegmentPosition, buffer: &ExtentBuffer) -> bool {
         if !self.is_current() || self.partition.is_offline() {
             return false;
         }
@@ -213,10 +215,10 @@ impl Writer<'_> {
         }
         let (credit, min) = (self.partition.extents.stages().credit, self.bytes_min());
         self.partition.extents.stages().credit =
-            (credit + run.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
-        self.pop(run.batches);
+            (credit + front.bytes).saturating_sub(min).min(CREDIT_EXTENTS_MAX * min);
+        self.pop(front.batches);
         self.queues.shard.metrics.produce_extents.add(1);
-        self.queues.shard.metrics.produce_extent_bytes.add(run.bytes as u64);
+        self.queues.shard.metrics.produce_extent_bytes.add(front.bytes as u64);
         true
     }
 
