@@ -260,7 +260,7 @@ impl ReplicaShard {
         let follower = Rc::new(part! { Follower:
             partitions, raft, extent_queues; state: Default::default()
         });
-        let run_replay = Rc::new(part!(RunReplay: shard, extent_queues; state: Default::default()));
+        let run_replay = Rc::new(part!(RunReplay: shard; state: Default::default()));
         let extent_replay = Rc::new(part! { ExtentReplay:
             partitions, maintenance, extent_queues, flusher, applier, run_replay; state: Default::default()
         });

@@ -20,16 +20,13 @@ use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
 
 use crate::apply::applier::Applier;
-use crate::apply::run_replay::RunReplay;
+use crate::apply::run_replay::{CONCURRENT_READS_MAX, RunReplay, RunsEnd};
 use crate::extents::queue::ExtentQueues;
 use crate::flush::flusher::Flusher;
 use crate::flush::pace::Pace;
 use crate::format::extent_ref::ExtentRef;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-
-/// The most partitions whose extents are read at a time.
-const CONCURRENT_READS_MAX: usize = 16;
 
 /// Why the batches that the WAL refers to cannot be recovered.
 #[derive(Debug, thiserror::Error)]
@@ -39,10 +36,17 @@ const CONCURRENT_READS_MAX: usize = 16;
 )]
 pub struct UnreadableExtent(LogError);
 
+/// What a recovered Raft log refers to in one partition: both, if its group has lost voters.
+#[derive(Default)]
+struct Referenced {
+    runs_end: Option<RunsEnd>,
+    extents: Vec<ExtentRef>,
+}
+
 /// The progress of a shard's replay.
 pub(crate) struct ReplayState {
     /// The references in the recovered Raft logs, until their partition is opened.
-    references: RefCell<BTreeMap<(PartitionId, RaftGroupId), Vec<ExtentRef>>>,
+    references: RefCell<BTreeMap<(PartitionId, RaftGroupId), Referenced>>,
     /// Notified when the reads of a partition have ended.
     progress: Notify,
     reads: Semaphore,
@@ -76,12 +80,16 @@ pub struct ExtentReplay {
 impl ExtentReplay {
     /// Collects the references of a recovered group, and reads its runs.
     pub(crate) async fn collect(&self, group: &mut RecoveredGroup) -> Result<(), UnreadableExtent> {
-        self.run_replay.load(group).await.map_err(UnreadableExtent)?;
+        let runs_ends = self.run_replay.load(group).await.map_err(UnreadableExtent)?;
         let mut references = self.state.references.borrow_mut();
+        for (id, end) in runs_ends {
+            references.entry((id, group.raft_group)).or_default().runs_end = Some(end);
+        }
         for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::ExtentRef) {
             let reference = ExtentRef::decode(payload)
                 .unwrap_or_else(|e| panic!("{e}: written by another version?"));
-            references.entry((reference.partition, group.raft_group)).or_default().push(reference);
+            let referenced = references.entry((reference.partition, group.raft_group)).or_default();
+            referenced.extents.push(reference);
         }
         Ok(())
     }
@@ -96,19 +104,20 @@ impl ExtentReplay {
     /// Whether the recovered log of `group` refers to batches of a partition that is not open yet.
     pub(crate) fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
         self.state.references.borrow().contains_key(&(id, group))
-            || self.run_replay.refers_to(id, group)
     }
 
     /// Starts reading the extents of a partition that was just opened.
     pub(crate) fn partition_opened(self: &Rc<Self>, partition: &Rc<Partition>) {
-        self.run_replay.partition_opened(partition);
         let replay = &self.state;
         let (group, end) = {
             let state = partition.state.borrow();
             (state.group(), state.high_watermark())
         };
-        let mut references =
+        let Referenced { runs_end, extents: mut references } =
             replay.references.borrow_mut().remove(&(partition.id, group)).unwrap_or_default();
+        if let Some(runs_end) = runs_end {
+            runs_end.restore(partition, &self.extent_queues.state);
+        }
         references.retain(|reference| reference.end_offset() > end);
         let Some(last) = references.last() else { return };
         partition.log.restore_extent(last.end(), last.end_offset());
@@ -189,7 +198,6 @@ impl ExtentReplay {
     pub async fn finish(&self) -> Result<(), UnreadableExtent> {
         let replay = &self.state;
         replay.references.take();
-        self.run_replay.finish();
         if replay.has_corrupt_batches.take() {
             let _lock = self.maintenance.acquire(1).await;
             self.flusher.flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;

@@ -12,7 +12,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -23,21 +22,38 @@ use metadata::{Image, PartitionId, RaftGroupId};
 use raft_group::{EntryKind, RaftIndex, RecoveredGroup, Term};
 use runtime::Mutant;
 
-use crate::extents::queue::ExtentQueues;
+use crate::extents::state::ShardExtents;
 use crate::format::entry;
 use crate::format::run_ref::RunRef;
 use crate::partitions::partition::Partition;
 
-/// The most runs that are read at a time.
-const CONCURRENT_READS_MAX: usize = 16;
+/// The most extents that are read back at a time.
+pub(super) const CONCURRENT_READS_MAX: usize = 16;
 
 /// Where the last run of a partition ends.
-struct RunsEnd {
+pub(super) struct RunsEnd {
     position: SegmentPosition,
     offset: i64,
     term: Term,
     /// The runs of earlier terms were committed before a later one was written.
     uncommitted: UncommittedExtents,
+}
+
+impl RunsEnd {
+    /// The end after one more run.
+    fn after(earlier: Option<&RunsEnd>, term: Term, RunRef { extent, .. }: &RunRef) -> RunsEnd {
+        let (first, _) = &extent.headers[0];
+        let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
+        let uncommitted = (earlier.filter(|it| it.term == term))
+            .map_or(UncommittedExtents { base_offset, leader_epoch }, |it| it.uncommitted);
+        RunsEnd { position: extent.end(), offset: extent.end_offset(), term, uncommitted }
+    }
+
+    /// Protects the runs of a partition that was just opened from truncation.
+    pub fn restore(self, partition: &Partition, extents: &ShardExtents) {
+        partition.log.restore_replicated_extent(self.position, self.offset, self.uncommitted);
+        extents.terms.written(partition.state.borrow().group(), partition.id, self.term);
+    }
 }
 
 /// Why a run could not be read back.
@@ -58,34 +74,38 @@ struct LostRun {
     cause: String,
 }
 
-/// What the replay has found, until the groups are started and the partitions opened.
+/// What the replay has found, until the groups are started.
 #[derive(Default)]
 pub(crate) struct RunReplayState {
-    ends: RefCell<BTreeMap<(PartitionId, RaftGroupId), RunsEnd>>,
     lost: RefCell<BTreeMap<RaftGroupId, Vec<LostRun>>>,
 }
 
 /// Recovers the runs that the WAL refers to.
 pub(crate) struct RunReplay {
     pub shard: ShardContext,
-    pub extent_queues: Rc<ExtentQueues>,
     pub state: RunReplayState,
 }
 
 impl RunReplay {
-    /// Resolves the references of a recovered group, except those to lost runs.
+    /// Resolves the references of a recovered group, except those to lost runs. Returns where the
+    /// runs of each partition end.
     ///
     /// # Errors
     /// No other replica is left, and a file cannot be read. Its records may be intact.
-    pub async fn load(&self, group: &mut RecoveredGroup) -> Result<(), LogError> {
+    pub(super) async fn load(
+        &self,
+        group: &mut RecoveredGroup,
+    ) -> Result<BTreeMap<PartitionId, RunsEnd>, LogError> {
+        let mut ends = BTreeMap::new();
         // Extents were written while the node had only its first drive.
         let drive = self.shard.node.drives.find(None);
         for together in references(group).chunks(CONCURRENT_READS_MAX) {
             let reads = together.iter().map(|(.., reference)| read(&drive.path, reference));
             for ((index, term, reference), read) in together.iter().zip(join_all(reads).await) {
-                self.note_end(group.raft_group, *term, reference);
                 let (index, partition, (payload, loss)) =
                     (*index, reference.extent.partition, read);
+                let end = RunsEnd::after(ends.get(&partition), *term, reference);
+                ends.insert(partition, end);
                 let cause = match loss {
                     None => {
                         group.resolve(index, EntryKind::Inline, payload);
@@ -99,23 +119,11 @@ impl RunReplay {
                 self.state.lost.borrow_mut().entry(group.raft_group).or_default().push(lost);
             }
         }
-        Ok(())
+        Ok(ends)
     }
 
     fn is_alone(&self) -> bool {
         self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
-    }
-
-    fn note_end(&self, group: RaftGroupId, term: Term, RunRef { extent, .. }: &RunRef) {
-        let (first, _) = &extent.headers[0];
-        let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
-        let mut ends = self.state.ends.borrow_mut();
-        let earlier = ends.get(&(extent.partition, group)).filter(|it| it.term == term);
-        let uncommitted =
-            earlier.map_or(UncommittedExtents { base_offset, leader_epoch }, |it| it.uncommitted);
-        let end =
-            RunsEnd { position: extent.end(), offset: extent.end_offset(), term, uncommitted };
-        ends.insert((extent.partition, group), end);
     }
 
     /// Decides about the lost runs of a group that is about to start with `image`. Returns whether
@@ -144,25 +152,6 @@ impl RunReplay {
             }
         }
         keeps_any
-    }
-
-    /// Whether the recovered log of `group` refers to runs of a partition that is not open yet.
-    pub fn refers_to(&self, id: PartitionId, group: RaftGroupId) -> bool {
-        self.state.ends.borrow().contains_key(&(id, group))
-    }
-
-    /// Protects the runs of a partition that was just opened from truncation.
-    pub fn partition_opened(&self, partition: &Partition) {
-        let group = partition.state.borrow().group();
-        if let Some(end) = self.state.ends.borrow_mut().remove(&(partition.id, group)) {
-            partition.log.restore_replicated_extent(end.position, end.offset, end.uncommitted);
-            self.extent_queues.state.terms.written(group, partition.id, end.term);
-        }
-    }
-
-    /// Forgets the partitions that this shard no longer owns.
-    pub fn finish(&self) {
-        self.state.ends.take();
     }
 }
 
