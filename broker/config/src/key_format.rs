@@ -13,4 +13,5 @@ pub enum KeyFormat {
     V4,
     V5,
     V7,
+    V9,
 }

@@ -36,8 +36,11 @@ impl FormatVersion {
     pub const V7: FormatVersion = FormatVersion(7);
     /// Adds runs: the extents of groups with several voters.
     pub const V8: FormatVersion = FormatVersion(8);
+    /// Adds the records, configs, objects and peer calls that `docs/operate/upgrades.md` lists
+    /// under version 9.
+    pub const V9: FormatVersion = FormatVersion(9);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V8;
+    pub const LATEST: FormatVersion = FormatVersion::V9;
 }
 
 impl From<KeyFormat> for FormatVersion {
@@ -48,6 +51,7 @@ impl From<KeyFormat> for FormatVersion {
             KeyFormat::V4 => FormatVersion::V4,
             KeyFormat::V5 => FormatVersion::V5,
             KeyFormat::V7 => FormatVersion::V7,
+            KeyFormat::V9 => FormatVersion::V9,
         }
     }
 }
