@@ -1,5 +1,6 @@
 //! Large batches on three real nodes: written once, recovered, and sent from their files.
 
+use crate::last_copies::{files, put_back};
 use crate::node::cluster::{Cluster, NODES, wait_ready};
 use crate::node::eventually;
 use crate::node::requests::{BY_NAME_MAX, fetch};
@@ -67,4 +68,34 @@ fn a_replica_fetches_the_extents_that_it_lost_and_then_sends_them_from_its_file(
     assert!(stored_bytes(&dir) == served);
     let in_place = cluster.metric(0, "segment_reads_in_place_total");
     assert_eq!(in_place > 0, cfg!(not(feature = "glommio")), "{in_place} reads");
+}
+
+#[test]
+fn a_large_batch_of_two_replicas_is_kept_when_all_wals_are_put_back_after_a_crash() {
+    let mut cluster = Cluster::start();
+    cluster.create_with("t", 1, 2);
+    // After a small batch, the next one gets no index entry.
+    write_record(&cluster.bootstrap(), 0, 0, Some(b"small".to_vec()));
+    let data = Vec::from_iter((0..NODES).map(|node| cluster.home(node).join("data")));
+    let wait_stored = |dir_name: &str, bytes_min: usize| {
+        eventually("both replicas have the records in files", || {
+            let entries = data.iter().flat_map(|dir| std::fs::read_dir(dir).unwrap().flatten());
+            let dirs = entries.filter(|it| it.file_name().to_string_lossy().ends_with(dir_name));
+            (dirs.filter(|it| stored_bytes(&it.path()).len() >= bytes_min).count() == 2)
+                .then_some(())
+        });
+    };
+    wait_stored("t-0", 1);
+    (0..NODES).for_each(|node| cluster.pause(node));
+    let private = data.iter().map(|dir| dir.join(".millrace"));
+    let backups: Vec<_> = private.map(|dir| (files(&dir), dir)).collect();
+    (0..NODES).for_each(|node| cluster.resume(node));
+    write_record(&cluster.bootstrap(), 0, 1, Some(vec![1; VALUE_BYTES]));
+    wait_stored("t-0", VALUE_BYTES);
+    (0..NODES).for_each(|node| cluster.kill(node));
+
+    backups.iter().for_each(|(backup, dir)| put_back(dir, backup));
+    start_all(&mut cluster);
+    write_record(&cluster.bootstrap(), 0, 2, Some(b"other".to_vec()));
+    wait_stored("-stray", VALUE_BYTES);
 }

@@ -194,7 +194,7 @@ impl Rebuilder {
                     tracing::warn!(dir = %log.dir().display(), %cause, "copying a stale replica again");
                     // The next round checkpoints that and reopens the log.
                     log.discard_until(0);
-                    log.surplus_may_begin_at(0, &[]);
+                    log.all_may_be_surplus();
                     return Ok(());
                 }
                 extended => extended?,

@@ -80,23 +80,28 @@ impl ExtentQueues {
         }
     }
 
-    /// Whether the partition can take an extent now.
-    pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
+    /// Whether this node writes extents for the partitions of `group`, if nothing else prevents it.
+    pub fn are_enabled_in(&self, group: RaftGroupId) -> bool {
         let image = self.images.borrow();
-        // With several drives, the mirrored WAL keeps recent batches when their drive fails.
-        let format = match image.voters(state.group()) {
+        let format = match image.voters(group) {
             [voter] if *voter == image.node => FormatVersion::V6,
-            _ if self.state.is_stalled() => return false,
-            // A queued batch has no index yet, for which it could await more than a majority.
-            voters @ [_, _, _, ..] if min_in_sync(state) <= voters.len() / 2 + 1 => {
-                FormatVersion::V8
-            }
+            [_, _, _, ..] => FormatVersion::V8,
             _ => return false,
         };
-        let is_eligible = image.format_version() >= format
+        // With several drives, the mirrored WAL keeps recent batches when their drive fails.
+        image.format_version() >= format
             && self.shard.node.config.extent_bytes_min.is_some()
-            && !state.is_adding()
             && !self.shard.node.drives.is_several()
+    }
+
+    /// Whether the partition can take an extent now.
+    pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
+        let voters = self.images.borrow().voters(state.group()).len();
+        // A queued batch has no index yet, for which it could await more than a majority.
+        let suits_peers = || !self.state.is_stalled() && min_in_sync(state) <= voters / 2 + 1;
+        let is_eligible = self.are_enabled_in(state.group())
+            && (voters == 1 || suits_peers())
+            && !state.is_adding()
             && !self.disk.is_full()
             && !partition.is_offline()
             && !partition.files.are_resetting();

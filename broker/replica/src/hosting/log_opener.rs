@@ -216,9 +216,14 @@ impl LogOpener {
             log.surplus_begins_at(end, &replayed);
         } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
             // A stale replica may have stopped before it set its segments aside.
-            log.surplus_may_begin_at(0, &[]);
+            log.all_may_be_surplus();
         } else {
             log.surplus_may_begin_at(end, &replayed);
+        }
+        // A replica that is being added holds only what it has copied.
+        let is_added = !placement.replicas.contains(&self.shard.node.node_id());
+        if is_added || !self.extent_queues.are_enabled_in(placement.group) {
+            log.rule_out_extents();
         }
     }
 

@@ -57,6 +57,7 @@ impl Log {
             inner.began_dir = old.began_dir;
             inner.surplus_from = old.surplus_from;
             inner.is_surplus_replicated = old.is_surplus_replicated;
+            inner.are_extents_ruled_out = old.are_extents_ruled_out;
             inner.replayed = old.replayed.clone();
         }
         self.delete_before(old.log_start_offset());

@@ -127,6 +127,8 @@ pub(super) struct Inner {
     pub surplus_from: Option<i64>,
     /// Other replicas are expected to have those records.
     pub is_surplus_replicated: bool,
+    /// None of them can be an extent.
+    pub are_extents_ruled_out: bool,
     /// Until then too: the base offset and the checksum of each batch that the WAL replays.
     pub replayed: Box<[(i64, u32)]>,
 }
@@ -204,6 +206,7 @@ impl Log {
                 synced: state,
                 surplus_from: None,
                 is_surplus_replicated: false,
+                are_extents_ruled_out: false,
                 replayed: Box::default(),
             }),
             mutation: Semaphore::new(1),

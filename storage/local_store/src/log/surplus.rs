@@ -9,10 +9,10 @@
 //! first used. The surplus then begins at the first batch that differs from the WAL's.
 //!
 //! A crash leaves surplus too. Extents that the WAL never came to refer to were never acknowledged by
-//! this replica (`extents.rs`), and are truncated. A partition with other replicas may also have
-//! batches that were copied, or that a majority elsewhere committed.
-//! Nothing local tells those from a rollback, so their stray is *unconfirmed*: the caller deletes it
-//! once it has seen that the partition has the records.
+//! this replica (`extents.rs`), and are truncated unless another file shows that the log took them.
+//! A partition with other replicas may also have batches that were copied, or that a majority
+//! elsewhere committed. Nothing local tells those from a rollback, so their stray is *unconfirmed*:
+//! the caller deletes it once it has seen that the partition has the records.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -25,9 +25,10 @@ use runtime::fs::{self, File, OpenOptions};
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::{
-    self, FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX, segment_path,
+    self, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, STRAY_DIR_SUFFIX,
+    UNCONFIRMED_DIR_SUFFIX, segment_path,
 };
-use super::offset_index;
+use super::leader_epochs::{EpochStart, LeaderEpochs};
 use super::partition_log::Log;
 use super::partition_metadata::{self, TopicId};
 use super::prepare::Listing;
@@ -35,8 +36,11 @@ use super::read::SEARCH_BYTES;
 use super::removal::unique_path;
 use super::segment_scan::SegmentScan;
 use super::store::LogStore;
+use super::{offset_index, time_index};
 
 const COPY_BYTES: usize = 1 << 20;
+/// Kafka's default. With a sparser index, many committed batches in a row may have no entry.
+const INDEX_INTERVAL_BYTES_MAX: u32 = 4096;
 
 impl LogStore {
     /// Declares that logs may hold extents, and that a smaller batch never begins a run of them.
@@ -56,13 +60,24 @@ impl Log {
         let mut inner = self.inner.borrow_mut();
         inner.replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
         inner.surplus_from = Some(offset);
-        inner.is_surplus_replicated = false;
+        (inner.is_surplus_replicated, inner.are_extents_ruled_out) = (false, false);
     }
 
     /// Like [`Log::surplus_begins_at`], for records that other replicas are expected to have.
     pub fn surplus_may_begin_at(&self, offset: i64, replayed: &[Bytes]) {
         self.surplus_begins_at(offset, replayed);
         self.inner.borrow_mut().is_surplus_replicated = true;
+    }
+
+    /// Declares that the surplus which was just declared cannot be extents, so that all is kept.
+    pub fn rule_out_extents(&self) {
+        self.inner.borrow_mut().are_extents_ruled_out = true;
+    }
+
+    /// Declares that the whole directory of a stale replica is surplus, as it must be copied again.
+    pub fn all_may_be_surplus(&self) {
+        self.surplus_may_begin_at(0, &[]);
+        self.rule_out_extents();
     }
 
     /// Sets any surplus aside now, because the directory is about to be deleted.
@@ -160,23 +175,42 @@ impl Log {
     }
 
     /// Whether the active segment ends, from `from` on, with batches that were only written ahead.
-    /// Only committed batches get index entries and producer snapshots.
+    /// Only committed batches get index entries, producer snapshots and listed leader epochs.
     async fn is_unreferenced_extent(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
         let Some(bytes_min) = self.store.extent_batch_bytes_min.get() else { return Ok(false) };
-        if from == 0 && self.config().compact && self.inner.borrow().is_surplus_replicated {
-            // The whole log of a stale replica, which may be too short to have an index entry.
-            return Ok(false);
-        }
-        let base = self.inner.borrow().state.active.base_offset;
-        let indexed = last_index_entry(&self.dir(), base).await?;
-        if indexed.is_some_and(|(offset, _)| offset >= from)
+        if self.inner.borrow().are_extents_ruled_out
+            || self.index_may_cover(from, listing).await?
             || listing.keys().any(|(offset, kind)| *kind == FileKind::Snapshot && *offset > from)
         {
             return Ok(false);
         }
+        let Some((_, first)) = self.first_in_active(from).await? else { return Ok(false) };
         let follows_extent = self.inner.borrow().ahead.is_some();
-        let first = self.first_in_active(from).await?;
-        Ok(first.is_some_and(|(_, batch)| follows_extent || batch.size >= bytes_min))
+        Ok((follows_extent || first.size >= bytes_min) && !self.begins_listed_epoch(&first).await?)
+    }
+
+    /// Whether the active segment's indexes have an entry from `from` on, or cannot be relied on.
+    async fn index_may_cover(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
+        let active = self.inner.borrow().state.active;
+        let found = listing.get(&(active.base_offset, FileKind::Index)).map_or(0, |it| it.bytes);
+        if found < u64::from(active.index_bytes)
+            || self.config().index_interval_bytes > INDEX_INTERVAL_BYTES_MAX
+        {
+            return Ok(true);
+        }
+        let last = last_index_entry(&self.dir(), active.base_offset).await?;
+        // A clean stop adds an entry to the time index, even if it cannot write a snapshot.
+        let last_timed = last_timed_offset(&self.dir(), active.base_offset).await?;
+        Ok(last.map(|(offset, _)| offset).max(last_timed) >= Some(from))
+    }
+
+    /// Whether `leader-epoch-checkpoint` names this batch. A log's first one has no index entry.
+    async fn begins_listed_epoch(&self, batch: &BatchHeader) -> Result<bool, LogError> {
+        let file = read_small(&self.dir().join(LEADER_EPOCH_CHECKPOINT)).await?.unwrap_or_default();
+        let listed = LeaderEpochs::from_file(&String::from_utf8_lossy(&file)).unwrap_or_default();
+        let own =
+            EpochStart { epoch: batch.partition_leader_epoch, start_offset: batch.base_offset };
+        Ok(listed.entries().contains(&own))
     }
 
     /// The position and the header of the batch at `from`, if it follows the checkpointed ones.
@@ -370,6 +404,16 @@ async fn last_index_entry(dir: &Path, base: i64) -> Result<Option<(i64, u64)>, L
     // A power loss may leave zeros, and no entry points to the first batch.
     let last = entries.map(|at| offset_index::entry(&index, at)).find(|(_, at)| *at > 0);
     Ok(last.map(|(relative, position)| (base + i64::from(relative), u64::from(position))))
+}
+
+/// The offset in the last entry of a segment's time index.
+async fn last_timed_offset(dir: &Path, base: i64) -> Result<Option<i64>, LogError> {
+    let path = segment_path(dir, base, FileKind::TimeIndex);
+    let index = read_small(&path).await?.unwrap_or_default();
+    let entries = (0..index.len() / time_index::ENTRY_BYTES).rev();
+    // A power loss may leave zeros.
+    let last = entries.map(|at| time_index::entry(&index, at)).find(|entry| *entry != (0, 0));
+    Ok(last.map(|(_, relative)| base + i64::from(relative)))
 }
 
 async fn scan(dir: &Path, base: i64, position: u64) -> Result<SegmentScan, LogError> {
