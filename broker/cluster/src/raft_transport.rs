@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use context::{Images, LogRateLimiter, ShardContext, Sharded};
+use context::{Images, Sharded};
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, node_of, replica_of};
 use raft_group::{
     Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
@@ -25,9 +25,6 @@ use crate::quorum::QuorumMonitor;
 
 /// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
 const TICK: Duration = Duration::from_millis(50);
-
-/// Shortest time between two log lines about invalid Raft messages.
-const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
 pub struct PeerTransport {
@@ -75,20 +72,16 @@ fn send_batch(connections: &rpc::Peers, peer: PeerId, batch: &mut MessageBatch) 
 
 /// Steps this shard's Raft groups with the messages of peers, and with the clock.
 pub(crate) struct RaftReceiver {
-    shard: ShardContext,
     images: Images,
     raft: Rc<Raft>,
     follower: Rc<Follower>,
     leadership: Rc<LeaderTracker>,
     admission: Rc<EntryAdmission>,
     quorum: Rc<QuorumMonitor>,
-    /// Rate-limits the log line about invalid Raft messages.
-    rejection_log: LogRateLimiter,
 }
 
 impl RaftReceiver {
     pub fn new(
-        shard: &ShardContext,
         images: &Images,
         raft: &Rc<Raft>,
         follower: &Rc<Follower>,
@@ -97,14 +90,12 @@ impl RaftReceiver {
         quorum: &Rc<QuorumMonitor>,
     ) -> Rc<RaftReceiver> {
         Rc::new(RaftReceiver {
-            shard: shard.clone(),
             images: images.clone(),
             raft: raft.clone(),
             follower: follower.clone(),
             leadership: leadership.clone(),
             admission: admission.clone(),
             quorum: quorum.clone(),
-            rejection_log: LogRateLimiter::default(),
         })
     }
 
@@ -118,7 +109,7 @@ impl RaftReceiver {
         let is_removed = self.images.current().removed.contains_key(&NodeId(from.node));
         for (group, mut message) in messages {
             if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
-                self.reject_raft_message(from, group, "the sender id is that of another node");
+                self.follower.reject(from, group, "the sender id is that of another node");
                 continue;
             }
             // A removed node may replicate the metadata to register again, but cannot lead or vote.
@@ -134,7 +125,7 @@ impl RaftReceiver {
                 // The group is not hosted here yet, or no longer.
                 Err(StepError::UnknownGroup(_)) => {}
                 Err(StepError::Malformed { reason, .. }) => {
-                    self.reject_raft_message(from, group, reason);
+                    self.follower.reject(from, group, reason);
                     continue;
                 }
             }
@@ -143,14 +134,6 @@ impl RaftReceiver {
             }
         }
         Ok(())
-    }
-
-    /// Drops one invalid message. The connection stays open, because other groups share it.
-    fn reject_raft_message(&self, from: PeerId, group: RaftGroupId, reason: &str) {
-        self.shard.metrics.raft_messages_rejected.add(1);
-        if self.rejection_log.is_due(REJECTION_LOG_INTERVAL) {
-            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
-        }
     }
 
     /// Advances Raft's clock; runs as long as the shard.

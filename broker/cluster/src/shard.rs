@@ -103,7 +103,6 @@ impl ClusterShard {
             producer_ids: ProducerIds::new(&writer),
             balancer: Balancer::new(shard, images, &peers, &writer, &meter),
             raft_receiver: RaftReceiver::new(
-                shard,
                 images,
                 raft,
                 &replicas.follower,

@@ -9,9 +9,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::LogRateLimiter;
 use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{
     Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append, split_append,
@@ -39,6 +41,8 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_millis(200);
 const APPLY_WAIT: Duration = Duration::from_millis(2);
 /// Counted for each waiting append besides its payloads.
 const APPEND_OVERHEAD_BYTES: usize = 512;
+/// Shortest time between two log lines about invalid Raft messages.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An append of at most one entry.
 struct Append {
@@ -69,12 +73,14 @@ pub(crate) struct FollowerState {
     /// The partitions with a write in progress. One whose files hang takes no second permit.
     writing: RefCell<BTreeSet<PartitionId>>,
     writes: Semaphore,
+    rejection_log: LogRateLimiter,
 }
 
 impl Default for FollowerState {
     fn default() -> FollowerState {
-        let (waiting, waiting_bytes, writing) = Default::default();
-        FollowerState { waiting, waiting_bytes, writing, writes: Semaphore::new(WRITES_MAX) }
+        let (waiting, waiting_bytes, writing, rejection_log) = Default::default();
+        let writes = Semaphore::new(WRITES_MAX);
+        FollowerState { waiting, waiting_bytes, writing, writes, rejection_log }
     }
 }
 
@@ -116,6 +122,14 @@ impl Follower {
         Ok(())
     }
 
+    /// Drops one invalid message. The connection stays open, because other groups share it.
+    pub fn reject(&self, from: impl Display, group: RaftGroupId, reason: &str) {
+        self.extent_queues.shard.metrics.raft_messages_rejected.add(1);
+        if self.state.rejection_log.is_due(REJECTION_LOG_INTERVAL) {
+            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
+        }
+    }
+
     async fn run_group(self: Rc<Self>, group: RaftGroupId) {
         while !self.state.waiting.borrow()[&group].is_empty() {
             self.wait_for_earlier_batches(group).await;
@@ -123,13 +137,13 @@ impl Follower {
             let mut stored = self.write_round(group, runs).await;
             for (nth, message) in appends.into_iter().enumerate() {
                 self.state.waiting_bytes.update(|bytes| bytes - memory_bytes(&message));
+                let from = message.from;
                 let stepped = match stored.remove(&nth) {
                     Some(stored) => self.raft.step_stored(group, message, stored),
                     None => self.raft.step(group, message),
                 };
                 if let Err(StepError::Malformed { reason, .. }) = stepped {
-                    self.extent_queues.shard.metrics.raft_messages_rejected.add(1);
-                    tracing::debug!(%group, reason, "dropped an invalid Raft message");
+                    self.reject(format_args!("replica {from}"), group, reason);
                 }
                 task::yield_if_needed().await;
             }
