@@ -10,9 +10,7 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, ClusterShard, Peers};
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
-use local_store::log::ReadRequest;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
-use record::BatchHeader;
 use replica::{
     Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver,
     Spills,
@@ -23,6 +21,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
 use super::announcer::OfflineAnnouncer;
+use super::rebuild::batch_start;
 
 /// The pause between two rounds while a replica is offline.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -158,14 +157,12 @@ impl OfflineMonitor {
         let offset = offset.max(spill.log_start_offset()).min(spill.end_offset());
         // A rebuild may restart the segments where the spill log starts, and a log start offset may
         // lie within a batch.
-        let request =
-            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        let start = batch_start(&spill, offset).await;
         // The read yields, and a rebuild that has begun meanwhile reads the spill log.
-        if let Ok(first) = spill.read(request).await
+        if let Ok(start) = start
             && partition.log.is_offline()
         {
-            let header = BatchHeader::parse(&first.bytes);
-            spill.delete_before(header.map_or(offset, |it| it.base_offset));
+            spill.delete_before(start);
         }
         match spill.apply_retention(wall_clock_ms()).await {
             Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),

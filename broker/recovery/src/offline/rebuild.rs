@@ -16,6 +16,7 @@ use std::time::Duration;
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use local_store::log::{Log, LogError, Probe, ReadRequest, append_copied};
+use record::BatchHeader;
 use replica::{
     Backlog, Checkpointer, Flusher, Pace, Partition, Partitions, ReplicaObserver, Spills,
 };
@@ -207,10 +208,16 @@ impl Rebuilder {
     /// Restarts the segments at the log start offset if the batches that would follow them are
     /// gone. Returns whether it did; the next round then checkpoints that and reopens the log.
     async fn discard_expired(&self, partition: &Partition) -> Result<bool, CopyError> {
-        let (end, spill_start) =
-            (partition.log.end_offset(), partition.flush_log().log_start_offset());
+        let end = partition.log.end_offset();
+        let spill_start = spill_start_from(&partition.flush_log(), end).await;
         if end >= spill_start {
-            return Ok(false);
+            // Empty segments that begin within the spill log's first batch could not take it.
+            let discards =
+                end > spill_start && partition.log.bytes() == 0 && partition.is_offline();
+            if discards {
+                partition.log.discard_until(spill_start);
+            }
+            return Ok(discards);
         }
         let elsewhere = log_start_of_peers(&self.peers, partition.id).await.unwrap_or(0);
         let log_start = {
@@ -237,7 +244,7 @@ impl Rebuilder {
         let end = log.end_offset();
         let epoch = partition.state.borrow().epochs().epoch_of(end).unwrap_or(0);
         let mut copied = CopyBuffer::at(end, epoch);
-        let (spill_start, mut corrupt_until) = (spill.log_start_offset(), None);
+        let (spill_start, mut corrupt_until) = (spill_start_from(&spill, end).await, None);
         if end >= spill_start {
             if let Err(error) = read_spill(&spill, &mut copied).await {
                 let spill_end = spill.end_offset();
@@ -322,8 +329,24 @@ impl ReplicaObserver for Rebuilder {
     }
 }
 
+/// The base offset of the batch that contains `offset`, which may also be the end of the log.
+pub(super) async fn batch_start(spill: &Log, offset: i64) -> Result<i64, LogError> {
+    let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+    let first = spill.read(request).await?;
+    Ok(BatchHeader::parse(&first.bytes).map_or(offset, |header| header.base_offset))
+}
+
+/// Where the spill log can continue segments that reach `end`, at the earliest. That lies before its
+/// log start offset if an earlier version has trimmed it to an offset within a batch.
+async fn spill_start_from(spill: &Log, end: i64) -> i64 {
+    match spill.log_start_offset() {
+        start if start < end => end,
+        start => batch_start(spill, start).await.unwrap_or(start),
+    }
+}
+
 async fn read_spill(spill: &Log, copied: &mut CopyBuffer) -> Result<(), CopyError> {
-    let offset = copied.end;
+    let offset = copied.end.max(spill.log_start_offset());
     let request =
         ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end: i64::MAX };
     let corrupt = |error: &dyn std::fmt::Display| CopyError::Invalid(format!("spill log: {error}"));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use context::checkpoint_path;
 use local_store::checkpoint::Checkpoint;
+use local_store::log::ReadRequest;
 use metadata::PartitionId;
 use record::BatchBuilder;
 use runtime::fs;
@@ -125,4 +126,51 @@ fn an_offline_replica_that_skips_unavailable_offsets_keeps_the_batches_it_had_sp
         let strays = upkeep::list_strays(&bench.shard.shard.node.config.data_dir).await.unwrap();
         assert!(matches!(&strays[..], [kept] if kept.bytes >= spilled), "{strays:?}");
     });
+}
+
+/// Rebuilds a replica whose spill log an earlier version has trimmed to an offset within a batch.
+async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool) {
+    let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+    let partition = bench.shard.partitions.get(ID).unwrap();
+    let mut batch = BatchBuilder::new();
+    (0..3).for_each(|_| batch.push(10, None, Some(b"v"), &[]).unwrap());
+    let records = Bytes::copy_from_slice(batch.finish().unwrap());
+    let part = AppendPart { slot: 0, partition: ID, records, missing: None };
+    let origin = Origin::Client { api_version: 9, all: true };
+    bench.shard.appender.append(vec![part], origin, None).await.remove(0).1.unwrap();
+    bench.write(0, 11).await;
+    bench.shard.flusher.flush_throttled().await.unwrap();
+    replace_dir_by_file(&partition).await;
+    checkpoint(&bench).await;
+    assert!(partition.is_offline());
+    partition.state.borrow_mut().advance_log_start(1);
+    partition.log.delete_before(1);
+    partition.flush_log().delete_before(1);
+    if has_restarted_segments {
+        partition.log.discard_until(1);
+    }
+
+    restore_dir(&partition).await;
+    // One round may restart the segments, and the next fills them.
+    for _ in 0..2 {
+        if partition.is_offline() {
+            checkpoint(&bench).await;
+            bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+        }
+    }
+    assert!(!partition.is_offline());
+    let request = ReadRequest { offset: 1, bytes_max: 1 << 20, min_one_batch: true, offset_end: 4 };
+    let read = partition.log.read(request).await.unwrap();
+    let batches = record::batches(&read.bytes).map(|batch| batch.unwrap().header.base_offset);
+    assert_eq!((partition.log.log_start_offset(), batches.collect()), (1, vec![0, 3]));
+}
+
+#[test]
+fn a_replica_is_rebuilt_from_a_spill_log_that_starts_within_a_batch() {
+    on_a_shard(|bench| rebuild_from_within_a_batch(bench, false));
+}
+
+#[test]
+fn a_replica_whose_segments_were_restarted_within_a_batch_is_rebuilt() {
+    on_a_shard(|bench| rebuild_from_within_a_batch(bench, true));
 }
