@@ -35,7 +35,7 @@ pub(crate) struct ShardExtents {
     /// Cloned by each task of a follower that waits for `progress`.
     followers: Rc<()>,
     pub(crate) terms: ExtentTerms,
-    /// The writes that a leader has given up waiting for, and when the backoff after the last ends.
+    /// The writes of leaders that have stalled, and when the backoff after the last ends.
     stalled_writes: Cell<usize>,
     backoff_end: Cell<Option<Instant>>,
     /// The number of the flush that began last.
@@ -88,11 +88,12 @@ impl ShardExtents {
     }
 
     /// Counts as stalled until `write` ends, and for a while afterwards.
-    pub(super) async fn stalled_on(&self, write: impl Future) {
+    pub(super) async fn stalled_on<T>(&self, write: impl Future<Output = T>) -> T {
         self.stalled_writes.update(|count| count + 1);
-        write.await;
+        let written = write.await;
         self.stalled_writes.update(|count| count - 1);
         self.backoff_end.set(Some(Instant::now() + STALL_BACKOFF));
+        written
     }
 
     /// Must be called when a flush reads the applied indexes.

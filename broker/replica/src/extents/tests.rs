@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use local_store::log::{LogError, ReadRequest};
 use metadata::{FormatVersion, MetadataRecord, PartitionId};
 use record::{BatchBuilder, ProducerFields};
@@ -182,5 +182,24 @@ fn a_flush_leaves_a_run_that_was_committed_after_it_began_to_the_next_one() {
         assert_eq!(partition.log.end_offset(), 1);
         flusher.flush_throttled().await.unwrap();
         assert_eq!(partition.log.synced_state().end_offset, 2);
+    });
+}
+
+#[test]
+fn a_stalled_write_of_a_sole_replica_sends_the_replicated_partitions_to_the_wal() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        let (log, extents) = (partition(&bench).log.clone(), &bench.shard.extent_queues.state);
+        // Holds the log's lock, as a write to a stalled disk does.
+        let mut stalled = log.append(&[], &[]);
+        assert!(futures_util::FutureExt::now_or_never(stalled.as_mut()).is_none());
+        let end_stall = async {
+            let noticed = bench.run_until(|| extents.is_stalled());
+            runtime::time::timeout(Duration::from_secs(30), noticed).await.expect("it is noticed");
+            stalled.await.unwrap();
+        };
+        let (offsets, ()) = join(produce(&bench, &[(0, LARGE)]), end_stall).await;
+        assert_eq!(offsets, [0]);
+        assert_eq!(bench.shard.shard.metrics.produce_extents.get(), 1, "it has no other disk");
     });
 }

@@ -171,11 +171,12 @@ impl Writer<'_> {
     async fn write_unless_stalled(&self, front: QueueFront) -> bool {
         let is_abandoned = Cell::new(false);
         let mut write = pin!(self.write_extent(front, &is_abandoned));
-        if !self.has_peers() {
-            return write.await;
-        }
         if let Ok(is_proposed) = timeout(WRITE_WAIT_MAX, write.as_mut()).await {
             return is_proposed;
+        }
+        if !self.has_peers() {
+            // Replicated partitions may be waiting for this write's permit.
+            return self.queues.state.stalled_on(write).await;
         }
         is_abandoned.set(true);
         let append_all = async {
