@@ -183,6 +183,7 @@ impl ClusterFormation {
                 | MetadataRecord::Link(_)
                 | MetadataRecord::Redundancy(_)
                 | MetadataRecord::DeletedTopics { .. }
+                | MetadataRecord::Unclean(_)
                 | MetadataRecord::Drive(_)
                 | MetadataRecord::Remote(_) => {}
             }

@@ -79,6 +79,7 @@ mod voters;
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
+pub use controller::{regaining_partitions, unclean};
 pub use formation::ClusterFormation;
 pub use health::{Health, HealthReport};
 pub use leader_relay::LeaderRelay;
@@ -92,7 +93,9 @@ pub use producer_ids::ProducerIds;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use raft_transport::PeerTransport;
 pub use reassignment::{
-    CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt,
+    Choice, CompleteCopies, ReassignmentProgress, ReassignmentRef, RecoveryPlan, SalvageReplicas,
+    SealPartitions, SealedAt, SettleTransactions, Settlement, SurveyReplicas, Surveyed, Surveyor,
+    Survivor, TransactionFate,
 };
 pub use registration::StartError;
 pub use replica_events::ReplicaEvents;

@@ -58,6 +58,12 @@ methods! {
     CompleteCopies = 22,
     /// The leader's state of one partition.
     DescribePartition = 23,
+    /// What replicas would continue with after an unclean election.
+    SurveyReplicas = 24,
+    /// Completes the replicas that unclean elections have chosen.
+    SalvageReplicas = 25,
+    /// Ends the transactions that unclean elections leave in doubt.
+    SettleTransactions = 26,
     /// Asks the leader of a data group to transfer leadership.
     TransferLeadership = 30,
     /// The metadata group as its leader sees it.

@@ -106,7 +106,8 @@ impl RaftReceiver {
         sum: u32,
     ) -> Result<(), BadMessage> {
         let messages = decode_messages(body, sum).map_err(|e| BadMessage(e.to_string()))?;
-        let is_removed = self.images.current().removed.contains_key(&NodeId(from.node));
+        let image = self.images.current();
+        let is_removed = image.removed.contains_key(&NodeId(from.node));
         for (group, mut message) in messages {
             if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
                 self.follower.reject(from, group, "the sender id is that of another node");
@@ -114,6 +115,9 @@ impl RaftReceiver {
             }
             // A removed node may replicate the metadata to register again, but cannot lead or vote.
             if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
+                continue;
+            }
+            if image.unclean.freezes(group, image.node) {
                 continue;
             }
             if !message.entries.is_empty() && self.leadership.is_hold_limit_reached(group) {

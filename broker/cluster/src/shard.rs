@@ -20,7 +20,7 @@ use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::QuorumMonitor;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
-use crate::reassignment::ReassignmentDriver;
+use crate::reassignment::{ReassignmentDriver, Surveyor, UncleanElector};
 use crate::registration::Registration;
 use crate::replica_events::ReplicaEvents;
 use crate::startup::Startup;
@@ -59,6 +59,8 @@ pub struct ClusterShard {
     pub upgrades: Rc<FormatUpgrades>,
     /// Collects the problems of the nodes.
     pub health: Rc<Health>,
+    /// Surveys replicas for unclean elections.
+    pub surveyor: Rc<Surveyor>,
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
     pub(crate) liveness: Rc<Liveness>,
@@ -97,6 +99,7 @@ impl ClusterShard {
         let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
         let events =
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
+        let unclean = UncleanElector::new(shard, images, &peers, &writer);
         Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
@@ -113,7 +116,8 @@ impl ClusterShard {
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
             health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
-            driver: ReassignmentDriver::new(shard, images, &peers, &writer),
+            driver: ReassignmentDriver::new(shard, images, &peers, &writer, &unclean),
+            surveyor: Surveyor::new(shard, images, &peers),
             events,
             liveness,
             upgrades,

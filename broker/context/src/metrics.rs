@@ -222,6 +222,8 @@ shard_metrics! {
         transactions_timed_out,
         /// Replicas that moved from one shard of this node to another.
         shard_moves,
+        /// Partitions that continued without a majority of their replicas, while this node led the metadata.
+        unclean_elections,
         /// Plans that the balancer has made on this node.
         balancer_plans,
         /// Reassignments that the balancer has begun on this node.

@@ -22,13 +22,14 @@ mod redundancy;
 mod registration;
 mod retirement;
 mod sessions;
+pub mod unclean;
 mod unregistration;
 mod upgrade;
 mod voters;
 
 pub use admission::{Join, JoinStep, Joiners};
 pub use change::{Change, ChangeError};
-pub use redundancy::{QuorumSize, intent_record, restore_replication};
+pub use redundancy::{QuorumSize, intent_record, regaining_partitions, restore_replication};
 pub use registration::{form_cluster, register};
 pub use retirement::{GroupRetirement, retire_groups};
 pub use sessions::{Fencing, HEARTBEAT_INTERVAL_MAX, Sessions};

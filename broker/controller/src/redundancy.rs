@@ -64,6 +64,30 @@ pub fn restore_replication(image: &Image) -> Change<usize> {
     Change { response: records.iter().filter(begins).count(), records }
 }
 
+/// The number of partitions that lack replicas and get more without an operator.
+pub fn regaining_partitions(image: &Image) -> usize {
+    let live = image.live_nodes().count();
+    let of_topic = |(topic, factor)| {
+        let regains = |id: &PartitionId| {
+            image.reassignment_of(*id).is_some() || next_factor(image, *id, factor, live).is_some()
+        };
+        Redundancy::lacking(image, topic).filter(regains).count()
+    };
+    image.redundancy.factors().map(of_topic).sum()
+}
+
+/// The number of replicas to which a partition that lacks some can be reassigned now, with `live`
+/// nodes. Replicas on expelled nodes are dropped even if none can be added.
+fn next_factor(image: &Image, id: PartitionId, factor: usize, live: usize) -> Option<usize> {
+    let replicas = image.voters(image.group_of(id)?);
+    let alive = replicas.iter().filter(|node| image.is_live(**node)).count();
+    let left = Redundancy::replicas_left(image, id);
+    // Two replicas on the way to three would stop the partition when either node fails.
+    let step = left.max(if live >= factor { factor } else { largest_odd(live) });
+    let can_move = 2 * alive > replicas.len() && image.reassignment_of(id).is_none();
+    (can_move && step <= live && (left < step || left < replicas.len())).then_some(step)
+}
+
 /// The next records that bring topics back to their replication factors.
 fn regain_replicas(image: &Image) -> Vec<MetadataRecord> {
     let live = image.live_nodes().count();
@@ -74,16 +98,8 @@ fn regain_replicas(image: &Image) -> Vec<MetadataRecord> {
         if Redundancy::lacking(image, topic).next().is_none() {
             records.push(RedundancyRecord::settle(topic));
         }
-        // Two replicas on the way to three would stop the partition when either node fails.
-        let step = if live >= factor { factor } else { largest_odd(live) };
-        let can_grow = |id: &PartitionId| {
-            let replicas = image.group_of(*id).map_or(&[][..], |group| image.voters(group));
-            let alive = replicas.iter().filter(|node| image.is_live(**node)).count();
-            replicas.len() < step
-                && 2 * alive > replicas.len()
-                && image.reassignment_of(*id).is_none()
-        };
-        for id in Redundancy::lacking(image, topic).filter(can_grow).take(room) {
+        let can_grow = |id: PartitionId| Some((id, next_factor(image, id, factor, live)?));
+        for (id, step) in Redundancy::lacking(image, topic).filter_map(can_grow).take(room) {
             by_factor.entry(step).or_default().push(id);
             room -= 1;
         }

@@ -2,8 +2,8 @@
 //!
 //! The node's directory id is remembered, so that an empty directory with the same node id never
 //! takes over its replicas ([`Image::check_directory`]): such a replica would have forgotten its
-//! votes and its acknowledged entries. Reassignments to the node are cancelled, and its Raft groups
-//! without partitions are retired.
+//! votes and its acknowledged entries. Reassignments to the node are cancelled, except unclean
+//! elections, and its Raft groups without partitions are retired.
 
 use metadata::{Image, MetadataRecord, NodeId, PartitionId};
 
@@ -35,7 +35,8 @@ pub fn unregister(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), U
     let to_it = image
         .reassignments
         .iter()
-        .filter(|(_, reassignment)| image.voters(reassignment.to).contains(&id));
+        .filter(|(_, reassignment)| image.voters(reassignment.to).contains(&id))
+        .filter(|(at, _)| image.unclean.elected(**at).is_none());
     let stay =
         |at: &PartitionId| MetadataRecord::CancelReassignment { topic: at.topic, index: at.index };
     let mut records: Vec<MetadataRecord> = to_it.map(|(at, _)| stay(at)).collect();

@@ -70,6 +70,8 @@ pub struct Image {
     pub next_producer_id: i64,
     /// Partition reassignments in progress.
     pub reassignments: Reassignments,
+    /// Those of them that are unclean elections.
+    pub unclean: crate::UncleanElections,
     /// The limits on replicas that nodes have published.
     pub(crate) partition_limits: OrdMap<NodeId, u32>,
     /// What the balancer owns or must leave alone.
@@ -169,6 +171,7 @@ impl Image {
             configs: StoredConfigs::default(),
             next_producer_id: 0,
             reassignments: Reassignments::default(),
+            unclean: Default::default(),
             partition_limits: OrdMap::new(),
             balancer: Default::default(),
             redundancy: Default::default(),
@@ -348,10 +351,11 @@ impl Image {
             MetadataRecord::Link(link) => link.apply_to(self).map_err(contradiction)?,
             MetadataRecord::Drive(record) => record.apply_to(self),
             MetadataRecord::Redundancy(record) => record.apply_to(self),
+            MetadataRecord::Unclean(record) => record.apply_to(self).map_err(contradiction)?,
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
-            MetadataRecord::ExpelNode { node } => self.remove_node(*node, true),
+            MetadataRecord::ExpelNode { node } => self.expel(*node),
             MetadataRecord::ClusterId { id } => {
                 if !self.cluster_id.is_empty() && *self.cluster_id != **id {
                     return Err(contradiction(format!(
@@ -408,6 +412,7 @@ impl Image {
                 self.known(*topic)?;
                 self.topics.remove(*topic);
                 self.reassignments.forget_topic(*topic);
+                self.unclean.forget_topic(*topic);
                 self.balancer.forget_topic(*topic);
                 self.redundancy.forget_topic(*topic);
                 self.links.forget_topic(*topic);
@@ -445,8 +450,7 @@ impl Image {
             }
             MetadataRecord::Balancer(record) => self.balancer.apply(record, self.index),
             MetadataRecord::CancelReassignment { topic, index } => {
-                self.reassignments
-                    .end(PartitionId { topic: *topic, index: *index })
+                self.end_reassignment(PartitionId { topic: *topic, index: *index })
                     .map_err(contradiction)?;
             }
         }

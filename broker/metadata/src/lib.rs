@@ -38,6 +38,7 @@ pub mod staleness;
 mod stored_configs;
 mod topic_origin;
 mod topics;
+mod unclean;
 pub mod visits;
 
 pub use balancer_state::{BalancerRecord, BalancerState};
@@ -74,3 +75,4 @@ pub use remote::RemoteRecord;
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
 pub use topic_origin::{MirrorWriter, OriginRecord, TopicOrigin};
+pub use unclean::{UncleanElections, UncleanRecord};

@@ -112,8 +112,8 @@ impl Image {
         }
     }
 
-    /// Whether the cluster was recovered without a majority, so that the metadata may lack topics
-    /// that were never deleted.
+    /// Whether the cluster was recovered from lost nodes, so that the metadata may lack topics, and
+    /// partitions records, that were never deleted.
     pub fn may_have_lost_topics(&self) -> bool {
         self.removed.values().any(|removed| removed.expelled)
     }

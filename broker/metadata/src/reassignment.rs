@@ -160,12 +160,17 @@ impl Image {
                 continue;
             };
             self.check_groups(&[*partition])
-                .and_then(|()| self.reassignments.end(PartitionId { topic, index: *index }))
+                .and_then(|()| self.end_reassignment(PartitionId { topic, index: *index }))
                 .map_err(|problem| ImageError { version, problem })?;
             partitions[*index as usize] = *partition;
         }
         self.topics.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
         Ok(())
+    }
+
+    pub(crate) fn end_reassignment(&mut self, id: PartitionId) -> Result<(), String> {
+        self.unclean.end(id);
+        self.reassignments.end(id)
     }
 
     pub(crate) fn begin_reassignment(
@@ -218,7 +223,7 @@ impl Reassignments {
         Ok(())
     }
 
-    pub(crate) fn end(&mut self, id: PartitionId) -> Result<(), String> {
+    fn end(&mut self, id: PartitionId) -> Result<(), String> {
         let ended = self.by_partition.remove(&id).ok_or_else(|| not_reassigned(id))?;
         self.by_target.remove(ended.to, id);
         self.sealed.remove(&id);

@@ -181,6 +181,8 @@ pub enum MetadataRecord {
         /// Oldest first.
         topics: Vec<TopicId>,
     },
+    /// Continues a partition from one replica, without a majority of its group.
+    Unclean(crate::UncleanRecord),
 }
 
 /// The registration of a node in a cluster of several nodes.

@@ -10,7 +10,7 @@ use security::SecurityRecord;
 use crate::{
     BalancerRecord, CapacityRecord, ConfigResource, DriveRecord, FormatVersion, LinkRecord,
     MetadataRecord, Mirror, MirrorState, MirrorWriter, OriginRecord, RedundancyRecord,
-    RemoteRecord,
+    RemoteRecord, UncleanRecord,
 };
 
 impl MetadataRecord {
@@ -80,6 +80,9 @@ impl MetadataRecord {
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },
             ) => FormatVersion::V7,
             Self::DeletedTopics { .. } => FormatVersion::V7,
+            Self::Unclean(UncleanRecord::Begin { .. } | UncleanRecord::Ended { .. }) => {
+                FormatVersion::V9
+            }
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Ownership(_)) => FormatVersion::V7,

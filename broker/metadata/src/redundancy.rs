@@ -87,13 +87,22 @@ impl Redundancy {
         self.factors.iter().map(|(topic, factor)| (*topic, usize::from(*factor)))
     }
 
-    /// The partitions of `topic` that lack replicas. One that is being reassigned still does.
+    /// The partitions of `topic` that lack replicas. One that is being reassigned still does, and
+    /// replicas on expelled nodes do not count.
     pub fn lacking(image: &Image, topic: TopicId) -> impl Iterator<Item = PartitionId> {
         let factor = image.redundancy.factor(topic).unwrap_or(0);
         let partitions = image.topic_by_id(topic).map_or(&[][..], |topic| &topic.partitions);
-        let lacking =
-            (0..).zip(partitions).filter(move |it| image.voters(it.1.group).len() < factor);
-        lacking.map(move |(index, _)| PartitionId { topic, index })
+        let ids = (0..).zip(partitions).map(move |(index, _)| PartitionId { topic, index });
+        ids.filter(move |id| Redundancy::replicas_left(image, *id) < factor)
+    }
+
+    /// The number of replicas that a partition can still count on.
+    pub fn replicas_left(image: &Image, id: PartitionId) -> usize {
+        let voters = image.group_of(id).map_or(&[][..], |group| image.voters(group));
+        match image.unclean.elected(id) {
+            Some(_) => 1,
+            None => voters.iter().filter(|node| !image.is_expelled(**node)).count(),
+        }
     }
 
     /// The partitions of all topics that lack replicas.

@@ -49,6 +49,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         deleted_topics,
         groups,
         reassignments,
+        unclean,
         balancer,
         redundancy,
         links,
@@ -99,6 +100,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     }
 
     let mut after = reassignments.to_records();
+    after.extend(unclean.to_records(image));
     after.extend(balancer.to_records());
     after.extend(redundancy.to_records());
     after.extend(links.to_records().map(MetadataRecord::Link));

@@ -12,7 +12,7 @@ use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSo
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;
-use crate::reassignment::{AddingReplicas, SealResponder};
+use crate::reassignment::{AddingReplicas, SealResponder, UncleanResponder};
 use crate::repair::Repairer;
 
 /// The recovery parts of one shard.
@@ -60,6 +60,7 @@ impl Recovery {
                     &partition_copier.skip_delays,
                     &repairer,
                 ),
+                UncleanResponder::new(cluster, &adding, &partition_copier, &offers, &repairer),
                 OfflineMonitor::new(cluster, &announcer),
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 DriveFailures::new(replicas, &offline),

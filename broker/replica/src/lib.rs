@@ -55,6 +55,7 @@ pub use append::validation::BatchScan;
 pub use apply::extent_replay::{ExtentReplay, UnreadableExtent};
 pub use apply::handover_stages::HandoverStages;
 pub use apply::run_replay::describe_lost_runs;
+pub use apply::salvage::Salvager;
 pub use checkpoint::checkpointer::{CheckpointFailure, Checkpointer};
 pub use extents::follower::Follower;
 pub use flush::flusher::Flusher;

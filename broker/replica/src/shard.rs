@@ -24,6 +24,7 @@ use crate::apply::applier::Applier;
 use crate::apply::extent_replay::ExtentReplay;
 use crate::apply::handover_stages::HandoverStages;
 use crate::apply::run_replay::RunReplay;
+use crate::apply::salvage::Salvager;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::flush_task::FlushTask;
 use crate::extents::follower::Follower;
@@ -148,6 +149,8 @@ pub struct ReplicaShard {
     pub follower: Rc<Follower>,
     /// Recovers the batches that the WAL refers to.
     pub extent_replay: Rc<ExtentReplay>,
+    /// Completes the replicas that unclean elections have chosen.
+    pub salvager: Rc<Salvager>,
     /// Opens partitions and their logs.
     pub logs: Rc<LogOpener>,
     /// Opens and removes the replicas that reassignments move.
@@ -287,7 +290,11 @@ impl ReplicaShard {
             shard, images, partitions, membership, traffic, observers, retries, flush_task, applier,
             logs, reassigned, adopter, handover, group_host
         });
+        let salvager = Rc::new(part! { Salvager:
+            images, partitions, raft, backlog, leadership, extent_queues, follower, applier
+        });
         router.register(ReplicaShard {
+            salvager,
             flusher,
             checkpointer,
             leadership,

@@ -23,6 +23,7 @@ pub mod matrix;
 pub mod messages;
 pub mod metadata_response;
 pub mod produce;
+pub mod recovery;
 pub mod store;
 pub mod wire;
 

@@ -53,6 +53,7 @@ mutants! {
     DeletedTopicKeepsFiles = "deleted-topic-keeps-files",
     DeletionForgotten = "deletion-forgotten",
     EarlierAssignmentContinued = "earlier-assignment-continued",
+    UncommittedNotSalvaged = "uncommitted-not-salvaged",
     ExtentNotSynced = "extent-not-synced",
     ReplacedExtentKept = "replaced-extent-kept",
     LostExtentForgotten = "lost-extent-forgotten",

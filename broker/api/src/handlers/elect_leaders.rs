@@ -3,19 +3,24 @@
 //! The partitions of a Raft group share one replica list and one leader, so an election for one
 //! partition applies to its whole group. The preferred replica is the first in the list. If another
 //! replica leads, it is asked to transfer leadership, and the response waits until this node has
-//! seen the transfer. Unclean elections never happen. A group with a live majority elects a leader
-//! on its own, and the request waits for that. Without a majority only an operator can accept the
-//! possible data loss (`millrace recover`), so the error is ELIGIBLE_LEADERS_NOT_AVAILABLE.
+//! seen the transfer.
+//!
+//! An unclean election applies to one partition, which leaves its group and continues from its most
+//! complete live replica (`broker/cluster/src/reassignment/unclean.rs`). A group with a live
+//! majority needs none: it elects a leader on its own, and the request waits for that.
 //!
 //! Source of the errors: `ReplicationControlManager.electLeaders`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use metadata::{Image, NodeId, PartitionRecord, RaftGroupId, RaftGroupView, Topic};
+use cluster::Choice;
+use cluster::unclean::{self, lacks_majority};
+use metadata::{FormatVersion, Image, NodeId, PartitionId, RaftGroupId, RaftGroupView, Topic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
+use protocol::recovery::Recovery;
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::compute;
 use runtime::time::{Instant, sleep};
@@ -47,6 +52,8 @@ enum Action {
     Transfer(RaftGroupId),
     /// Wait for the group's ongoing election.
     Await(RaftGroupId),
+    /// Continue the partition from one of its replicas.
+    Unclean(PartitionId),
 }
 
 /// A requested topic, possibly without partitions.
@@ -69,6 +76,13 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
         Ok(cluster) => cluster,
         Err(denied) => return reject(&request, ctx.version(), denied.code(), denied.message()),
     };
+    match Recovery::of(&request) {
+        Ok(None) => {}
+        Ok(Some(recovery)) => return super::lost_nodes::handle(&cluster, recovery).await,
+        Err(error) => {
+            return reject(&request, ctx.version(), ErrorCode::InvalidRequest, &error.to_string());
+        }
+    }
     let (kind, timeout_ms) = (request.election_type, request.timeout_ms);
     if kind != PREFERRED && kind != UNCLEAN {
         let message = format!("Unknown election type {kind}");
@@ -81,15 +95,17 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
     });
     let requested: Vec<RequestedTopic> = plan.await;
     let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    elect(&cluster, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
+    let limit = limit.clamp(WAIT_MIN, WAIT_MAX);
+    elect_uncleanly(&cluster, &requested, limit).await;
+    elect(&cluster, &requested, limit).await;
     let image = cluster.image();
     compute(move || build_response(&image, requested, asks_all)).await
 }
 
 fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {
     let action_for = |index: &i32| {
-        let (action, message) = match group_of(image, &topic.topic, *index) {
-            Ok((id, group)) => (choose_action(image, id, group, kind), None),
+        let (action, message) = match find(image, &topic.topic, *index) {
+            Ok(id) => (choose_action(image, id, kind), None),
             Err(message) => (Action::Done(ErrorCode::UnknownTopicOrPartition), Some(message)),
         };
         RequestedPartition { index: *index, action, message }
@@ -99,37 +115,33 @@ fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {
 }
 
 fn whole(image: &Image, topic: &Topic, kind: i8) -> RequestedTopic {
-    let action_for = |(index, partition): (i32, &PartitionRecord)| {
-        let group = image.groups.get(&partition.group)?;
-        Some(RequestedPartition {
-            index,
-            action: choose_action(image, partition.group, group, kind),
-            message: None,
-        })
+    let action_for = |index: i32| {
+        let action = choose_action(image, PartitionId { topic: topic.id, index }, kind);
+        RequestedPartition { index, action, message: None }
     };
-    let partitions = (0..).zip(topic.partitions.iter()).filter_map(action_for).collect();
+    let partitions = (0..topic.partitions.len() as i32).map(action_for).collect();
     RequestedTopic { name: TopicName(StrBytes::from_string(topic.name.to_string())), partitions }
 }
 
-fn group_of<'a>(
-    image: &'a Image,
-    topic: &TopicName,
-    index: i32,
-) -> Result<(RaftGroupId, &'a RaftGroupView), String> {
+fn find(image: &Image, topic: &TopicName, index: i32) -> Result<PartitionId, String> {
     let name: &str = topic;
     let known = image.topic(name);
     let known = known.ok_or_else(|| format!("No such topic as {}", echoed_name(name)))?;
-    let partition = usize::try_from(index).ok().and_then(|i| known.partitions.get(i));
-    let group = partition.map(|partition| partition.group);
-    let view = group.and_then(|id| Some((id, image.groups.get(&id)?)));
-    view.ok_or_else(|| format!("No such partition as {name}-{index}"))
+    let found = image.locate(known, index).map(|(id, _)| id);
+    found.ok_or_else(|| format!("No such partition as {name}-{index}"))
 }
 
-fn choose_action(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Action {
+fn choose_action(image: &Image, partition: PartitionId, kind: i8) -> Action {
+    let view = image.group_of(partition).and_then(|id| Some((id, image.groups.get(&id)?)));
+    let Some((id, group)) = view else { return Action::Done(ErrorCode::UnknownTopicOrPartition) };
     let leader = group.leader.filter(|leader| image.is_live(*leader));
     let preferred = group.voters[0];
-    let live = group.voters.iter().filter(|voter| image.is_live(**voter)).count();
-    let can_elect = 2 * live > group.voters.len();
+    let can_elect = !lacks_majority(image, id);
+    // A leader without a majority stays in the image until it is found silent.
+    let is_stranded = !can_elect || image.unclean.elected(partition).is_some();
+    if kind == UNCLEAN && is_stranded && image.format_version() >= FormatVersion::V9 {
+        return Action::Unclean(partition);
+    }
     match (kind, leader) {
         (UNCLEAN, Some(_)) => Action::Done(ErrorCode::ElectionNotNeeded),
         (UNCLEAN, None) if can_elect => Action::Await(id),
@@ -147,6 +159,30 @@ fn choose_action(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8
     }
 }
 
+/// Begins the unclean elections, and waits for them.
+async fn elect_uncleanly(cluster: &Cluster<'_>, requested: &[RequestedTopic], limit: Duration) {
+    let actions = requested.iter().flat_map(|topic| &topic.partitions).map(|one| one.action);
+    let unclean = |action| if let Action::Unclean(id) = action { Some(id) } else { None };
+    let mut waiting: BTreeSet<PartitionId> = actions.filter_map(unclean).collect();
+    let image = cluster.image();
+    let new = waiting.iter().copied().filter(|id| image.unclean.elected(*id).is_none());
+    let choices = cluster.shard().cluster.surveyor.choose(&image, &Vec::from_iter(new)).await;
+    let elections: Vec<_> = choices.iter().filter_map(Choice::election).collect();
+    if !elections.is_empty() {
+        // After an error the partitions have no leader, which the response says.
+        let _ = cluster.change_metadata(move |image| unclean::elect(image, &elections)).await;
+    }
+    let deadline = Instant::now() + limit;
+    loop {
+        let image = cluster.image();
+        waiting.retain(|id| image.unclean.elected(*id).is_some());
+        if waiting.is_empty() || Instant::now() >= deadline {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Starts the leadership transfers and waits for them and for ongoing elections.
 async fn elect(cluster: &Cluster<'_>, requested: &[RequestedTopic], limit: Duration) {
     // Per group, the earliest time for the next transfer request; `None` to only wait.
@@ -155,7 +191,7 @@ async fn elect(cluster: &Cluster<'_>, requested: &[RequestedTopic], limit: Durat
         match one.action {
             Action::Transfer(group) => waiting.insert(group, Some(Instant::now())),
             Action::Await(group) => waiting.insert(group, None),
-            Action::Done(_) => None,
+            Action::Done(_) | Action::Unclean(_) => None,
         };
     }
     let deadline = Instant::now() + limit;
@@ -232,7 +268,15 @@ fn outcome(image: &Image, action: Action) -> ErrorCode {
         Action::Transfer(group) if elected(group, true) => ErrorCode::None,
         Action::Transfer(_) => ErrorCode::PreferredLeaderNotAvailable,
         Action::Await(group) if elected(group, false) => ErrorCode::None,
-        Action::Await(_) => ErrorCode::EligibleLeadersNotAvailable,
+        Action::Unclean(id) if image.unclean.elected(id).is_some() => ErrorCode::RequestTimedOut,
+        Action::Unclean(id)
+            if image
+                .group_of(id)
+                .is_some_and(|it| !lacks_majority(image, it) && elected(it, false)) =>
+        {
+            ErrorCode::None
+        }
+        Action::Await(_) | Action::Unclean(_) => ErrorCode::EligibleLeadersNotAvailable,
     }
 }
 
@@ -280,9 +324,10 @@ mod tests {
     use super::*;
     use config::NodeConfig;
     use metadata::TopicId;
-    use metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord};
+    use metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
     const GROUP: RaftGroupId = RaftGroupId(4);
+    const ID: PartitionId = PartitionId { topic: TopicId([7; 16]), index: 0 };
 
     /// A group of nodes 2, 1 and 3 with this leader; the `fenced` nodes are also out of sync.
     fn image(leader: Option<i32>, fenced: &[i32]) -> Image {
@@ -304,14 +349,18 @@ mod tests {
         let voters = vec![NodeId(2), NodeId(1), NodeId(3)];
         let isr = voters.iter().copied().filter(|node| image.is_live(*node)).collect();
         image.apply(&MetadataRecord::CreateRaftGroup { group: GROUP, voters }).unwrap();
+        let (topic, name) = (ID.topic, "t".to_owned());
+        let partitions = vec![PartitionRecord { group: GROUP, epoch_base: 0 }];
+        image
+            .apply(&MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] })
+            .unwrap();
         let leader = leader.map(NodeId);
         image.note_leader(LeaderAnnouncement { group: GROUP.0, leader, term: 5, isr: Some(isr) });
         image
     }
 
     fn action_for(leader: Option<i32>, fenced: &[i32], kind: i8) -> Action {
-        let image = image(leader, fenced);
-        choose_action(&image, GROUP, &image.groups[&GROUP], kind)
+        choose_action(&image(leader, fenced), ID, kind)
     }
 
     #[test]
@@ -325,11 +374,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unclean_election_requires_a_majority() {
+    fn an_election_is_unclean_only_without_a_majority_and_from_format_version_9() {
         let needless = Action::Done(ErrorCode::ElectionNotNeeded);
         assert_eq!(action_for(Some(1), &[2], UNCLEAN), needless);
         assert_eq!(action_for(Some(2), &[2], UNCLEAN), Action::Await(GROUP));
         let none = Action::Done(ErrorCode::EligibleLeadersNotAvailable);
         assert_eq!(action_for(Some(2), &[2, 3], UNCLEAN), none);
+        let mut image = image(Some(2), &[2, 3]);
+        image.apply(&MetadataRecord::FinalizeFormat { version: FormatVersion::V9 }).unwrap();
+        assert_eq!(choose_action(&image, ID, UNCLEAN), Action::Unclean(ID));
     }
 }

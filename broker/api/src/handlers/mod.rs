@@ -21,6 +21,7 @@ pub mod init_producer_id;
 mod leader_hints;
 pub mod links;
 pub mod list_offsets;
+mod lost_nodes;
 pub mod metadata;
 pub mod offset_for_leader_epoch;
 pub mod produce;

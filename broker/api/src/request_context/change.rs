@@ -148,6 +148,7 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         | MetadataRecord::Redundancy(_)
         | MetadataRecord::Link(_)
         | MetadataRecord::DeletedTopics { .. }
+        | MetadataRecord::Unclean(_)
         | MetadataRecord::Drive(_)
         | MetadataRecord::Remote(_) => 0,
     }
@@ -178,6 +179,11 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::BeginReassignment { topic, index, .. } => {
             format!("started reassigning partition {}-{index}", name(topic))
         }
+        MetadataRecord::Unclean(metadata::UncleanRecord::Begin { partition, .. }) => {
+            let (topic, index) = (name(&partition.topic), partition.index);
+            format!("started an unclean election for partition {topic}-{index}")
+        }
+        MetadataRecord::ExpelNode { node } => format!("expelled node {}", node.0),
         MetadataRecord::CancelReassignment { topic, index } => {
             format!("cancelled the reassignment of partition {}-{index}", name(topic))
         }
@@ -210,7 +216,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::SealReassignment { .. }
         | MetadataRecord::UnsealReassignment { .. }
         | MetadataRecord::FinishReassignment { .. }
-        | MetadataRecord::ExpelNode { .. }
+        | MetadataRecord::Unclean(metadata::UncleanRecord::Ended { .. })
         | MetadataRecord::ChangeRaftGroup { .. }
         | MetadataRecord::FinalizeFormat { .. }
         | MetadataRecord::RegisterController(_)

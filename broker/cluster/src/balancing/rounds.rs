@@ -265,6 +265,8 @@ fn unwanted_moves(image: &Image) -> Vec<MetadataRecord> {
     let unwanted = own
         .filter(|(_, it)| !is_auto || image.voters(it.to).iter().any(|node| !image.is_live(*node)));
     unwanted
+        // An unclean election may have taken over the copy.
+        .filter(|(id, _)| image.unclean.elected(**id).is_none())
         .map(|(id, _)| MetadataRecord::CancelReassignment { topic: id.topic, index: id.index })
         .collect()
 }

@@ -4,9 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{ShardContext, run_to_completion};
-use metadata::{NodeId, PartitionId, TopicId};
+use futures_util::future::join_all;
+use metadata::{Image, NodeId, PartitionId, RaftGroupId, ReassignmentState, TopicId};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
+use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
 
 use crate::messages::UNAVAILABLE;
@@ -29,6 +31,11 @@ pub struct ReassignmentRef {
 }
 
 impl ReassignmentRef {
+    pub(super) fn new(id: PartitionId, of: &ReassignmentState) -> ReassignmentRef {
+        let sealed = of.sealed.unwrap_or_default();
+        ReassignmentRef { topic: id.topic, index: id.index, id: of.id, sealed }
+    }
+
     /// The partition that is reassigned.
     pub fn partition(&self) -> PartitionId {
         PartitionId { topic: self.topic, index: self.index }
@@ -75,8 +82,38 @@ impl PeerCall for CompleteCopies {
     type Response = Vec<bool>;
 }
 
+/// A shard of a node.
+pub(super) type Host = (NodeId, ShardId);
+
+/// The shard of a registered node that hosts `group`, or would.
+pub(super) fn host_of(image: &Image, node: NodeId, group: RaftGroupId) -> Option<Host> {
+    let shard = || metadata::hosting_shard(group, image.shards_of(node));
+    image.nodes.contains_key(&node).then(|| (node, shard()))
+}
+
+/// Sends the calls concurrently; `None` for each that fails or times out.
+pub(super) async fn ask_all<Q, C: PeerCall>(
+    peers: &Rc<Peers>,
+    here: &ShardContext,
+    call: fn(Q) -> C,
+    asked: Vec<(Host, Q)>,
+    time_limit: Duration,
+) -> Vec<Option<C::Response>> {
+    let asks = asked.into_iter().map(|((node, shard), body)| async move {
+        let response = timeout(time_limit, ask_shard(peers, here, node, shard, call(body)));
+        let response = response.await.inspect_err(|_| {
+            tracing::debug!(node = node.0, "reassignment call timed out");
+        });
+        let response = response.ok()?.inspect_err(|error| {
+            tracing::debug!(node = node.0, %error, "reassignment call failed");
+        });
+        response.ok()
+    });
+    join_all(asks).await
+}
+
 /// Calls a shard of any node, including this one.
-pub(super) async fn ask_shard<C: PeerCall>(
+async fn ask_shard<C: PeerCall>(
     peers: &Rc<Peers>,
     here: &ShardContext,
     node: NodeId,

@@ -9,33 +9,22 @@ use std::time::Duration;
 
 use context::{Images, ShardContext};
 use controller::reassignment::{Decision, End, Rounds, Step, commit, confirmed_by_all};
-use futures_util::future::join_all;
-use metadata::{Image, NodeId, PartitionId, RaftGroupId, ReassignmentState};
-use runtime::shards::ShardId;
-use runtime::time::{Instant, sleep, timeout};
+use metadata::{Image, PartitionId, ReassignmentState};
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep};
 
 use super::calls::{
-    CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt, ask_shard,
+    CompleteCopies, Host, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt, ask_all,
+    host_of,
 };
+use super::unclean::UncleanElector;
 use crate::metadata_writer::MetadataWriter;
-use crate::peers::{PeerCall, Peers};
+use crate::peers::Peers;
 
 /// The pause after a round that committed nothing.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of the poll for copy progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A shard of a node.
-type Host = (NodeId, ShardId);
-
-fn reassignment(id: PartitionId, of: &ReassignmentState) -> ReassignmentRef {
-    ReassignmentRef {
-        topic: id.topic,
-        index: id.index,
-        id: of.id,
-        sealed: of.sealed.unwrap_or_default(),
-    }
-}
 
 fn partitions<T>(asked: Vec<(ReassignmentRef, T)>) -> Vec<PartitionId> {
     asked.into_iter().map(|(reassignment, _)| reassignment.partition()).collect()
@@ -47,6 +36,7 @@ pub struct ReassignmentDriver {
     images: Images,
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
+    unclean: Rc<UncleanElector>,
 }
 
 impl ReassignmentDriver {
@@ -55,18 +45,21 @@ impl ReassignmentDriver {
         images: &Images,
         peers: &Rc<Peers>,
         writer: &Rc<MetadataWriter>,
+        unclean: &Rc<UncleanElector>,
     ) -> Rc<ReassignmentDriver> {
         Rc::new(ReassignmentDriver {
             shard: shard.clone(),
             images: images.clone(),
             peers: peers.clone(),
             writer: writer.clone(),
+            unclean: unclean.clone(),
         })
     }
 
     /// Drives all reassignments while this node leads the metadata group; runs as long as the
     /// metadata shard.
     pub(crate) async fn run_reassignment_driver_loop(self: Rc<Self>) {
+        task::spawn(Class::Latency, self.unclean.clone().run_election_loop()).detach();
         let mut rounds = Rounds::default();
         loop {
             let image = self.writer.latest();
@@ -119,15 +112,22 @@ impl ReassignmentDriver {
         image: &Image,
         copying: &[(PartitionId, ReassignmentState)],
     ) -> BTreeSet<PartitionId> {
-        let asked = copying.iter().map(|(id, of)| (reassignment(*id, of), ())).collect::<Vec<_>>();
+        let asked =
+            copying.iter().map(|(id, of)| (ReassignmentRef::new(*id, of), ())).collect::<Vec<_>>();
         let by_host = self.by_target(image, &asked);
         let bodies = by_host.iter().map(|(host, asked)| {
             let reassignments: Vec<ReassignmentRef> =
                 asked.iter().map(|(reassignment, ())| *reassignment).collect();
             (*host, reassignments)
         });
-        let responses =
-            self.ask_all(ReassignmentProgress, bodies.collect(), PROGRESS_TIMEOUT).await;
+        let responses = ask_all(
+            &self.peers,
+            &self.shard,
+            ReassignmentProgress,
+            bodies.collect(),
+            PROGRESS_TIMEOUT,
+        )
+        .await;
         confirmed_by_all(image, by_host.into_values().map(partitions).zip(responses))
     }
 
@@ -144,16 +144,16 @@ impl ReassignmentDriver {
         for (id, of) in sealed {
             let leader = image.placement_by_id(*id).and_then(|placement| placement.leader);
             if let (Some(leader), Some(group)) = (leader, image.group_of(*id))
-                && let Some(shard) = self.host_of(image, leader, group)
+                && let Some(host) = host_of(image, leader, group)
             {
-                by_leader.entry((leader, shard)).or_default().push(reassignment(*id, of));
+                by_leader.entry(host).or_default().push(ReassignmentRef::new(*id, of));
             }
         }
         // Use half of the timeout, or one silent node would leave no time for the second call, for
         // any partition.
         let asked = by_leader.clone().into_iter().collect();
         let responses: Vec<Option<Vec<Option<SealedAt>>>> =
-            self.ask_all(SealPartitions, asked, time_limit / 2).await;
+            ask_all(&self.peers, &self.shard, SealPartitions, asked, time_limit / 2).await;
         let ended = by_leader
             .into_values()
             .zip(responses)
@@ -162,7 +162,9 @@ impl ReassignmentDriver {
             ended.filter_map(|(reassignment, end)| Some((reassignment, end?))).collect();
         let by_host = self.by_target(image, &ended);
         let bodies = by_host.iter().map(|(host, asked)| (*host, asked.clone())).collect();
-        let responses = self.ask_all(CompleteCopies, bodies, deadline - Instant::now()).await;
+        let responses =
+            ask_all(&self.peers, &self.shard, CompleteCopies, bodies, deadline - Instant::now())
+                .await;
         let complete =
             confirmed_by_all(image, by_host.into_values().map(partitions).zip(responses));
         let end = |(reassignment, at): &(ReassignmentRef, SealedAt)| {
@@ -182,40 +184,12 @@ impl ReassignmentDriver {
         for (reassignment, what) in asked {
             let Some(of) = image.reassignment_of(reassignment.partition()) else { continue };
             for node in image.voters(of.to) {
-                if let Some(shard) = self.host_of(image, *node, of.to) {
-                    let of_host = by_host.entry((*node, shard)).or_default();
+                if let Some(host) = host_of(image, *node, of.to) {
+                    let of_host = by_host.entry(host).or_default();
                     of_host.push((*reassignment, what.clone()));
                 }
             }
         }
         by_host
-    }
-
-    fn host_of(&self, image: &Image, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
-        image
-            .nodes
-            .contains_key(&node)
-            .then(|| metadata::hosting_shard(group, image.shards_of(node)))
-    }
-
-    /// Sends the calls concurrently; `None` for each that fails or times out.
-    async fn ask_all<Q, C: PeerCall>(
-        &self,
-        call: fn(Q) -> C,
-        asked: Vec<(Host, Q)>,
-        time_limit: Duration,
-    ) -> Vec<Option<C::Response>> {
-        let asks = asked.into_iter().map(|((node, shard), body)| async move {
-            let response =
-                timeout(time_limit, ask_shard(&self.peers, &self.shard, node, shard, call(body)));
-            let response = response.await.inspect_err(|_| {
-                tracing::debug!(node = node.0, "reassignment call timed out");
-            });
-            let response = response.ok()?.inspect_err(|error| {
-                tracing::debug!(node = node.0, %error, "reassignment call failed");
-            });
-            response.ok()
-        });
-        join_all(asks).await
     }
 }

@@ -27,12 +27,21 @@
 //! another. Nodes that are in both groups copy nothing: the partition stays in place, or
 //! is handed to the new group's shard (`broker/replica/src/apply/handover_stages.rs`).
 //!
-//! `controller::reassignment` decides when each step is due.
+//! `controller::reassignment` decides when each step is due. A partition whose group has lost its
+//! majority leaves it by an unclean election instead (`unclean.rs`).
 //!
 //! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 
 pub(crate) mod calls;
 mod driver;
+mod survey;
+mod unclean;
+mod unclean_calls;
 
 pub use calls::{CompleteCopies, ReassignmentProgress, ReassignmentRef, SealPartitions, SealedAt};
 pub use driver::ReassignmentDriver;
+pub use survey::{Choice, RecoveryPlan, Surveyor, Survivor};
+pub(crate) use unclean::UncleanElector;
+pub use unclean_calls::{
+    SalvageReplicas, SettleTransactions, Settlement, SurveyReplicas, Surveyed, TransactionFate,
+};

@@ -51,9 +51,10 @@ impl Default for Rounds {
 }
 
 impl Rounds {
-    /// Begins a round: selects the reassignments to poll.
+    /// Begins a round: selects the reassignments to poll. Unclean elections have their own rounds.
     pub fn begin(&mut self, image: &Image, now: Instant) -> Round {
-        let sealed: Vec<_> = image.reassignments.sealed().collect();
+        let is_clean = |(id, _): &(PartitionId, _)| image.unclean.elected(*id).is_none();
+        let sealed: Vec<_> = image.reassignments.sealed().filter(is_clean).collect();
         self.seals.follow(image, now);
         let time_limit = self.seals.time_limit(&sealed, now);
         Round { sealed, time_limit, copying: self.copying(image), began: now }

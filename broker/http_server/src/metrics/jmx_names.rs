@@ -152,7 +152,11 @@ pub(super) fn write_health(
     let name = "kafka_controller_kafkacontroller_offlinepartitionscount";
     page.single(name, "Partitions without a leader", Some(offline));
     let name = "kafka_controller_controllerstats_uncleanleaderelections";
-    page.single_counter(name, "Always 0: Raft elects only replicas with all committed records", 0);
+    page.single_counter(
+        name,
+        "Unclean elections, which only an operator begins",
+        sum(node, |it| &it.unclean_elections),
+    );
 }
 
 pub(super) fn write_requests(

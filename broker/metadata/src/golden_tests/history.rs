@@ -19,6 +19,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(redundancy().into_iter().map(owned));
     history.extend(deleted_topics().into_iter().map(owned));
     history.extend(token_roles());
+    history.extend(unclean_elections().into_iter().map(owned));
     history
 }
 
@@ -152,6 +153,25 @@ fn deleted_topics() -> Vec<Golden> {
     vec![
         (FinalizeFormat { version: FormatVersion::V7 }, b"\x07\x01\x13\x07"),
         (MetadataRecord::DeletedTopics { topics: vec![TopicId([b'D'; 16])] }, b"\x07\x01\x1d\x01DDDDDDDDDDDDDDDD"),
+        delete_topic(),
+    ]
+}
+
+#[rustfmt::skip]
+fn unclean_elections() -> Vec<Golden> {
+    let (topic, to) = (TOPIC, RaftGroupId(99));
+    let begin = || {
+        let begin = UncleanRecord::Begin { partition: PartitionId { topic, index: 0 }, to, id: 4, at: 6 };
+        (Unclean(begin), &b"\x09\x01\x1e\x00TTTTTTTTTTTTTTTT\x00\x63\x04\x06"[..])
+    };
+    vec![
+        (FinalizeFormat { version: FormatVersion::V9 }, b"\x09\x01\x13\x09"),
+        (CreateRaftGroup { group: to, voters: vec![NODE] }, b"\x01\x01\x01\x63\x01\x06"),
+        create_topic(),
+        (Unclean(UncleanRecord::Ended { topic }), b"\x09\x01\x1e\x01TTTTTTTTTTTTTTTT"),
+        begin(),
+        (CancelReassignment { topic, index: 0 }, b"\x01\x01\x10TTTTTTTTTTTTTTTT\x00"),
+        begin(),
         delete_topic(),
     ]
 }

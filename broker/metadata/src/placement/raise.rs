@@ -1,7 +1,9 @@
 //! Plans the reassignments that raise the replication factor of partitions.
 
+use std::collections::BTreeMap;
+
 use super::placer::{Placer, place_partitions};
-use crate::ids::{NodeId, PartitionId};
+use crate::ids::{NodeId, PartitionId, RaftGroupId};
 use crate::image::Image;
 use crate::record::MetadataRecord;
 
@@ -19,8 +21,18 @@ pub fn raise_replication(
     planned.apply_all(&records).ok()?;
     let mut placer = Placer::new(&planned);
     let mut moves = Vec::new();
-    for (&id, target) in partitions.iter().zip(targets) {
-        let (from, replicas) = (image.group_of(id)?, planned.voters(target.group));
+    let mut free: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
+    targets.iter().for_each(|target| *free.entry(target.group).or_default() += 1);
+    for &id in partitions {
+        let from = image.group_of(id)?;
+        // Of the places that are left, take one that keeps the most replicas where they are.
+        let kept = |group: RaftGroupId| {
+            planned.voters(group).iter().filter(|node| image.voters(from).contains(node)).count()
+        };
+        let places = free.iter_mut().filter(|(_, count)| **count > 0);
+        let (target, count) = places.max_by_key(|(group, _)| kept(**group))?;
+        *count -= 1;
+        let replicas = planned.voters(*target);
         if !replicas.iter().all(|node| image.is_live(*node)) {
             return None;
         }

@@ -91,7 +91,9 @@ impl CatchUp {
         };
         for attempt in 0..ATTEMPTS {
             let Some(offer) = newest().filter(|offer| !self.has_entries(offer)) else { break };
-            let Some(from) = node_of(offer.from) else { break };
+            let image = self.images.current();
+            let from = node_of(offer.from).filter(|_| !image.unclean.freezes(group, image.node));
+            let Some(from) = from else { break };
             let began = Instant::now();
             let copied = match self.copy_group(from, &offer, attempt).await {
                 Ok(copied) => copied,
@@ -163,7 +165,9 @@ impl CatchUp {
         known.map_err(|_| CopyError::Metadata(state.metadata))?;
         let pause = PAUSES.get(attempt).copied().unwrap_or_default();
         for copy in &state.partitions {
-            if Mutant::SnapshotWithoutData.is_on() {
+            // The source may not know of an unclean election, and have another history.
+            let has_left = self.images.current().group_of(copy.id()) != Some(group);
+            if has_left || Mutant::SnapshotWithoutData.is_on() {
                 continue;
             }
             if self.has_entries(offer) {

@@ -215,7 +215,7 @@ impl AddingReplicas {
     }
 
     /// Opens those adding replicas that no shard of this node still has, or has files of.
-    async fn open_missing(self: &Rc<Self>, ids: &[PartitionId]) {
+    pub(super) async fn open_missing(self: &Rc<Self>, ids: &[PartitionId]) {
         let mut missing = ids.to_vec();
         missing.retain(|id| self.partitions.get(*id).is_none());
         if missing.is_empty() {
@@ -246,7 +246,8 @@ impl AddingReplicas {
     /// Asks the partition's leader for its state; `None` unless its adding replica is open here.
     async fn describe(&self, id: PartitionId) -> Result<Option<Source>, CopyError> {
         let image = self.images.current();
-        let is_adding = self.reassigned.is_adding_here(&image, id);
+        let is_adding =
+            self.reassigned.is_adding_here(&image, id) && image.unclean.elected(id).is_none();
         let reassignment = image.reassignment_of(id).filter(|_| is_adding);
         let Some((reassignment, partition)) = reassignment.zip(self.partitions.get(id)) else {
             return Ok(None);
@@ -267,11 +268,9 @@ impl AddingReplicas {
 
     async fn copy(&self, source: &Source, can_wait: bool, pause: u32) -> Result<(), CopyError> {
         // The reassignment may have finished since, and the replica may be leading.
-        if self
-            .images
-            .current()
-            .reassignment_of(source.id)
-            .is_none_or(|it| it.id != source.reassignment)
+        let image = self.images.current();
+        if image.reassignment_of(source.id).is_none_or(|it| it.id != source.reassignment)
+            || image.unclean.elected(source.id).is_some()
         {
             return Err(CopyError::NotNeeded);
         }

@@ -5,9 +5,12 @@
 //! |---|---|
 //! | `copying.rs` | copies partitions to the adding replicas, in rounds |
 //! | `sealing.rs` | serves the calls of the driver: progress, seals and the last round |
+//! | `unclean.rs` | serves the calls of unclean elections |
 
 mod copying;
 mod sealing;
+mod unclean;
 
 pub(crate) use copying::AddingReplicas;
 pub(crate) use sealing::SealResponder;
+pub(crate) use unclean::UncleanResponder;

@@ -192,6 +192,13 @@ impl Applier {
         }
     }
 
+    /// Applies a batch that no Raft entry commits (`salvage.rs`).
+    pub(crate) fn apply_outside_raft(&self, partition: &Rc<Partition>, body: Bytes) {
+        let item = Item { kind: ItemKind::Batch, memory: false, partition: partition.id, body };
+        self.apply_item(partition, item, false);
+        self.backlog.schedule_checkpoint();
+    }
+
     /// Applies one committed entry.
     fn apply_entry(&self, committed: &Committed) {
         let (group, index) = (committed.raft_group, committed.index);

@@ -4,3 +4,4 @@ pub(crate) mod applier;
 pub(crate) mod extent_replay;
 pub(crate) mod handover_stages;
 pub(crate) mod run_replay;
+pub(crate) mod salvage;

@@ -130,6 +130,11 @@ impl Follower {
         }
     }
 
+    /// Whether appends of a group have arrived and are not stepped yet.
+    pub(crate) fn has_waiting(&self, group: RaftGroupId) -> bool {
+        self.state.waiting.borrow().contains_key(&group)
+    }
+
     async fn run_group(self: Rc<Self>, group: RaftGroupId) {
         while !self.state.waiting.borrow()[&group].is_empty() {
             self.wait_for_earlier_batches(group).await;

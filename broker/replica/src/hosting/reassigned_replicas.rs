@@ -197,8 +197,11 @@ impl ReassignedReplicas {
     async fn remove_logs(&self, left: &[Rc<Partition>], is_last_copy: bool) {
         let mut by_reason: BTreeMap<RenameReason, Vec<Rc<Log>>> = BTreeMap::new();
         for partition in left {
-            let reason =
-                if is_last_copy { RenameReason::Stray } else { disposal_of(partition).await };
+            let may_be_ahead = self.images.current().unclean.has_affected(partition.id.topic);
+            let reason = match is_last_copy {
+                true => RenameReason::Stray,
+                false => disposal_of(partition, may_be_ahead).await,
+            };
             by_reason.entry(reason).or_default().push(partition.log.clone());
         }
         for (reason, logs) in by_reason {
@@ -279,10 +282,10 @@ impl ReassignedReplicas {
 
 /// What happens to the directory of a removed replica. A reassignment ends without some records
 /// only if every replica is corrupt, so one that is neither marked nor known as corrupt has been
-/// copied whole.
-async fn disposal_of(partition: &Partition) -> RenameReason {
+/// copied whole. With `may_be_ahead`, an unclean election may have continued without its records.
+async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason {
     let log = &partition.log;
-    if partition.state.borrow().is_adding() {
+    if partition.state.borrow().is_adding() && !may_be_ahead {
         return RenameReason::Deletion(Proof::Unassigned);
     }
     if let Err(error) = log.list_segments().await {
@@ -294,7 +297,7 @@ async fn disposal_of(partition: &Partition) -> RenameReason {
     {
         // A corrupt header may hide intact batches, also from the comparison with other replicas.
         RenameReason::Stray
-    } else if marked.is_err() || log.first_known_hole().is_some() {
+    } else if may_be_ahead || marked.is_err() || log.first_known_hole().is_some() {
         RenameReason::UnconfirmedStray
     } else {
         RenameReason::Deletion(Proof::Unassigned)

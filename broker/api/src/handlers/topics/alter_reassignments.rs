@@ -195,6 +195,10 @@ fn plan(
     let from = image
         .group_of(id)
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+    if let Some(NodeId(node)) = image.unclean.elected(id) {
+        let message = format!("The partition has an unclean election in progress, on node {node}.");
+        return Err(ApiError::new(ErrorCode::ReassignmentInProgress, message));
+    }
     let Some(list) = &requested.replicas else {
         let shown = image.reassignment(id).filter(|r| r.is_reported());
         return shown.map(|_| (id, Plan::Cancel)).ok_or_else(|| {
