@@ -1,9 +1,11 @@
 # Three nodes: docker compose -f deploy/compose/cluster.yaml up --wait
 # Clients on this host use localhost:9092, :9093 and :9094. Other services of this file use
 # node-1:19092, node-2:19092 and node-3:19092.
+# To run a loaded image, set MILLRACE_IMAGE to its name and add --no-build.
 name: millrace-cluster
 
 x-node: &node
+  image: ${MILLRACE_IMAGE:-}
   build:
     context: ../..
     dockerfile: deploy/Containerfile

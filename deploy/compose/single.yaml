@@ -1,9 +1,11 @@
 # One node: docker compose -f deploy/compose/single.yaml up --wait
 # Clients on this host use localhost:9092, and other services of this file use millrace:19092.
+# To run a loaded image, set MILLRACE_IMAGE to its name and add --no-build.
 name: millrace-single
 
 services:
   millrace:
+    image: ${MILLRACE_IMAGE:-}
     build:
       context: ../..
       dockerfile: deploy/Containerfile

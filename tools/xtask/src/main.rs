@@ -62,7 +62,7 @@ enum Command {
     Upgrade(upgrade::Args),
     /// Write the data directories of one format version, which later builds must open
     Fixtures(upgrade::FixtureArgs),
-    /// Build a tarball and a Debian package
+    /// Build a tarball, a Debian package and a container image
     Dist(dist::Args),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),

@@ -1,4 +1,4 @@
-//! The files that both packages install.
+//! The files that the packages install.
 
 use crate::step;
 use anyhow::{Context, Result};
@@ -87,9 +87,9 @@ impl Contents {
         Ok(fs::write(self.with_parents(path)?, text)?)
     }
 
-    /// Makes the modes independent of the builder's umask.
+    /// Makes the modes independent of the builder's umask, and of an inherited set-group-id bit.
     pub fn normalize_modes(&self) -> Result<()> {
-        step::must(step::command("chmod").args(["-R", "u=rwX,go=rX"]).arg(&self.root))
+        step::must(step::command("chmod").args(["-R", "u=rwX,go=rX,a-s"]).arg(&self.root))
     }
 
     fn with_parents(&self, path: &str) -> Result<PathBuf> {

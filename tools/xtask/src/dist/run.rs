@@ -1,7 +1,7 @@
 //! Builds the binary, packages it, and writes the checksums.
 
 use super::contents::{Binary, Contents, TARBALL};
-use super::debian;
+use super::{debian, image, image_base};
 use crate::{broker, host, step};
 use anyhow::{Context, Result, ensure};
 use std::fs;
@@ -21,6 +21,9 @@ pub struct Args {
     /// Build only the tarball, which needs no dpkg-deb
     #[arg(long)]
     no_deb: bool,
+    /// Do not build the container image
+    #[arg(long)]
+    no_image: bool,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -45,6 +48,12 @@ pub fn run(args: &Args) -> Result<bool> {
     let mut packages = vec![tarball(&binary, &work, &out)?];
     if !args.no_deb {
         packages.push(debian::build(&binary, &args.maintainer, &work, &out)?);
+    }
+    if !args.no_deb && !args.no_image {
+        match image_base::missing_packages().join(", ") {
+            missing if missing.is_empty() => packages.push(image::build(&binary, &work, &out)?),
+            missing => eprintln!("xtask: no container image is built; install {missing} for one"),
+        }
     }
     let sums = step::output(step::command("sha256sum").current_dir(&out).args(&packages))?;
     fs::write(out.join("SHA256SUMS"), sums)?;
