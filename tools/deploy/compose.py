@@ -1,11 +1,14 @@
-"""The image's defaults and the Compose files: validated by Compose, and run on real nodes."""
+"""The Compose files: validated by Compose, and run in containers of the image."""
 
 import json
+import os
 from collections.abc import Iterator
 from typing import Any
 
-from containers import Container, Image, Network, volume
-from host import BINARY, REPOSITORY, WORK, eventually, expect, expect_failure, expect_records, lines, run, sh
+from containers import Container, Network, volume
+from engines import DOCKER_HOST, hide_host_state, is_installed, start_containerd, start_docker
+from host import BINARY, REPOSITORY, WORK, eventually, expect, expect_failure, expect_records, lines, run
+from runtimes import image, runtime
 
 RECORDS = lines("order", 100)
 
@@ -28,7 +31,7 @@ class Project:
 
     def start(self, name: str) -> Container:
         service = self.services[name]
-        mounts = {mount["target"]: volume(mount["source"], Image().user) for mount in service["volumes"]}
+        mounts = {mount["target"]: volume(mount["source"]) for mount in service["volumes"]}
         return Container(self.network, name, service["environment"], mounts)
 
     def up(self) -> list[Container]:
@@ -38,44 +41,27 @@ class Project:
         return nodes
 
 
-def image_checks(network: Network) -> Iterator[str]:
-    data = {"/var/lib/millrace": volume("image", Image().user)}
-    node = Container(network, "image", {}, data)
-    eventually(node.check_health, node.process)
-    node.execute("millrace", "produce", "orders", stdin=RECORDS)
-    node.stop()
-    expect_failure("connect", node.check_health)
-    yield "the image runs without variables, and is healthy only while the node serves"
+def docker_checks() -> Iterator[str]:
+    hide_host_state()
+    start_containerd()
+    run(*start_docker(), "load", "--input", image().archive)
+    variables = {"DOCKER_HOST": DOCKER_HOST, "DOCKER_CONFIG": f"{WORK}/docker-client", "MILLRACE_IMAGE": image().name}
+    for file, address in [("single.yaml", "millrace:19092"), ("cluster.yaml", "node-3:19092")]:
 
-    secrets = WORK / "secrets"
-    secrets.mkdir()
-    sh(
-        "cd $1; echo store-secret >password; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "
-        "-subj /CN=localhost -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE "
-        "-keyout key.pem -out cert.pem; "
-        "openssl pkcs12 -export -inkey key.pem -in cert.pem -passout file:password -out node.p12; chmod 644 *",
-        secrets,
-    )
-    variables = {
-        "KAFKA_ADVERTISED_LISTENERS": "SSL://localhost:9093",
-        "KAFKA_SSL_KEYSTORE_FILENAME": "node.p12",
-        "KAFKA_SSL_KEYSTORE_CREDENTIALS": "password",
-        "KAFKA_SSL_KEY_CREDENTIALS": "password",
-        "KAFKA_MILLRACE_HTTP_TLS": "true",
-        "KAFKA_MILLRACE_METRICS_LISTEN": ":9700",
-    }
-    node = Container(network, "image", variables, {**data, "/etc/kafka/secrets": secrets})
-    eventually(node.check_health, node.process)
-    tls = ["-b", "localhost:9093", "--tls-ca", "/etc/kafka/secrets/cert.pem"]
-    expect_records(node.execute("millrace", "consume", "orders", *tls), RECORDS)
-    node.stop()
-    yield "the TLS variables of the apache/kafka image work, and the health check follows the HTTP port"
+        def compose(*words: str) -> str:
+            return run("docker-compose", "-f", REPOSITORY / "deploy/compose" / file, *words, env=os.environ | variables)
+
+        compose("up", "--no-build", "--wait")
+        run(BINARY, "cluster", "health", "--wait", "300")
+        run(BINARY, "produce", "orders", stdin=RECORDS)
+        service = address.split(":")[0]
+        expect_records(compose("exec", "-T", service, "millrace", "consume", "orders", "-b", address), RECORDS)
+        compose("down")
+        yield f"Docker runs {file} with the loaded image, and finds its nodes healthy"
 
 
 def checks() -> Iterator[str]:
     network = Network()
-    yield from image_checks(network)
-
     (node,) = Project(network, "single.yaml").up()
     run(BINARY, "produce", "orders", stdin=RECORDS)
     expect_records(node.execute("millrace", "consume", "orders", "-b", "millrace:19092"), RECORDS)
@@ -101,3 +87,9 @@ def checks() -> Iterator[str]:
         eventually(node.check_health, node.process)
     expect_records(alone.execute("millrace", "consume", "orders", "-b", "node-3:19092"), RECORDS)
     yield "a node without a majority is unhealthy, and new containers continue from the volumes"
+
+    for node in nodes:
+        node.stop()
+    network.unpublish_ports()
+    if runtime() != "chroot" and is_installed("containerd") and is_installed("dockerd"):
+        yield from docker_checks()

@@ -1,50 +1,38 @@
-"""Stands in for a container engine: runs the image's commands as its user, in a chroot with a network of its own.
-
-The files, user, command and health check come from deploy/Containerfile. The libraries and the few programs of the
-base image are the host's, and the RUN steps are not executed.
-"""
+"""Stands in for a container engine: a network, volumes, and containers of the image of `cargo xtask dist`."""
 
 import contextlib
 import itertools
-import json
-import shutil
 import socket
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from host import BINARY, REPOSITORY, WORK, Process, Word, run, sh, spawn, stop
+from host import WORK, Process, run, sh, spawn, stop
+from name_server import serve_names
+from runtimes import Sandbox, image
 
-BASE_PROGRAMS = ("sh", "sed", "curl")
+GATEWAY = "10.77.0.1"
 HOSTS = WORK / "hosts"
 
 
-class Image:
-    """The last stage of the Containerfile."""
-
-    def __init__(self) -> None:
-        stage = (REPOSITORY / "deploy/Containerfile").read_text().rsplit("\nFROM ", 1)[1]
-        steps = [line.split(" ", 1) for line in stage.splitlines() if line[:1].isupper()]
-        last = {name: argument for name, argument in steps}
-        self.user = last["USER"]
-        self.entrypoint: list[str] = json.loads(last["ENTRYPOINT"])
-        self.arguments: list[str] = json.loads(last["CMD"])
-        self.health_check: list[str] = json.loads(last["HEALTHCHECK"].split(" CMD ")[1])
-        self.files = {f"/usr/bin/{name}": Path(shutil.which(name) or name) for name in BASE_PROGRAMS}
-        for words in (argument.split() for name, argument in steps if name == "COPY"):
-            self.files[words[-1]] = BINARY if words[0] == "--from=build" else REPOSITORY / words[0]
+def create_bridge() -> None:
+    sh("ip link add bridge0 type bridge; ip address add $1/24 dev bridge0; ip link set bridge0 up", GATEWAY)
 
 
 class Network:
-    """A bridge, with a hosts file in place of DNS."""
+    """A bridge. Containers find each other through DNS, and the suite finds them in its hosts file."""
 
     def __init__(self) -> None:
-        sh("ip link add bridge0 type bridge; ip address add 10.77.0.1/24 dev bridge0; ip link set bridge0 up")
+        create_bridge()
         self.servers: list[socket.socket] = []
         self.numbers = itertools.count(2)
-        self.addresses = {"localhost": "127.0.0.1"}
+        self.addresses: dict[str, str] = {}
         self.publish_name("localhost", "127.0.0.1")
         run("mount", "--bind", HOSTS, "/etc/hosts")
+        serve_names(GATEWAY, self.addresses.get)
+        self.files = {f"/etc/{name}": WORK / f"container-{name}" for name in ("hosts", "resolv.conf")}
+        self.files["/etc/hosts"].write_text("127.0.0.1 localhost\n")
+        self.files["/etc/resolv.conf"].write_text(f"nameserver {GATEWAY}\n")
 
     def attach(self) -> tuple[str, str]:
         """A new network namespace, and its address."""
@@ -61,7 +49,7 @@ class Network:
     def publish_name(self, name: str, address: str) -> None:
         self.addresses[name] = address
         text = "".join(f"{address} {name}\n" for name, address in self.addresses.items())
-        # In place and never truncated, because nodes read it through their mounts at any time.
+        # In place and never truncated, because clients read it through its mount at any time.
         HOSTS.touch()
         with HOSTS.open("r+") as file:
             file.write(text.ljust(4096, "\n"))
@@ -101,15 +89,16 @@ def copy(source: socket.socket, sink: socket.socket) -> None:
         sink.shutdown(socket.SHUT_WR)
 
 
-def volume(name: str, owner: str) -> Path:
+def volume(name: str, owner: str | None = None) -> Path:
+    """A directory that belongs to `owner`, or to the image's user."""
     path = WORK / "volumes" / name
     path.mkdir(parents=True, exist_ok=True)
-    run("chown", owner, path)
+    run("chown", owner or image().user, path)
     return path
 
 
 class Container:
-    """A running container. Each one has a new root directory and a new address."""
+    """A running container. Each one has a new address."""
 
     def __init__(
         self,
@@ -119,31 +108,18 @@ class Container:
         mounts: Mapping[str, Path],
         arguments: Sequence[str] | None = None,
     ) -> None:
-        self.image = Image()
         namespace, self.address = network.attach()
         network.publish_name(name, self.address)
-        root = WORK / namespace
-        files = {**self.image.files, "/etc/hosts": HOSTS, "/dev/null": Path("/dev/null")}
-        libraries = {path: Path(path) for path in ("/usr/lib", "/lib", "/lib64") if Path(path).exists()}
-        for path, source in {**libraries, **files, "/proc": Path("/proc"), **mounts}.items():
-            point = root / path.lstrip("/")
-            (point if source.is_dir() else point.parent).mkdir(parents=True, exist_ok=True)
-            if not source.is_dir():
-                point.touch()
-            run("mount", "--bind", "-o", "rw" if path in mounts else "ro", source, point)
-        (root / "bin").symlink_to("usr/bin")
-        (root / "etc/nsswitch.conf").write_text("hosts: files\n")
-        self.prefix: list[Word] = ["nsenter", f"--net=/run/netns/{namespace}"]
-        self.prefix += ["chroot", f"--userspec={self.image.user}", root]
-        self.environment = {"PATH": "/usr/sbin:/usr/bin", **environment}
-        command = [*self.prefix, *self.image.entrypoint, *(arguments or self.image.arguments)]
-        self.process: Process = spawn(name, command, self.environment)
+        self.sandbox = Sandbox(Path("/run/netns", namespace), environment, {**network.files, **mounts})
+        command = [*image().settings["Entrypoint"], *(arguments or image().settings["Cmd"])]
+        self.process: Process = spawn(name, self.sandbox.command(command))
 
     def execute(self, *command: str, stdin: str = "") -> str:
-        return run(*self.prefix, *command, stdin=stdin, env=self.environment)
+        """Runs a command with the container's network and mounts, also after the node has stopped."""
+        return run(*self.sandbox.command(command), stdin=stdin)
 
     def check_health(self) -> None:
-        self.execute(*self.image.health_check)
+        self.execute(*image().settings["Healthcheck"]["Test"][1:])
 
     def stop(self) -> None:
         stop(self.process)

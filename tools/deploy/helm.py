@@ -1,4 +1,4 @@
-"""The Helm chart: linted, rendered, and run on real nodes as the StatefulSet describes them."""
+"""The Helm chart: linted, rendered, and run in containers of the image as the StatefulSet describes them."""
 
 import json
 import re
@@ -8,11 +8,13 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from containers import Container, Image, Network, volume
+from containers import Container, Network, volume
 from host import BINARY, REPOSITORY, TIMEOUT_S, WORK, eventually, expect, expect_failure, expect_records, lines, run, sh
+from runtimes import image
 
 CHART = REPOSITORY / "deploy/helm/millrace"
 ADMIN_PASSWORD = "a;b,c=d $e"
+ADMIN = ("sh", "/etc/millrace/config/admin")
 TLS = {"tls": {"secretName": "certificates"}}
 SCRAM = {"scram": {"secretName": "passwords"}}
 
@@ -58,9 +60,9 @@ class Release:
     def volumes(self, ordinal: int) -> dict[str, Path]:
         pod = self.template["spec"]
         security = pod["securityContext"]
-        expect(f"{security['runAsUser']}:{security['runAsGroup']}", Image().user)
+        expect(f"{security['runAsUser']}:{security['runAsGroup']}", image().user)
         (claim,) = self.stateful_set["spec"]["volumeClaimTemplates"]
-        paths = {claim["metadata"]["name"]: volume(self.pod_name(ordinal), Image().user)}
+        paths = {claim["metadata"]["name"]: volume(self.pod_name(ordinal))}
         for entry in pod["volumes"]:
             if "secret" in entry:
                 path = WORK / entry["secret"]["secretName"]
@@ -88,7 +90,12 @@ class Release:
         url = f"{request['scheme']}://{pod.address}:{self.ports[request['port']]}{request['path']}"
         return run("curl", "--silent", "--show-error", "--fail-with-body", "--noproxy", "*", url)
 
+    def run_pre_stop_hook(self, pod: Container) -> None:
+        pod.execute(*self.container["lifecycle"]["preStop"]["exec"]["command"])
+
     def wait_until_ready(self, *pods: Container) -> None:
+        for pod in pods:
+            eventually(lambda: pod.execute(*self.container["startupProbe"]["exec"]["command"]), pod.process)
         eventually(lambda: [self.probe(pod, "readinessProbe") for pod in pods], *(pod.process for pod in pods))
 
     def start_all(self) -> list[Container]:
@@ -178,6 +185,65 @@ def secured_cluster_checks(network: Network) -> Iterator[str]:
     yield "each pod advertises its own external address"
 
 
+def in_maintenance(pod: Container) -> list[int]:
+    nodes = json.loads(pod.execute(*ADMIN, "cluster", "nodes", "-o", "json"))
+    return [node["node"] for node in nodes if node["maintenance"]]
+
+
+def restart(release: Release, pods: list[Container], ordinal: int) -> None:
+    pods[ordinal].stop()
+    pods[ordinal] = release.start(ordinal)
+    release.wait_until_ready(pods[ordinal])
+
+
+def failed_hook_checks(network: Network) -> Iterator[str]:
+    """The suite `kubernetes` has the cases in which the hooks succeed."""
+    release = Release(network, "held", {"config": {"millrace.format.auto.finalize": False}})
+    pods = release.start_all()
+    expect_failure("needs millrace.format.version 9", lambda: release.run_pre_stop_hook(pods[2]))
+    restart(release, pods, 2)
+    for pod in pods:
+        pod.stop()
+    yield "a pod of a cluster whose format version has no maintenance mode restarts without it"
+
+    release = Release(network, "hooks", SCRAM)
+    pods = release.start_all()
+    release.run_pre_stop_hook(pods[2])
+    pods[2].stop()
+    expect_failure("majority", lambda: release.run_pre_stop_hook(pods[1]))
+    pods[1].stop()
+    pods[1:] = [release.start(1), release.start(2)]
+    release.wait_until_ready(*pods)
+    eventually(lambda: expect(in_maintenance(pods[0]), []))
+    yield "the hook of a second pod fails because of the majority, and both return without maintenance"
+
+    eventually(lambda: release.run_pre_stop_hook(pods[2]))
+    password = WORK / "passwords/admin-password"
+    password.write_text("outdated")
+    expect_failure("uthentication", lambda: release.run_pre_stop_hook(pods[1]))
+    restart(release, pods, 2)
+    password.write_text(ADMIN_PASSWORD)
+    expect(in_maintenance(pods[0]), [2])
+    release.run_pre_stop_hook(pods[2])
+    restart(release, pods, 2)
+    expect(in_maintenance(pods[2]), [])
+    yield "an outdated password keeps no pod from starting, and a later restart ends the maintenance"
+
+    def check_scale(replicas: str) -> str:
+        return pods[0].execute("sh", "/etc/millrace/config/scale-check", replicas)
+
+    expect("needs no node" in check_scale("3"), True)
+    expect_failure("node 2 is still a metadata voter", lambda: check_scale("2"))
+    expect_failure("usage", lambda: check_scale("two"))
+    for pod in pods[1:]:
+        pod.stop()
+    # Until it notices, the last node reports the cluster as it was.
+    eventually(lambda: expect_failure("cannot tell", lambda: check_scale("3")))
+    pods[0].stop()
+    expect_failure("cannot tell", lambda: check_scale("3"))
+    yield "the scale check fails for a voter, without a majority, and without any node"
+
+
 def checks() -> Iterator[str]:
     network = Network()
     write_secrets()
@@ -186,12 +252,29 @@ def checks() -> Iterator[str]:
         ("replica", {"replica": 3}),
         ("one address for each", {"external": {"addresses": ["a:1"]}}),
         ("the chart sets node.id", {"config": {"node.id": 1}}),
+        ("needs an account", {"rack": {"nodeLabel": "zone"}}),
+        ("needs serviceAccount.create", {"serviceAccount": {"name": "a", "annotations": {"role": "b"}}}),
+        (
+            "sets broker.rack",
+            {"rack": {"nodeLabel": "z"}, "serviceAccount": {"name": "a"}, "config": {"broker.rack": "r"}},
+        ),
     ]
     for words, values in invalid:
         expect_failure(words, lambda: helm("template", values=values))
     yield "invalid values are rejected by name"
 
+    account = {"create": True, "name": "brokers", "annotations": {"role": "tiering"}}
+    release = Release(network, "a", {"serviceAccount": account, "maintenance": {"enabled": False}})
+    (metadata,) = (manifest["metadata"] for manifest in release.of_kind("ServiceAccount"))
+    expect((metadata["name"], metadata["annotations"]), ("brokers", account["annotations"]))
+    expect((release.template["spec"]["serviceAccountName"], "lifecycle" in release.container), ("brokers", False))
+    release = Release(network, "a", {"serviceAccount": {"name": "existing"}})
+    expect(release.template["spec"]["serviceAccountName"], "existing")
+    expect([release.of_kind(kind) for kind in ("ServiceAccount", "ClusterRole")], [[], []])
+    yield "an account is created or named, and the maintenance hook can be turned off"
+
     yield from secured_cluster_checks(network)
+    yield from failed_hook_checks(network)
 
     records = lines("order", 100)
     values = {"tls": {**TLS["tls"], "combinedPemKey": "tls-combined.pem"}}
@@ -204,19 +287,21 @@ def checks() -> Iterator[str]:
     connect = ["-b", f"{grown.host(3)}:9092", "--tls-ca", "certificates/ca.crt"]
     run(BINARY, "topic", "create", "orders", "--partitions", "4", *connect)
     run(BINARY, "produce", "orders", *connect, stdin=records)
-    expect_records(run(BINARY, "consume", "orders", *connect), records)
+    expect_records(pods[3].execute(*ADMIN, "consume", "orders"), records)
     yield "with TLS alone nodes use certificates, and a fourth replica joins without a restart"
 
+    eventually(lambda: grown.run_pre_stop_hook(pods[0]))
     pods[0].stop()
-    shutil.rmtree(volume(grown.pod_name(0), Image().user))
+    shutil.rmtree(volume(grown.pod_name(0)))
     expect(grown.start(0).process.wait(TIMEOUT_S), 1)
     eventually(lambda: run(BINARY, "cluster", "remove", "0", *connect))
     pods[0] = grown.start(0)
     grown.wait_until_ready(*pods)
     expect_records(run(BINARY, "consume", "orders", *connect), records)
+    expect(in_maintenance(pods[0]), [])
     for pod in pods:
         pod.stop()
-    yield "a pod that has lost its volume joins again once its node has been removed"
+    yield "a pod that has lost its volume joins again, out of maintenance, once its node has been removed"
 
     for name, values in [("plain", {}), ("scram", SCRAM)]:
         release = Release(network, name, {**values, "replicas": 1})

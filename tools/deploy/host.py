@@ -33,6 +33,13 @@ def sh(script: str, *arguments: Word) -> str:
     return run("sh", "-ec", script, "sh", *arguments)
 
 
+def overlay_system_directories() -> None:
+    sh("mkdir layers; mount -t tmpfs layers layers")
+    for name in ("usr", "etc", "var"):
+        script = "mkdir $2 $2.work; mount -t overlay -o lowerdir=$1,upperdir=$2,workdir=$2.work overlay $1"
+        sh(script, f"/{name}", WORK / "layers" / name)
+
+
 def spawn(name: str, command: Sequence[Word], env: Mapping[str, str] | None = None) -> Process:
     """Starts a process whose output is shown if the suite fails."""
     with open(WORK / f"{name}.log", "ab") as log:

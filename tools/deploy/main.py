@@ -5,6 +5,7 @@ import os
 import sys
 import traceback
 
+from cgroups import mount_own_view
 from host import WORK, run, sh
 
 
@@ -12,6 +13,8 @@ def main() -> int:
     if os.getpid() != 1:
         sys.exit("start this through tools/deploy/run; it changes mounts and the network")
     sh("ip link set lo up && hostname localhost && mount -t tmpfs run /run")
+    if os.environ.get("OWN_CGROUPS"):
+        mount_own_view()
     os.chdir(WORK)
     passed = 0
     try:

@@ -9,18 +9,23 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from host import BINARY, TARGET, TIMEOUT_S, WORK, expect, expect_records, lines, run, sh, spawn, stop
+from host import (
+    BINARY,
+    TARGET,
+    TIMEOUT_S,
+    expect,
+    expect_records,
+    lines,
+    overlay_system_directories,
+    run,
+    sh,
+    spawn,
+    stop,
+)
 
 DIST = TARGET / "dist"
 PATH = "/usr/local/bin:/usr/sbin:/usr/bin"
 CONFIGURATION = Path("/etc/millrace/server.properties")
-
-
-def overlay_system_directories() -> None:
-    sh("mkdir layers; mount -t tmpfs layers layers")
-    for name in ("usr", "etc", "var"):
-        script = "mkdir $2 $2.work; mount -t overlay -o lowerdir=$1,upperdir=$2,workdir=$2.work overlay $1"
-        sh(script, f"/{name}", WORK / "layers" / name)
 
 
 def check_files(prefix: Path) -> None:
@@ -58,7 +63,7 @@ def serve(prefix: Path, topic: str) -> None:
 
 def checks() -> Iterator[str]:
     sums = sh("cd $1; sha256sum --check SHA256SUMS", DIST)
-    tarball, deb = (DIST / line.split(":")[0] for line in sums.splitlines())
+    tarball, deb, _image = (DIST / line.split(":")[0] for line in sums.splitlines())
     overlay_system_directories()
 
     # Minimal systems are configured to skip man pages.

@@ -1,7 +1,7 @@
 # docs/operate/kubernetes.md explains these values.
 
 image:
-  # Required: the repository to which you have pushed an image of deploy/Containerfile.
+  # Required: the repository to which you have pushed the image.
   repository: ""
   # Default: the chart's appVersion.
   tag: ""
@@ -24,9 +24,31 @@ resources:
     memory: 4Gi
 
 storage:
+  # Raising this takes two further commands, which the upgrade prints.
   size: 100Gi
   # Default: the cluster's default class.
   className: ""
+
+rack:
+  # The label of the Kubernetes node that becomes broker.rack, such as topology.kubernetes.io/zone.
+  # Needs a service account, and creates a ClusterRole that lets it read nodes.
+  nodeLabel: ""
+
+# Without `create` or `name`, the pods run as the namespace's default account.
+serviceAccount:
+  create: false
+  # Default with `create`: the name of the StatefulSet.
+  name: ""
+  # Of the created account, such as a cloud role for tiered storage.
+  annotations: {}
+
+maintenance:
+  # Whether a node is in maintenance mode from before its pod stops until it has caught up again.
+  enabled: true
+
+scaleCheck:
+  # Whether to reject lowering `replicas` below `voters`, or past a node that has replicas or a vote.
+  enabled: true
 
 # Further keys of server.properties, such as `log.retention.hours: 72`.
 config: {}

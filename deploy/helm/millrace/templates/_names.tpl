@@ -23,3 +23,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "millrace.protocol" -}}
 {{ if .Values.scram.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "millrace.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $account.name | default (empty $account.create | ternary "" (include "millrace.name" .)) }}
+{{- end }}

@@ -1,5 +1,8 @@
 {{- $name := include "millrace.name" . }}
-{{- $secrets := dict "tls" .Values.tls.secretName "scram" .Values.scram.secretName }}
+{{- include "millrace.checkStorage" . }}
+{{- /* `helm upgrade --reuse-values` omits the values that an earlier chart did not have. */}}
+{{- $rackLabel := (.Values.rack).nodeLabel }}
+{{- $maintenance := ne (toString (.Values.maintenance).enabled) "false" }}
 {{- $scheme := eq (get .Values.config "millrace.http.tls" | toString) "true" | ternary "HTTPS" "HTTP" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -33,18 +36,12 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      # A stopping node transfers its leaderships and flushes its partitions.
-      terminationGracePeriodSeconds: 180
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 999
-        runAsGroup: 999
-        fsGroup: 999
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          {{- toYaml .Values.seccompProfile | nindent 10 }}
+      {{- with include "millrace.serviceAccount" . }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
+      {{- include "millrace.podSettings" . | nindent 6 }}
+      # A stopping node transfers its leaderships and flushes its partitions, after the preStop hook.
+      terminationGracePeriodSeconds: {{ $maintenance | ternary 240 180 }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "millrace.selector" . | fromYaml)) }}
@@ -55,17 +52,41 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- dict "weight" 100 "podAffinityTerm" $term | list | toYaml | nindent 12 }}
           {{- end }}
-      {{- $placement := pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
-      {{- range $key, $value := set $placement "imagePullSecrets" .Values.image.pullSecrets }}
-      {{- if $value }}
-      {{- dict $key $value | toYaml | nindent 6 }}
+      {{- if .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
+      {{- else if $rackLabel }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ $rackLabel | quote }}
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "millrace.selector" . | nindent 14 }}
       {{- end }}
+      {{- if $rackLabel }}
+      initContainers:
+        - name: rack
+          {{- include "millrace.containerSettings" . | nindent 10 }}
+          command: [sh, -eu, /etc/millrace/config/rack, $(NODE_NAME), {{ $rackLabel | quote }}]
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+          terminationMessagePolicy: FallbackToLogsOnError
+          # Those of the node, so that the pod keeps its total and its quality of service.
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          # Only this container has the account's token.
+          volumeMounts:
+            - {name: config, mountPath: /etc/millrace/config, readOnly: true}
+            - {name: account, mountPath: /etc/millrace/account, readOnly: true}
+            - {name: rack, mountPath: /etc/millrace/rack}
       {{- end }}
       containers:
         - name: millrace
-          {{- $repository := required "set image.repository to where you have pushed the image" .Values.image.repository }}
-          image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "millrace.containerSettings" . | nindent 10 }}
           args: [start, --env, --config, /etc/millrace/config/server.properties]
           env:
             - name: POD_NAME
@@ -93,6 +114,21 @@ spec:
             {{- range .Values.extraPorts }}
             - {name: {{ .name | quote }}, containerPort: {{ .port }}}
             {{- end }}
+          {{- if $maintenance }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [sh, /etc/millrace/config/maintenance, enter]
+          {{- end }}
+          # Ends the maintenance that the previous pod began, so it stays when that is turned off.
+          # A postStart hook would delay the pod's DNS name, without which the node cannot join.
+          startupProbe:
+            exec:
+              command: [sh, /etc/millrace/config/maintenance, leave]
+            periodSeconds: 2
+            timeoutSeconds: 120
+            # Catching up has no time limit.
+            failureThreshold: 1000000
           # /health responds from the start of the process, so a long recovery is never interrupted.
           livenessProbe:
             httpGet: {path: /health, port: metrics, scheme: {{ $scheme }}}
@@ -108,31 +144,27 @@ spec:
             failureThreshold: 3
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
             - {name: config, mountPath: /etc/millrace/config, readOnly: true}
-            {{- range $volume, $secret := $secrets }}
-            {{- if $secret }}
-            - {name: {{ $volume }}, mountPath: /etc/millrace/{{ $volume }}, readOnly: true}
+            {{- if $rackLabel }}
+            - {name: rack, mountPath: /etc/millrace/rack, readOnly: true}
             {{- end }}
-            {{- end }}
+            {{- include "millrace.secretMounts" . | indent 12 }}
       volumes:
         - name: config
           configMap:
             name: {{ $name }}
-        {{- range $volume, $secret := $secrets }}
-        {{- if $secret }}
-        - name: {{ $volume }}
-          secret:
-            secretName: {{ $secret | quote }}
-            defaultMode: 288 # 0440
+        {{- if $rackLabel }}
+        - name: rack
+          emptyDir: {}
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
         {{- end }}
-        {{- end }}
+        {{- include "millrace.secretVolumes" . | indent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
