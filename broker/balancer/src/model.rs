@@ -33,6 +33,8 @@ pub struct Model {
     /// number of Raft groups.
     pub lists: Vec<ReplicaList>,
     pub partitions: Vec<Partition>,
+    /// For each pin of leaders to racks, the rank of every node. The lowest is preferred.
+    pub pins: Vec<Vec<usize>>,
 }
 
 /// A broker.
@@ -84,6 +86,8 @@ pub struct Partition {
     pub bytes_out_per_second: f64,
     pub size_bytes: u64,
     pub is_movable: bool,
+    /// An index into [`Model::pins`].
+    pub pin: Option<usize>,
 }
 
 /// The settings of a plan.

@@ -7,6 +7,7 @@
 //!   repeated planning ends and does not oscillate.
 //! - A partition moves at most once in a plan, keeps its replication factor, and never ends in
 //!   fewer racks.
+//! - A pinned partition gets only lists in the order of its pin, and no rank in its list worsens.
 //! - A copy leaves the target's disk reserve free, and the target within its limit on replicas.
 
 use std::collections::BTreeSet;
@@ -183,6 +184,14 @@ impl Planner {
         let (from, to) = (&self.model.lists[partition.list], &self.model.lists[list]);
         if from.nodes.len() != to.nodes.len() || self.racks[list] < self.racks[partition.list] {
             return None;
+        }
+        if let Some(ranks) = partition.pin.map(|pin| &self.model.pins[pin]) {
+            let is_worse = |(now, then): (&usize, &usize)| ranks[*then] > ranks[*now];
+            if !to.nodes.is_sorted_by_key(|node| ranks[*node])
+                || from.nodes.iter().zip(&to.nodes).any(is_worse)
+            {
+                return None;
+            }
         }
         let can_catch_up = 2.0 * partition.bytes_in_per_second <= self.limits.copy_bytes_per_second;
         let mut cost = 1.0;

@@ -45,6 +45,7 @@ fn ring(nodes: usize, shards: usize, replicas: usize) -> Model {
         ],
         lists: lists.into_iter().map(list).collect(),
         partitions: Vec::new(),
+        pins: Vec::new(),
     }
 }
 
@@ -57,7 +58,22 @@ fn partition(list: usize, position: u64, bytes_per_second: f64, size_bytes: u64)
         bytes_out_per_second,
         size_bytes,
         is_movable: true,
+        pin: None,
     }
+}
+
+#[test]
+fn pinned_leaders_are_evened_out_only_within_their_rack() {
+    let mut model = ring(3, 1, 3);
+    model.lists.push(ReplicaList { nodes: vec![1, 0, 2], positions: vec![0], is_open: true });
+    model.partitions = vec![partition(0, 0, 0.0, 0); 12];
+    let leaders = |model: &Model| -> BTreeSet<usize> {
+        plan(model.clone(), LIMITS).iter().map(|step| model.lists[step.list].nodes[0]).collect()
+    };
+    assert_eq!(leaders(&model), [1, 2].into());
+    model.pins = vec![vec![0, 0, 1]];
+    model.partitions.iter_mut().for_each(|partition| partition.pin = Some(0));
+    assert_eq!(leaders(&model), [1].into());
 }
 
 /// A cluster with uneven racks, shards and disks, and a load that is skewed in every way.

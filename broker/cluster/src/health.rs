@@ -3,7 +3,7 @@
 //! Lives on: the metadata shard of the node that is asked. It calls every node that is not fenced,
 //! so the report is the same through any node that is not cut off itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -141,7 +141,8 @@ fn combine(
             |it: Problem| Problem { message: format!("node {}: {}", node.0, it.message), ..it };
         of_nodes.extend(report.problems.into_iter().map(name));
     }
-    let problems = too_few_voters(size).into_iter().chain(too_few_replicas(image)).chain(of_nodes);
+    let of_cluster = [too_few_voters(size), too_few_replicas(image), unknown_leader_racks(image)];
+    let problems = of_cluster.into_iter().flatten().chain(of_nodes);
     let voters_intended = size.intended;
     HealthReport { problems: problems.collect(), stale_nodes, voters_intended, voter_candidates }
 }
@@ -176,6 +177,20 @@ fn too_few_replicas(image: &Image) -> Option<Problem> {
     );
     let kind = "too-few-replicas".to_owned();
     (!affected.is_empty()).then_some(Problem { kind, message, affected })
+}
+
+/// A pin is accepted before its rack has a node, so only this reveals a misspelt rack.
+fn unknown_leader_racks(image: &Image) -> Option<Problem> {
+    let known: BTreeSet<&str> = image.brokers().filter_map(|(_, it)| it.rack.as_deref()).collect();
+    let is_unknown = |rack: &&String| !known.contains(rack.as_str());
+    let (topic, rack) = image.pinned_topics().find_map(|topic| {
+        Some((&topic.name, topic.config.leader_racks.iter().find(is_unknown)?))
+    })?;
+    let message = format!(
+        "the leaders of topic {topic} are pinned to the rack {rack}, which no broker has; correct \
+         millrace.leader.racks or broker.rack"
+    );
+    Some(Problem { kind: "unknown-leader-rack".to_owned(), message, affected: vec![rack.clone()] })
 }
 
 #[cfg(test)]

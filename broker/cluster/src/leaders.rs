@@ -89,7 +89,10 @@ impl GroupLeaders {
                 led.push(self.isr.leader_announcement(&image, group, status.term.0));
             }
             self.transfers.leave_if_outrun(&image, &statuses);
-            self.transfers.prefer(&image, &led);
+            match image.is_in_maintenance(image.node) {
+                true => self.transfers.leave_for_maintenance(&image, &statuses, &led),
+                false => self.transfers.prefer(&image, &led),
+            }
             self.announcer.end_round(led).await;
         }
     }

@@ -1,8 +1,11 @@
 //! Leadership transfers.
 //!
 //! Lives on: every shard. Leadership is transferred to a group's preferred leader, and away from a
-//! leader that is shutting down, is fenced, or has a full or slow disk. Time is counted in the
-//! rounds of `leaders.rs`.
+//! leader that is shutting down, is fenced, is in maintenance, or has a full or slow disk. Time is
+//! counted in the rounds of `leaders.rs`.
+//!
+//! A node in maintenance still votes and campaigns, because its log may be the only complete one.
+//! If it wins, it passes the group on as soon as another voter can lead.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,7 +16,7 @@ use context::{Images, Router, ShardContext, Sharded};
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, NodeId, RaftGroupId, node_of, replica_of,
 };
-use raft_group::{GroupStatus, Leadership, ReplicaId};
+use raft_group::{GroupStatus, Leadership, MemberProgress, ReplicaId};
 use replica::{DiskState, LeaderTracker, Raft};
 use rpc::PeerId;
 use runtime::task::Class;
@@ -25,6 +28,11 @@ use crate::peers::{PeerCall, Peers};
 
 /// Rounds for which a preferred leader must have been in sync before it gets its group back.
 const ROUNDS_IN_SYNC: u32 = 20;
+/// The same for a voter in a better rack, which leads a pinned group while the preferred one cannot.
+const ROUNDS_IN_SYNC_FALLBACK: u32 = 4;
+/// A node in maintenance transfers leadership only to a voter that has responded within this many
+/// Raft ticks, three heartbeats. The group accepts no writes while a transfer waits for a dead one.
+const SILENT_TICKS_MAX: u64 = 6;
 /// Rounds between the attempts of a node with a full disk to transfer leadership to one that has
 /// space.
 const ROUNDS_FULL: u32 = 4;
@@ -78,8 +86,9 @@ pub struct LeadershipTransfers {
     leadership: Rc<LeaderTracker>,
     /// Follower progress of each group that this shard leads.
     paces: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
-    /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
-    rounds_in_sync: RefCell<BTreeMap<RaftGroupId, u32>>,
+    /// The preferred leader of a group that this shard leads, and for how many rounds it has been in
+    /// sync.
+    rounds_in_sync: RefCell<BTreeMap<RaftGroupId, (NodeId, u32)>>,
     /// For how many rounds the leader of a group that this shard follows has been fenced.
     rounds_fenced: RefCell<BTreeMap<RaftGroupId, u32>>,
     rounds_full: Cell<u32>,
@@ -144,6 +153,7 @@ impl LeadershipTransfers {
             let may = |status: &GroupStatus, to| {
                 self.rounds_lagging(status.raft_group, status.term.0, to) == 0
                     && self.may_store(status, to)
+                    && !is_in_maintenance(image, to)
             };
             let groups = self.transfer_led_groups(image, statuses, may);
             tracing::info!(
@@ -161,35 +171,72 @@ impl LeadershipTransfers {
 
     /// Gives groups back to their preferred leaders, once those have been in sync for a while.
     pub(crate) fn prefer(&self, image: &Image, led: &[LeaderAnnouncement]) {
-        if !self.shard.node.config.prefer_leaders {
-            return;
-        }
+        let returns_to_first = self.shard.node.config.prefer_leaders;
         let mut rounds = self.rounds_in_sync.borrow_mut();
         for announced in led {
             let group = RaftGroupId(announced.group);
-            let Some(view) = image.groups.get(&group) else { continue };
-            let preferred = view.voters[0];
-            let in_sync = announced.isr.as_ref().is_none_or(|isr| isr.contains(&preferred));
-            let replica = replica_of(preferred);
-            let keeps_up =
-                in_sync && self.rounds_lagging(group, announced.term, replica) < ROUNDS_OUTRUN / 2;
-            let offline = |node| image.offline.count(group, node);
-            let is_worse = offline(preferred) > offline(image.node);
-            if preferred == image.node
-                || !keeps_up
-                || is_worse
-                || !image.is_live(preferred)
-                || !self.disk.has_space_to_lead(preferred)
-            {
+            let candidates = image.leaders_preferred_to(group, image.node, returns_to_first);
+            let can_lead = |node: &NodeId| self.can_lead(image, announced, *node);
+            let Some(preferred) = candidates.into_iter().find(can_lead) else {
                 rounds.remove(&group);
                 continue;
-            }
-            let seen = rounds.entry(group).or_default();
-            *seen += 1;
-            if *seen >= ROUNDS_IN_SYNC {
-                rounds.remove(&group);
+            };
+            let before = rounds.remove(&group).filter(|(node, _)| *node == preferred);
+            let seen = before.map_or(1, |(_, seen)| seen + 1);
+            let is_first = image.voters(group).first() == Some(&preferred);
+            if seen < if is_first { ROUNDS_IN_SYNC } else { ROUNDS_IN_SYNC_FALLBACK } {
+                rounds.insert(group, (preferred, seen));
+            } else {
                 self.transfer(group, replica_of(preferred));
             }
+        }
+    }
+
+    /// Whether `node` would lead a data group of this shard as well as this node does.
+    fn can_lead(&self, image: &Image, announced: &LeaderAnnouncement, node: NodeId) -> bool {
+        let group = RaftGroupId(announced.group);
+        announced.isr.as_ref().is_none_or(|isr| isr.contains(&node))
+            && self.rounds_lagging(group, announced.term, replica_of(node)) < ROUNDS_OUTRUN / 2
+            && image.offline.count(group, node) <= image.offline.count(group, image.node)
+            && image.is_live(node)
+            && self.disk.has_space_to_lead(node)
+    }
+
+    /// Transfers every group that another voter can lead; once per round while in maintenance.
+    pub(crate) fn leave_for_maintenance(
+        &self,
+        image: &Image,
+        statuses: &[GroupStatus],
+        led: &[LeaderAnnouncement],
+    ) {
+        for announced in led {
+            let can_lead = |node, _: &MemberProgress| self.can_lead(image, announced, node);
+            self.pass_on(image, RaftGroupId(announced.group), can_lead);
+        }
+        if let Some(status) = statuses.iter().find(|status| status.raft_group == METADATA_GROUP) {
+            self.pass_on(image, METADATA_GROUP, |node, member| {
+                image.is_live(node) && member.matched >= status.committed
+            });
+        }
+    }
+
+    /// If this shard leads `group`, transfers it to a voter that responds and is not in maintenance.
+    fn pass_on(
+        &self,
+        image: &Image,
+        group: RaftGroupId,
+        can_lead: impl Fn(NodeId, &MemberProgress) -> bool,
+    ) {
+        let Some(progress) = self.raft.progress(group) else { return };
+        let candidate = |member: &MemberProgress| {
+            let (node, responded_at) = (node_of(member.replica)?, member.responded_at?);
+            let responds = progress.ticks.saturating_sub(responded_at) <= SILENT_TICKS_MAX;
+            (member.voter && responds && !image.is_in_maintenance(node) && can_lead(node, member))
+                .then_some(node)
+        };
+        let candidates: Vec<NodeId> = progress.members.iter().filter_map(candidate).collect();
+        if let Some(successor) = image.successor_among(group, &candidates) {
+            self.transfer(group, replica_of(successor));
         }
     }
 
@@ -216,7 +263,9 @@ impl LeadershipTransfers {
             let seen = self.rounds_fenced.borrow().get(&group).map_or(1, |seen| seen + 1);
             rounds.insert(group, seen);
             let turn = view.voters[seen as usize % view.voters.len()];
-            if seen > ROUNDS_FENCED && turn == me {
+            // A node in maintenance lets the others have their turns first.
+            let delay = if image.is_in_maintenance(me) { view.voters.len() as u32 } else { 0 };
+            if seen > ROUNDS_FENCED + delay && turn == me {
                 self.spawn(Class::Latency, async move |it: Rc<Self>| {
                     it.request_leadership_transfer(leader, group, me).await
                 });
@@ -337,8 +386,12 @@ pub(crate) fn is_led(status: &GroupStatus) -> bool {
     matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
 }
 
+fn is_in_maintenance(image: &Image, replica: ReplicaId) -> bool {
+    node_of(replica).is_some_and(|node| image.is_in_maintenance(node))
+}
+
 /// Of the eligible voters with the fewest offline replicas in the group, the one with the longest
-/// log.
+/// log. A node in maintenance comes after those that have all committed entries.
 fn transferee(
     status: &GroupStatus,
     image: &Image,
@@ -351,7 +404,9 @@ fn transferee(
         live && status.membership.voters.contains(replica) && is_eligible(*replica)
     });
     let offline = |replica| node_of(replica).map(|it| image.offline.count(status.raft_group, it));
-    let best =
-        able.max_by_key(|(replica, matched)| (std::cmp::Reverse(offline(*replica)), *matched));
+    let best = able.max_by_key(|(replica, matched)| {
+        let is_ready = *matched >= status.committed && !is_in_maintenance(image, *replica);
+        (std::cmp::Reverse(offline(*replica)), is_ready, *matched)
+    });
     best.map(|(replica, _)| *replica)
 }

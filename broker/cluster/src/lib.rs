@@ -78,6 +78,10 @@ mod voters;
 
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
+pub use controller::{
+    LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, disable_maintenance,
+    enable_maintenance, move_leader,
+};
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use controller::{regaining_partitions, unclean};
 pub use formation::ClusterFormation;

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
+use controller::MetadataVoters;
 use metadata::{METADATA_GROUP, METADATA_SHARD, NodeId, TopicId, node_of, replica_of};
 use raft_group::{GroupProgress, MemberProgress, ReplicaId};
 use replica::Raft;
@@ -26,6 +27,8 @@ use crate::peers::{PeerCall, Peers};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// A voter is in sync if it was caught up at most this long ago.
+const IN_SYNC_MS_MAX: i64 = 2_000;
 
 /// The leader's record of the last response from a replica of the metadata group.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +49,20 @@ pub struct QuorumReport {
     pub high_watermark: i64,
     pub voters: Vec<ReplicaReport>,
     pub observers: Vec<ReplicaReport>,
+}
+
+impl QuorumReport {
+    /// The voters, and which of them are in sync.
+    pub fn metadata_voters(&self) -> MetadataVoters {
+        // The leader reports its current time for itself, so this node's clock does not matter.
+        let now = self.voters.iter().find(|it| it.node == self.leader).map_or(0, |it| it.heard);
+        let in_sync = self.voters.iter().filter(|it| now - it.caught_up <= IN_SYNC_MS_MAX);
+        MetadataVoters {
+            leader: self.leader,
+            voters: self.voters.iter().map(|it| it.node).collect(),
+            in_sync: in_sync.map(|it| it.node).collect(),
+        }
+    }
 }
 
 /// One member of the metadata group.

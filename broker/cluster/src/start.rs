@@ -4,6 +4,7 @@ use metadata::METADATA_SHARD;
 use replica::ReplicaShard;
 use runtime::task::{self, Class};
 
+use crate::balancing::run_pin_loop;
 use crate::cluster_id::run_publish_loop;
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::receiver::Receiver;
@@ -44,6 +45,7 @@ impl ClusterShard {
             spawn(Class::Background, redundancy);
             spawn(Class::Latency, self.driver.clone().run_reassignment_driver_loop());
             spawn(Class::Background, run_group_retirement_loop(writer()));
+            spawn(Class::Background, run_pin_loop(writer()));
         }
         Ok(())
     }

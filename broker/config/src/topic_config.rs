@@ -71,6 +71,8 @@ pub struct TopicConfig {
     /// The replicas whose reassignment traffic is throttled: outbound, then inbound.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
+    /// The racks that the leaders are pinned to, in order of preference.
+    pub leader_racks: Vec<String>,
     /// The subjects of the schema ids that keys and values must have; `None` without validation.
     pub key_schema: Option<SubjectNameStrategy>,
     pub value_schema: Option<SubjectNameStrategy>,
@@ -140,6 +142,7 @@ impl TopicConfig {
             timestamp_after_max_ms: view.integer("message.timestamp.after.max.ms"),
             leader_throttled: view.replicas("leader.replication.throttled.replicas"),
             follower_throttled: view.replicas("follower.replication.throttled.replicas"),
+            leader_racks: view.list("millrace.leader.racks"),
             tiering: crate::TopicTiering::read(|name| view.value(name)),
             key_schema: view.schema("key"),
             value_schema: view.schema("value"),

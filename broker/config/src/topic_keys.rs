@@ -4,7 +4,7 @@
 
 use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
-use crate::key_format::KeyFormat::{V1, V2, V4, V5};
+use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9};
 use crate::schema_validation::STRATEGIES;
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -96,6 +96,8 @@ const KEYS: &[Key] = &[
     string("millrace.durability", V1).default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
     // Described only where they are set, so that other topics look as they do in Kafka.
+    list("millrace.leader.racks", V9).default("").internal()
+        .applied("The racks that lead the topic's partitions, in order of preference; empty for no preference."),
     boolean("confluent.key.schema.validation", V4).default("false").internal()
         .applied("Rejects records whose key does not start with the id of a schema that is registered for the topic."),
     boolean("confluent.value.schema.validation", V4).default("false").internal()
@@ -142,6 +144,7 @@ const INHERITED: &[(&str, &str)] = &[
     ("remote.copy.lag.bytes", "log.remote.copy.lag.bytes"),
     ("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     ("millrace.durability", "millrace.durability"),
+    ("millrace.leader.racks", "millrace.leader.racks"),
 ];
 
 pub fn topic_keys() -> impl Iterator<Item = &'static Key> {

@@ -9,6 +9,8 @@
 //! - `registration.rs`, `unregistration.rs`: a cluster's first records, and those of each node;
 //! - `sessions.rs`: heartbeats and fencing;
 //! - `voters.rs`: adding and removing metadata voters;
+//! - `maintenance.rs`: whether a node can be stopped; `leader_moves.rs`: other leaders for single
+//!   partitions;
 //! - `upgrade.rs`: finalizing a format version;
 //! - `redundancy.rs`: the intended numbers of voters and replicas;
 //! - `retirement.rs`: Raft groups without partitions;
@@ -17,6 +19,8 @@
 
 mod admission;
 mod change;
+mod leader_moves;
+mod maintenance;
 pub mod reassignment;
 mod redundancy;
 mod registration;
@@ -28,6 +32,10 @@ mod upgrade;
 mod voters;
 
 pub use admission::{Join, JoinStep, Joiners};
+pub use leader_moves::{LeaderMoveError, PinProgress, follow_pins, move_leader};
+pub use maintenance::{
+    MaintenanceError, MaintenanceStatus, MetadataVoters, disable_maintenance, enable_maintenance,
+};
 pub use change::{Change, ChangeError};
 pub use redundancy::{QuorumSize, intent_record, regaining_partitions, restore_replication};
 pub use registration::{form_cluster, register};

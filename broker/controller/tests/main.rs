@@ -1,4 +1,5 @@
 //! The integration tests of the controller.
 
+mod planned_work;
 mod transcripts;
 mod world;

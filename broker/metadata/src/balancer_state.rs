@@ -1,7 +1,7 @@
 //! What the balancer must know after a controller failover: which reassignments are its own, and
-//! what it must leave alone.
+//! what it must leave alone, including the nodes in maintenance.
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, PartitionId, TopicId};
@@ -33,6 +33,13 @@ pub enum BalancerRecord {
         /// The broker epoch during which the balancer adds no replica to it; `None` ends that.
         epoch: Option<u64>,
     },
+    /// An operator has put a node into maintenance, or has ended that. It outlasts restarts.
+    Maintenance {
+        /// The node.
+        node: NodeId,
+        /// Whether the node leads only groups that no other node can lead.
+        is_enabled: bool,
+    },
 }
 
 /// The balancer's section of the image.
@@ -41,6 +48,7 @@ pub struct BalancerState {
     round: Option<u64>,
     held_until_ms: OrdMap<PartitionId, i64>,
     drained: OrdMap<NodeId, u64>,
+    maintenance: OrdSet<NodeId>,
 }
 
 impl BalancerState {
@@ -72,7 +80,15 @@ impl BalancerState {
             BalancerRecord::Drained { node, epoch: None } => {
                 self.drained.remove(node);
             }
+            BalancerRecord::Maintenance { node, is_enabled: true } => {
+                self.maintenance.insert(*node);
+            }
+            BalancerRecord::Maintenance { node, is_enabled: false } => self.end_maintenance(*node),
         }
+    }
+
+    pub(crate) fn end_maintenance(&mut self, node: NodeId) {
+        self.maintenance.remove(&node);
     }
 
     pub(crate) fn forget_topic(&mut self, topic: TopicId) {
@@ -82,7 +98,7 @@ impl BalancerState {
     }
 
     pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let BalancerState { round, held_until_ms, drained } = self;
+        let BalancerState { round, held_until_ms, drained, maintenance } = self;
         let round = round.map(|id| BalancerRecord::Round { id, now_ms: 0 });
         let holds = held_until_ms.iter().map(|(id, until_ms)| BalancerRecord::Hold {
             partitions: vec![*id],
@@ -91,7 +107,11 @@ impl BalancerState {
         let drained = drained
             .iter()
             .map(|(node, epoch)| BalancerRecord::Drained { node: *node, epoch: Some(*epoch) });
-        round.into_iter().chain(holds).chain(drained).map(MetadataRecord::Balancer)
+        let maintenance = maintenance
+            .iter()
+            .map(|node| BalancerRecord::Maintenance { node: *node, is_enabled: true });
+        let records = round.into_iter().chain(holds).chain(drained).chain(maintenance);
+        records.map(MetadataRecord::Balancer)
     }
 }
 
@@ -100,6 +120,16 @@ impl Image {
     pub fn is_drained(&self, node: NodeId) -> bool {
         let peering = self.nodes.get(&node).and_then(|node| node.peering.as_ref());
         peering.is_some_and(|peering| self.balancer.drained.get(&node) == Some(&peering.epoch))
+    }
+
+    /// Whether an operator has put the node into maintenance.
+    pub fn is_in_maintenance(&self, node: NodeId) -> bool {
+        self.balancer.maintenance.contains(&node)
+    }
+
+    /// The nodes in maintenance, by id.
+    pub fn nodes_in_maintenance(&self) -> impl Iterator<Item = NodeId> {
+        self.balancer.maintenance.iter().copied()
     }
 }
 

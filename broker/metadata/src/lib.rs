@@ -20,6 +20,7 @@ mod group_leaders;
 mod group_partitions;
 mod ids;
 mod image;
+mod leader_preference;
 mod links;
 mod nodes;
 mod offline_replicas;

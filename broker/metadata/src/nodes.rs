@@ -107,6 +107,7 @@ impl Image {
     }
 
     pub fn remove_node(&mut self, id: NodeId, expelled: bool) {
+        self.balancer.end_maintenance(id);
         if let Some(node) = self.nodes.remove(&id) {
             self.removed.insert(id, RemovedNode { node, expelled });
         }

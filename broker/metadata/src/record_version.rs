@@ -67,6 +67,7 @@ impl MetadataRecord {
                 BalancerRecord::Round { .. }
                 | BalancerRecord::Hold { .. }
                 | BalancerRecord::Drained { .. } => FormatVersion::V5,
+                BalancerRecord::Maintenance { .. } => FormatVersion::V9,
             },
             Self::Link(record) => match record {
                 LinkRecord::SetLink(_) | LinkRecord::RemoveLink { .. } => FormatVersion::V5,

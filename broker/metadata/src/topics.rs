@@ -60,6 +60,8 @@ pub(crate) struct Topics {
     pub(crate) by_group: GroupPartitions,
     /// Compacted topics by their `max.compaction.lag.ms`.
     compaction_lags: OrdSet<(i64, TopicId)>,
+    /// The topics whose leaders are pinned to racks.
+    pinned: OrdSet<TopicId>,
     pub(crate) defaults: Arc<BrokerValues>,
     /// Shared by all topics without overrides.
     default_config: Arc<TopicConfig>,
@@ -86,6 +88,7 @@ impl Topics {
             id_lookup: Lookup::default(),
             by_group: GroupPartitions::default(),
             compaction_lags: OrdSet::new(),
+            pinned: OrdSet::new(),
             default_config: Arc::new(TopicConfig::resolve(&TopicOverrides::default(), &defaults)),
             defaults,
         }
@@ -129,6 +132,16 @@ impl Topics {
 
     pub(crate) fn compaction_lag_ms_min(&self) -> Option<i64> {
         self.compaction_lags.get_min().map(|(lag_ms, _)| *lag_ms)
+    }
+
+    /// The topics whose leaders are pinned to racks, by id.
+    pub(crate) fn pinned(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.pinned.iter().filter_map(|id| self.by_id(*id))
+    }
+
+    /// The racks of a topic without its own `millrace.leader.racks`.
+    pub(crate) fn default_leader_racks(&self) -> &[String] {
+        &self.default_config.leader_racks
     }
 
     /// The config of a topic with these overrides.
@@ -179,6 +192,7 @@ impl Topics {
                 self.name_lookup.remove(&topic.name);
             }
             self.compaction_lags.remove(&(topic.config.max_compaction_lag_ms, id));
+            self.pinned.remove(&id);
         }
         if let Some(topic) = &after {
             let version = || Version(topic.clone());
@@ -188,6 +202,9 @@ impl Topics {
             self.name_lookup.insert(topic.name.clone(), version());
             if topic.config.cleanup_policy.compact {
                 self.compaction_lags.insert((topic.config.max_compaction_lag_ms, id));
+            }
+            if !topic.config.leader_racks.is_empty() {
+                self.pinned.insert(id);
             }
         }
         let change = TopicChange { id, before: before.as_ref(), after: after.as_ref() };

@@ -17,6 +17,7 @@ pub mod copy;
 pub mod fetch;
 pub mod guard;
 pub mod health;
+pub mod leadership;
 pub mod link;
 pub mod listing_response;
 pub mod matrix;

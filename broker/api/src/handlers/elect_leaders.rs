@@ -152,6 +152,9 @@ fn choose_action(image: &Image, partition: PartitionId, kind: i8) -> Action {
         {
             Action::Done(ErrorCode::PreferredLeaderNotAvailable)
         }
+        _ if image.is_in_maintenance(preferred) => {
+            Action::Done(ErrorCode::PreferredLeaderNotAvailable)
+        }
         (_, Some(_)) if image.is_live(preferred) && group.in_sync().contains(&preferred) => {
             Action::Transfer(id)
         }

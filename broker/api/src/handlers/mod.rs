@@ -19,6 +19,7 @@ pub mod fetch;
 pub mod groups;
 pub mod init_producer_id;
 mod leader_hints;
+pub mod leadership;
 pub mod links;
 pub mod list_offsets;
 mod lost_nodes;

@@ -166,6 +166,10 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
     Some(match record {
         MetadataRecord::Security(record) => record.to_string(),
         MetadataRecord::Link(record) => record.to_string(),
+        MetadataRecord::Balancer(metadata::BalancerRecord::Maintenance { node, is_enabled }) => {
+            let verb = if *is_enabled { "enabled" } else { "disabled" };
+            format!("{verb} the maintenance of node {}", node.0)
+        }
         MetadataRecord::CreateTopic { name, partitions, .. } => {
             format!("created topic {name} with {} partition(s)", partitions.len())
         }

@@ -12,14 +12,17 @@
 //! | `survey.rs` | turns an image and a measurement into the planner's model, and its moves back |
 //! | `report.rs` | what `millrace cluster balancer` shows |
 //! | `operator.rs` | records what operators have reassigned, so that the balancer leaves it alone |
+//! | `pins.rs` | reorders the replicas of topics whose leaders are pinned to racks |
 
 mod measurement;
 mod operator;
+mod pins;
 mod report;
 mod rounds;
 mod survey;
 
 pub(crate) use measurement::LoadMeter;
 pub use operator::operator_holds;
+pub(crate) use pins::run_pin_loop;
 pub use report::{BalancerReport, MoveReport};
 pub use rounds::Balancer;

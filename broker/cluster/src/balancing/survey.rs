@@ -2,7 +2,7 @@
 //!
 //! The planner may use the automatic replica lists and the lists in use, each in all its rotations,
 //! so that any replica can become the leader. That bounds the groups of a replication factor R by
-//! R times nodes times shards.
+//! R times nodes times shards. Each distinct pin of leaders to racks adds the lists in its order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,11 +44,14 @@ impl Survey {
     pub fn new(image: Arc<Image>, measurement: Measurement, now_ms: i64) -> Survey {
         let config = BalancerConfig::of(image.defaults());
         let nodes: Vec<NodeId> = image.brokers().map(|(id, _)| *id).collect();
-        let lists = candidate_lists(&image, &nodes);
+        let pins = image.pinned_topics().map(|topic| &topic.config.leader_racks[..]);
+        let pins: Vec<&[String]> = pins.collect::<BTreeSet<_>>().into_iter().collect();
+        let lists = candidate_lists(&image, &nodes, &pins);
         let names: Vec<Vec<NodeId>> = lists.keys().cloned().collect();
         let mut partitions = BTreeMap::new();
         for topic in image.topics() {
             let is_excluded = config.excludes(&topic.name);
+            let pin = pins.binary_search(&&topic.config.leader_racks[..]).ok();
             let placements =
                 (0..topic.partitions.len() as i32).filter_map(|it| image.placement(topic, it));
             for placement in placements {
@@ -66,6 +69,7 @@ impl Survey {
                     is_movable: is_healthy(&placement)
                         && !is_excluded
                         && !image.balancer.is_held(placement.id, now_ms),
+                    pin,
                 };
                 partitions.insert(placement.id, partition);
             }
@@ -78,7 +82,9 @@ impl Survey {
             is_drained: image.is_drained(*id),
         };
         let (ids, partitions) = partitions.into_iter().unzip();
+        let ranks = |racks| nodes.iter().map(|node| image.rack_rank(racks, *node)).collect();
         let model = Model {
+            pins: pins.into_iter().map(ranks).collect(),
             nodes: nodes.iter().map(node).collect(),
             lists: lists.into_values().collect(),
             partitions,
@@ -138,11 +144,18 @@ pub(super) fn obstacle(image: &Image) -> Option<String> {
     if let Some((node, _)) = image.brokers().find(|(_, node)| node.fenced) {
         return Some(format!("node {} is fenced", node.0));
     }
+    if let Some(node) = image.nodes_in_maintenance().next() {
+        return Some(format!("node {} is in maintenance", node.0));
+    }
     let moving = image.reassignments.len();
     (moving > 0).then(|| format!("{moving} partitions are being reassigned"))
 }
 
-fn candidate_lists(image: &Image, nodes: &[NodeId]) -> BTreeMap<Vec<NodeId>, ReplicaList> {
+fn candidate_lists(
+    image: &Image,
+    nodes: &[NodeId],
+    pins: &[&[String]],
+) -> BTreeMap<Vec<NodeId>, ReplicaList> {
     let groups = || image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP);
     let used = groups().filter(|(id, _)| image.partitions().count(**id) > 0);
     let used: BTreeSet<Vec<NodeId>> = used.map(|(_, group)| group.voters.to_vec()).collect();
@@ -153,10 +166,13 @@ fn candidate_lists(image: &Image, nodes: &[NodeId]) -> BTreeMap<Vec<NodeId>, Rep
     for (mut list, is_open) in all {
         for _ in 0..list.len() {
             list.rotate_left(1);
-            let indexes = list.iter().map(|node| nodes.binary_search(node).ok());
-            let Some(nodes) = indexes.collect() else { continue };
-            let positions = (0..image.slot_count(&list) as u64).collect();
-            lists.insert(list.clone(), ReplicaList { nodes, positions, is_open });
+            let pinned = pins.iter().map(|racks| image.in_pinned_order(racks, &list));
+            for list in pinned.chain([list.clone()]) {
+                let indexes = list.iter().map(|node| nodes.binary_search(node).ok());
+                let Some(nodes) = indexes.collect() else { continue };
+                let positions = (0..image.slot_count(&list) as u64).collect();
+                lists.insert(list, ReplicaList { nodes, positions, is_open });
+            }
         }
     }
     // On a node whose shards do not divide the slots, the shard depends on the group's number.

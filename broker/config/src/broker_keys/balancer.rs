@@ -1,7 +1,7 @@
 //! The keys of the balancer.
 
 use crate::key::{Key, int, list, long, string};
-use crate::key_format::KeyFormat::V5;
+use crate::key_format::KeyFormat::{V5, V9};
 use crate::validator::Validator::{AtLeast, Between, OneOf};
 
 #[rustfmt::skip]
@@ -24,4 +24,6 @@ pub(super) const KEYS: &[Key] = &[
         .applied("The part of a node's disk capacity that the balancer's copies leave free. A node with less free space gets no replicas from the balancer."),
     list("millrace.balancer.exclude.topics", V5).default("").dynamic()
         .applied("Topics whose partitions the balancer never moves. A name that ends with * is a prefix."),
+    list("millrace.leader.racks", V9).default("").dynamic()
+        .applied("The racks that lead the partitions of topics without their own value, in order of preference; empty for no preference. Give all nodes the same value."),
 ];

@@ -19,6 +19,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(redundancy().into_iter().map(owned));
     history.extend(deleted_topics().into_iter().map(owned));
     history.extend(token_roles());
+    history.extend(maintenance().into_iter().map(owned));
     history.extend(unclean_elections().into_iter().map(owned));
     history
 }
@@ -100,6 +101,16 @@ fn redundancy() -> Vec<Golden> {
         (MetadataRecord::Redundancy(RedundancyRecord::Voters { count: 3 }), b"\x07\x01\x1c\x00\x03"),
         (replicas(3), b"\x07\x01\x1c\x01TTTTTTTTTTTTTTTT\x03"),
         (replicas(1), b"\x07\x01\x1c\x01TTTTTTTTTTTTTTTT\x01"),
+    ]
+}
+
+#[rustfmt::skip]
+fn maintenance() -> Vec<Golden> {
+    let set = |is_enabled| Balancer(BalancerRecord::Maintenance { node: NODE, is_enabled });
+    vec![
+        (FinalizeFormat { version: FormatVersion::V9 }, b"\x09\x01\x13\x09"),
+        (set(true), b"\x09\x01\x18\x03\x06\x01"),
+        (set(false), b"\x09\x01\x18\x03\x06\x00"),
     ]
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use raft_group::{EpochBase, Term};
 
-use super::replica_lists::replica_lists;
+use super::replica_lists::{replica_lists, suitable_lists};
 use super::shard_counts::ShardCounts;
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::image::{Image, Topic, hosting_shard};
@@ -40,6 +40,10 @@ pub struct Placer<'a> {
     lists: BTreeMap<usize, Lists>,
     /// The replication factors whose groups have been created.
     prepared: BTreeSet<usize>,
+    /// The racks that the current topic is pinned to.
+    racks: Vec<String>,
+    /// The lists that suit `racks`, for each replication factor.
+    suitable: BTreeMap<usize, Lists>,
 }
 
 impl<'a> Placer<'a> {
@@ -56,6 +60,8 @@ impl<'a> Placer<'a> {
             created: Vec::new(),
             lists: BTreeMap::new(),
             prepared: BTreeSet::new(),
+            racks: Vec::new(),
+            suitable: BTreeMap::new(),
         };
         for (id, group) in image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP) {
             let load = image.load_of(*id);
@@ -68,7 +74,9 @@ impl<'a> Placer<'a> {
 
     /// Starts placing partitions of `topic`, or of a new topic if it is `None`.
     pub fn begin_topic(&mut self, topic: Option<&Topic>) {
-        let id = topic.map(|topic| topic.id);
+        let (id, image) = (topic.map(|topic| topic.id), self.image);
+        let default = image.topics.default_leader_racks();
+        self.pin_to(topic.map_or(default, |topic| &topic.config.leader_racks));
         if id.is_some() && id == self.topic {
             return;
         }
@@ -88,16 +96,22 @@ impl<'a> Placer<'a> {
         }
     }
 
+    /// Pins the leaders of the current topic to these racks; for a new topic with its own value.
+    pub fn pin_to(&mut self, racks: &[String]) {
+        if self.racks != racks {
+            self.racks = racks.to_vec();
+            self.suitable.clear();
+        }
+    }
+
     /// Places a partition with this many replicas; `None` if there are too few nodes.
     pub fn place(&mut self, replicas: usize) -> Option<PartitionRecord> {
-        let lists = self.lists(replicas);
-        if self.prepared.insert(replicas) {
-            for list in lists.iter() {
-                self.missing_groups(list).into_iter().for_each(|group| self.create(group, list));
-            }
-        }
-        let with_groups = lists.iter().filter(|list| self.groups.contains_key(*list));
-        let list = with_groups.min_by(|one, other| self.by_leaders(one[0], other[0]))?;
+        let lists = self.suitable_lists(replicas);
+        // Only the lists of a pinned topic can have the same leader.
+        let load = |list| self.groups.get(list).map_or(0, |groups| groups.values().sum::<usize>());
+        let list = lists.iter().min_by(|one, other| {
+            self.by_leaders(one[0], other[0]).then_with(|| load(*one).cmp(&load(*other)))
+        })?;
         self.place_on(list)
     }
 
@@ -117,13 +131,33 @@ impl<'a> Placer<'a> {
         from: RaftGroupId,
         nodes: &[NodeId],
     ) -> Option<RaftGroupId> {
+        self.place_beside(from, nodes, |_| true)
+    }
+
+    /// Like [`Placer::place_reassignment`], for a group that the first of `nodes` leads now, or a
+    /// new one. No other partition then has to change its leader.
+    pub fn place_under_first(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+    ) -> Option<RaftGroupId> {
+        let (groups, first) = (&self.image.groups, nodes.first().copied());
+        self.place_beside(from, nodes, |id| groups.get(&id).is_none_or(|it| it.leader == first))
+    }
+
+    fn place_beside(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+        fits: impl Fn(RaftGroupId) -> bool,
+    ) -> Option<RaftGroupId> {
         let image = self.image;
         let both = nodes.iter().filter(|node| image.voters(from).contains(node));
         // Groups whose numbers differ by a multiple of all these nodes' shard counts share their
         // shards.
         let step = both.map(|node| image.shards_of(*node) as u64).fold(1, lcm);
         self.count(image.voters(from), from, -1);
-        self.place_where(nodes, |id| id.0 % step == from.0 % step)
+        self.place_where(nodes, |id| id.0 % step == from.0 % step && fits(id))
     }
 
     /// A group with exactly these voters in one of their slots, for a partition of group `from`.
@@ -228,6 +262,25 @@ impl<'a> Placer<'a> {
     fn lists(&mut self, replicas: usize) -> Lists {
         let lists = || replica_lists(self.image, replicas).into_iter().map(Arc::from).collect();
         self.lists.entry(replicas).or_insert_with(lists).clone()
+    }
+
+    /// The lists for new partitions of the current topic. Creates the groups of the automatic ones.
+    fn suitable_lists(&mut self, replicas: usize) -> Lists {
+        if let Some(known) = self.suitable.get(&replicas) {
+            return known.clone();
+        }
+        let lists = self.lists(replicas);
+        if self.prepared.insert(replicas) {
+            for list in lists.iter() {
+                self.missing_groups(list).into_iter().for_each(|group| self.create(group, list));
+            }
+        }
+        let with_groups = lists.iter().filter(|list| self.groups.contains_key(*list));
+        let suitable = suitable_lists(self.image, with_groups.map(|list| &**list), &self.racks);
+        self.suitable
+            .entry(replicas)
+            .or_insert(suitable.into_iter().map(Arc::from).collect())
+            .clone()
     }
 
     fn create(&mut self, group: RaftGroupId, voters: &[NodeId]) {

@@ -3,7 +3,8 @@
 //! For a replication factor, each live node leads one list. Each further node of a list comes from
 //! the rack that the list uses least, so one rack holds a majority only if there are too few other
 //! racks. Fenced nodes come last, never first, and only if there are too few live ones; live nodes
-//! must be a majority, or the group could not commit.
+//! must be a majority, or the group could not commit. Maintenance and pins change no list; they
+//! select among the lists, and pins also reorder them.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +33,28 @@ pub fn replica_lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
         list
     };
     (0..live.len()).map(list_from).collect()
+}
+
+/// Those of the automatic `lists` that suit a new partition whose leader is pinned to `racks`, in
+/// the order of the pin. They keep a majority when the nodes in maintenance stop, if any list does.
+pub(super) fn suitable_lists<'a>(
+    image: &Image,
+    lists: impl Iterator<Item = &'a [NodeId]>,
+    racks: &[String],
+) -> Vec<Vec<NodeId>> {
+    let order = |list: &[NodeId]| {
+        let mut list = image.in_pinned_order(racks, list);
+        list.sort_by_key(|node| image.is_fenced(*node));
+        list
+    };
+    let mut lists: Vec<Vec<NodeId>> = lists.map(order).collect();
+    let drawbacks = |list: &Vec<NodeId>| {
+        let stays = |node: &&NodeId| image.is_live(**node) && !image.is_in_maintenance(**node);
+        (2 * list.iter().filter(stays).count() <= list.len(), image.rack_rank(racks, list[0]))
+    };
+    let least = lists.iter().map(drawbacks).min();
+    lists.retain(|list| Some(drawbacks(list)) == least);
+    lists
 }
 
 /// The fenced or the live brokers, in a ring over which each rack's nodes are spread evenly, so

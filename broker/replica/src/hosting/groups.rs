@@ -185,7 +185,7 @@ impl GroupHost {
             self.extent_replay.group_starts(recovered, image);
         }
         match self.bring_up(group, members, RaftIndex(0)) {
-            Ok(true) if voters.len() > 1 && voters[0] == image.node => {
+            Ok(true) if voters.len() > 1 && image.first_leader(group) == Some(image.node) => {
                 let host = self.clone();
                 task::spawn(Class::Latency, async move { host.campaign_in_new_group(group).await })
                     .detach();

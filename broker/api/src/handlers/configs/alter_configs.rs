@@ -141,6 +141,11 @@ pub async fn change(
     {
         return crate::handlers::store::alter(&ctx, store, validate_only).await;
     }
+    if let [node] = &request.resources[..]
+        && node.resource_type == protocol::leadership::RESOURCE_TYPE
+    {
+        return crate::handlers::leadership::alter(&ctx, node, validate_only).await;
+    }
     if let [role] = &request.resources[..]
         && role.resource_type == Roles::RESOURCE_TYPE
     {

@@ -69,6 +69,9 @@ async fn describe_extension(
         [store] if store.resource_type == protocol::store::RESOURCE_TYPE => {
             Some(crate::handlers::store::describe(ctx).await)
         }
+        [node] if node.resource_type == protocol::leadership::RESOURCE_TYPE => {
+            Some(crate::handlers::leadership::describe(ctx, node).await)
+        }
         [role] if role.resource_type == Roles::RESOURCE_TYPE => Some(roles::describe(ctx, role)),
         all if !all.is_empty() && all.iter().all(is_copy) => {
             Some(crate::handlers::topic_copy::state::describe(ctx, request))

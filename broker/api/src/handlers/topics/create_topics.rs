@@ -182,6 +182,9 @@ fn plan(
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     placer.begin_topic(None);
+    if overrides.get("millrace.leader.racks").is_some() {
+        placer.pin_to(&TopicConfig::resolve(&overrides, image.defaults()).leader_racks);
+    }
     let (partitions, replicas) = match topic.assignments.is_empty() {
         true => place_anywhere(image, config, placer, topic)?,
         false => place_as_assigned(image, placer, topic)?,
