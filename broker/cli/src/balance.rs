@@ -3,12 +3,14 @@
 //! Pure, like `plan.rs`. Replicas move until no node has two more than another. They are chosen by
 //! topic, so that a topic does not end up on one node. Topics that are still skewed are then evened
 //! out by swapping with other topics. Leaders are balanced by the same rule among the existing
-//! replicas, which moves no data.
+//! replicas, which moves no data. No move puts a replica of a pinned topic into a less preferred
+//! rack.
 
 use std::collections::BTreeMap;
 
 use client::{Assigned, Node};
 
+use crate::pins::Pins;
 use crate::plan::{Counts, Step, step};
 
 /// The maximum number of moves in one plan.
@@ -66,6 +68,9 @@ impl Load {
 
 struct Balance<'a> {
     counts: Counts<'a>,
+    nodes: &'a [Node],
+    assigned: &'a [Assigned],
+    pins: &'a Pins,
     lists: Vec<Vec<i32>>,
     /// The indexes of each topic's partitions in `lists`.
     topics: Vec<Vec<usize>>,
@@ -76,6 +81,11 @@ struct Balance<'a> {
 /// Balances replicas, then preferred leaders, until nodes differ by at most one or nothing can be
 /// moved. Partitions without a majority of live replicas are left unchanged.
 pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
+    balance_pinned(nodes, assigned, &Pins::default())
+}
+
+/// Like [`balance`], for a cluster in which topics may be pinned to racks.
+pub(crate) fn balance_pinned(nodes: &[Node], assigned: &[Assigned], pins: &Pins) -> Vec<Step> {
     let mut of_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, partition) in assigned.iter().enumerate() {
         of_name.entry(&partition.topic).or_default().push(at);
@@ -84,6 +94,9 @@ pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
     let load = || Load::new(nodes, topics.len());
     let mut balance = Balance {
         counts: Counts::new(nodes, assigned),
+        nodes,
+        assigned,
+        pins,
         lists: assigned.iter().map(|partition| partition.replicas.clone()).collect(),
         replica_load: load(),
         leaders: load(),
@@ -110,8 +123,14 @@ impl Balance<'_> {
 
     fn replace(&mut self, topic: usize, at: usize, to: Vec<i32>) {
         self.count(topic, at, -1);
-        self.lists[at] = to;
+        self.lists[at] = self.pins.order(&self.assigned[at].topic, self.nodes, to);
         self.count(topic, at, 1);
+    }
+
+    /// Whether the topic's pin prefers the rack of `source` to that of `target`.
+    fn is_pinned_to(&self, topic: usize, source: i32, target: i32) -> bool {
+        let name = &self.assigned[self.topics[topic][0]].topic;
+        self.pins.rank(name, self.nodes, source) < self.pins.rank(name, self.nodes, target)
     }
 
     /// Evens out a load with moves that each take one partition of a topic to another node.
@@ -162,6 +181,9 @@ impl Balance<'_> {
 
     /// Moves a replica of this topic from `source` to `target`, unless that adds a rack conflict.
     fn move_replica(&mut self, topic: usize, source: i32, target: i32) -> bool {
+        if self.is_pinned_to(topic, source, target) {
+            return false;
+        }
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
             let Some(place) = list.iter().position(|id| *id == source) else { continue };
@@ -181,6 +203,9 @@ impl Balance<'_> {
 
     /// Makes `target` the preferred leader of a partition of this topic in place of `source`.
     fn move_leader(&mut self, topic: usize, source: i32, target: i32) -> bool {
+        if self.is_pinned_to(topic, source, target) {
+            return false;
+        }
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
             if list.first() != Some(&source) || !self.counts.has_majority(list) {
@@ -216,6 +241,20 @@ mod tests {
     fn spread_of(nodes: &[Node], assigned: &[Assigned], topic: &str) -> (usize, usize) {
         let of_it = assigned.iter().filter(|partition| partition.topic == topic);
         spread(nodes, &of_it.cloned().collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn pinned_leaders_are_spread_only_over_their_rack() {
+        let nodes = nodes(&["a", "a", "b"]);
+        let pins = Pins([("pinned".to_owned(), vec!["a".to_owned()])].into());
+        let lists: &[&[i32]] = &[&[1, 2, 3][..]; 6];
+        let before = assigned(&[("free", &lists[..2]), ("pinned", lists)]);
+        let after = after(&before, &balance_pinned(&nodes, &before, &pins));
+        let leaders: Vec<i32> = after.iter().map(|partition| partition.replicas[0]).collect();
+        assert_eq!(leaders[..2], [3, 3]);
+        assert_eq!(leaders[2..].iter().filter(|id| **id == 1).count(), 3, "{leaders:?}");
+        assert!(!leaders[2..].contains(&3), "{leaders:?}");
+        assert_eq!(balance_pinned(&nodes, &after, &pins), []);
     }
 
     #[test]

@@ -1,22 +1,24 @@
-//! `millrace cluster nodes|health|config|drain|balance|balancer|remove`, and the execution of
-//! reassignment plans with a progress bar.
+//! The commands of `millrace cluster`, and the execution of reassignment plans with a progress bar.
 
-use crate::balance::balance;
+use crate::balance::balance_pinned;
 use crate::cluster_config;
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::health;
+use crate::interrupt::Interrupt;
 use crate::move_notes::{DownNodes, explain_lost_connection};
 use crate::nodes;
 use crate::output::{done, json, list, note, table};
+use crate::pins::Pins;
 use crate::plan::{self, NoPlan, Step};
 use crate::progress;
 use crate::remove;
 use crate::shard_balance::{self, ShardStep};
+use crate::throttle::throttled;
 use crate::wait::wait_for_nodes;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use client::{Assigned, Client, Node};
+use client::{Assigned, Client, ErrorCode, Node};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
@@ -42,6 +44,12 @@ impl Polls {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Show the cluster's id, format version, metadata quorum and size
+    #[command(after_help = examples!("millrace cluster info"))]
+    Info {
+        #[command(flatten)]
+        connect: Connect,
+    },
     /// List the nodes with their state, metadata quorum role and replica counts
     #[command(after_help = examples!("millrace cluster nodes"))]
     Nodes {
@@ -62,6 +70,23 @@ pub enum Command {
         "millrace cluster config set log.retention.ms=86400000",
     ))]
     Config(cluster_config::Command),
+    /// Move all leadership off a node before you stop it, and let it lead again afterwards
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace cluster maintenance enable 3",
+        "millrace cluster maintenance disable 3",
+    ))]
+    Maintenance(crate::maintenance::Command),
+    /// Add and remove voters of the metadata quorum
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace cluster voter add 4"))]
+    Voter(crate::voter::Command),
+    /// Give a running node the metadata vote and the replicas of another, and remove that one
+    ///
+    /// The old node may be alive or dead; stop it when the command asks you to. The command can be
+    /// interrupted and repeated at any time.
+    #[command(after_help = examples!("millrace cluster replace 3 4"))]
+    Replace(crate::replace::Args),
     /// Move all replicas off a node, which may be alive or dead
     ///
     /// New topics may be placed on the node until it is stopped; `cluster remove` removes a node
@@ -78,8 +103,8 @@ pub enum Command {
     /// Remove a live or dead node: move its replicas, remove it as a voter and unregister it
     ///
     /// Stop the node when the command asks you to. The command can be interrupted and repeated at
-    /// any time. To replace a dead node, start a new one with a different node.id, then remove the
-    /// dead one. A node with the controller role takes the place of a removed voter.
+    /// any time. A node with the controller role takes the place of a removed voter. To give
+    /// everything to one new node, use `cluster replace`.
     #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
     /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be
@@ -121,10 +146,18 @@ pub struct PlanOptions {
     /// Show the planned reassignments without executing them
     #[arg(long)]
     pub dry_run: bool,
+    /// Limit the rate at which each node sends and receives replicas, until the command ends
+    #[arg(long, value_name = "BYTES_PER_SECOND")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
+    pub throttle: Option<u64>,
 }
 
 pub fn run(command: Command) -> Result<()> {
     match command {
+        Command::Info { connect } => crate::info::run(&connect),
+        Command::Maintenance(command) => crate::maintenance::run(command),
+        Command::Voter(command) => crate::voter::run(&command),
+        Command::Replace(args) => crate::replace::run(&args),
         Command::Nodes { connect } => nodes::run(&connect),
         Command::Health(args) => health::run(&args),
         Command::Config(command) => cluster_config::run(command),
@@ -156,7 +189,8 @@ pub fn run(command: Command) -> Result<()> {
 
 fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) -> Result<()> {
     ensure_no_reassignments(client)?;
-    let steps = balance(&client.live_nodes()?, &client.assignments()?);
+    let steps =
+        balance_pinned(&client.live_nodes()?, &client.assignments()?, &Pins::fetch(client)?);
     if options.dry_run {
         // The shards of the partitions that change nodes are chosen when they move.
         let moved: BTreeSet<_> = steps.iter().map(|step| (&step.topic, step.partition)).collect();
@@ -186,7 +220,8 @@ fn drain(client: &mut Client, node: i32, options: PlanOptions, output: Output) -
             list(&known)
         );
     }
-    let steps = plan::drain(&nodes, &assigned, node).map_err(sentence)?;
+    let steps =
+        plan::drain_to(&nodes, &assigned, node, None, &Pins::fetch(client)?).map_err(sentence)?;
     execute(client, &steps, options, output)
 }
 
@@ -215,11 +250,34 @@ pub fn execute(
         show(steps, &[], output)?;
         return Ok(false);
     }
-    submit_and_wait(client, steps).map_err(explain_lost_connection)?;
-    Ok(true)
+    let Some(rate) = options.throttle else {
+        submit_and_wait(client, steps, &Interrupt::default()).map_err(explain_lost_connection)?;
+        return Ok(true);
+    };
+    let interrupt = Interrupt::on_signals()?;
+    let moved = throttled(client, steps, rate, |client| {
+        submit_and_wait(client, steps, &interrupt).map_err(explain_lost_connection)
+    });
+    // From now on a signal ends the process at once.
+    interrupt.request();
+    moved.map(|()| true)
 }
 
-fn submit_and_wait(client: &mut Client, steps: &[Step]) -> Result<()> {
+/// Cancels those reassignments of `steps` that are in progress. Without their throttle they would
+/// continue at full speed.
+fn cancel(client: &mut Client, steps: &[Step]) -> Result<()> {
+    let moving = client.reassignments()?;
+    let moving: BTreeSet<_> = moving.iter().map(|it| (&it.topic, it.partition)).collect();
+    for step in steps.iter().filter(|step| moving.contains(&(&step.topic, step.partition))) {
+        match client.cancel_reassignment(&[(step.topic.clone(), step.partition)]) {
+            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
+            cancelled => cancelled?,
+        }
+    }
+    Ok(())
+}
+
+fn submit_and_wait(client: &mut Client, steps: &[Step], interrupt: &Interrupt) -> Result<()> {
     let bar = progress::bar(steps.len() as u64, "{pos}/{len} partitions, {msg}");
     let (mut rest, mut at_once) = (steps, STEPS_AT_ONCE);
     while !rest.is_empty() {
@@ -230,6 +288,10 @@ fn submit_and_wait(client: &mut Client, steps: &[Step]) -> Result<()> {
         client.reassign(&wanted)?;
         let (mut noted, mut down) = (false, DownNodes::default());
         while let Some((left, next)) = pending_reassignments(client, &wanted)? {
+            if interrupt.is_requested() {
+                cancel(client, steps)?;
+                bail!("interrupted; the unfinished moves are cancelled, so repeat the command");
+            }
             let live = client.live_nodes()?;
             down.report(steps.iter(), &live);
             if !noted && let Some(step) = without_majority(steps, &live) {
@@ -282,6 +344,14 @@ fn pending_reassignments(
         && !same_nodes(&now.replicas, &first.replicas)
     {
         bail!("the reassignment of {}-{} was cancelled", first.topic, first.partition);
+    }
+    // Kafka's API does not list a change of order, which a pin or an operator may have superseded.
+    let has_nodes = |it: &Assigned| {
+        let now = there.get(&(&it.topic, it.partition));
+        now.is_none_or(|now| same_nodes(&now.replicas, &it.replicas))
+    };
+    if wanted.iter().all(has_nodes) && shard_balance::moving(client).is_ok_and(|it| it == 0) {
+        return Ok(None);
     }
     Ok(Some((1 + left.count(), format!("{}-{}", first.topic, first.partition))))
 }

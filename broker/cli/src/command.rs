@@ -19,6 +19,13 @@ pub enum Command {
         "millrace topic describe orders",
     ))]
     Topic(topic::Command),
+    /// Change the replicas or the leader of one partition
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace partition move orders 0 --to 4,2,3",
+        "millrace partition transfer-leader orders 0 --to 2",
+    ))]
+    Partition(crate::partition::Command),
     /// Write the lines of standard input as records
     #[command(after_help = examples!(
         "echo hello | millrace produce orders",
@@ -124,6 +131,7 @@ pub enum Command {
 pub fn run(command: Command) -> i32 {
     let done = match command {
         Command::Topic(command) => topic::run(command),
+        Command::Partition(command) => crate::partition::run(command),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Group(command) => group::run(command),

@@ -7,12 +7,12 @@
 use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
 use crate::health_report::{HealthReport, Problem};
-use crate::output::{json, lines, note};
+use crate::output::{json, lines, list, note};
 use crate::progress;
 use anyhow::{Result, bail};
 use client::{
-    Client, ClientError, Connection, DiskSpace, ErrorCode, Health, Node, PartitionStatus,
-    Partitions, Registered, Security,
+    Client, ClientError, Connection, DiskSpace, ErrorCode, Health, Leadership, Node,
+    PartitionStatus, Partitions, Registered, Security,
 };
 use serde_json::{Value, json};
 use std::thread;
@@ -41,6 +41,8 @@ struct Observation {
     /// Why the first unreachable broker cannot be reached.
     diagnosis: Option<String>,
     low_on_space: Vec<i32>,
+    /// No problem, or a rolling restart could not wait for health before it ends the maintenance.
+    maintenance: Vec<i32>,
     partitions: Vec<PartitionStatus>,
     reported: HealthReport,
 }
@@ -120,6 +122,7 @@ fn observe(client: &mut Client) -> Result<Observation, ClientError> {
         fenced: not_alive(&registered),
         unreachable: [unreachable, not_alive(&controllers)].concat(),
         low_on_space,
+        maintenance: Leadership::of(client).overview()?.nodes_in_maintenance,
         partitions,
         reported,
     })
@@ -227,7 +230,14 @@ fn as_json(problems: &[Problem]) -> Value {
 
 fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()> {
     if output == Output::Json {
-        return json(&as_json(problems));
+        let mut value = as_json(problems);
+        if !seen.maintenance.is_empty() {
+            value["maintenance"] = json!(seen.maintenance);
+        }
+        return json(&value);
+    }
+    if !seen.maintenance.is_empty() {
+        lines([format!("nodes in maintenance: {}", list(&seen.maintenance))])?;
     }
     if problems.is_empty() {
         let (nodes, partitions) = (seen.nodes, seen.partitions.len());

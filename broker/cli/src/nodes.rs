@@ -3,7 +3,7 @@
 use crate::command::{Connect, Output};
 use crate::output::{json, note, table};
 use anyhow::Result;
-use client::{ErrorCode, Health};
+use client::{ErrorCode, Health, Leadership};
 use serde_json::{Value, json};
 
 struct Row {
@@ -12,6 +12,7 @@ struct Row {
     alive: Option<bool>,
     /// Whether the node is a metadata voter; unknown without a majority of the voters.
     votes: Option<bool>,
+    is_in_maintenance: bool,
     leads: usize,
     replicas: usize,
     address: Option<String>,
@@ -43,12 +44,14 @@ pub fn run(connect: &Connect) -> Result<()> {
         registered.extend(client.dedicated_controllers()?);
     }
     let (live, assigned) = (client.live_nodes()?, client.assignments()?);
+    let maintenance = Leadership::of(&mut client).overview()?.nodes_in_maintenance;
     let row = |id: i32| {
         let node = live.iter().find(|node| node.id == id);
         Row {
             id,
             alive: voters.is_some().then(|| registered.iter().any(|it| it.id == id && it.alive)),
             votes: voters.as_ref().map(|voters| voters.iter().any(|voter| voter.id == id)),
+            is_in_maintenance: maintenance.contains(&id),
             leads: assigned
                 .iter()
                 .filter(|partition| partition.replicas.first() == Some(&id))
@@ -69,6 +72,7 @@ pub fn run(connect: &Connect) -> Result<()> {
                 "node": row.id,
                 "alive": row.alive,
                 "state": row.state(),
+                "maintenance": row.is_in_maintenance,
                 "votes": row.votes,
                 "preferredLeader": row.leads,
                 "replicas": row.replicas,
@@ -84,7 +88,7 @@ pub fn run(connect: &Connect) -> Result<()> {
     let cells = |row: &Row| {
         vec![
             row.id.to_string(),
-            row.state().to_owned(),
+            format!("{}{}", row.state(), if row.is_in_maintenance { ",maintenance" } else { "" }),
             match row.votes {
                 Some(true) => "votes".to_owned(),
                 Some(false) => "follows".to_owned(),

@@ -9,6 +9,8 @@
 use client::{Assigned, Node};
 use std::collections::BTreeMap;
 
+use crate::pins::Pins;
+
 /// The reason why no plan exists, as a message for the user.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoPlan(pub String);
@@ -69,8 +71,14 @@ impl<'a> Counts<'a> {
 
     /// The best node for a replica in addition to those in `list`, excluding `but`.
     fn best(&self, list: &[i32], but: Option<i32>) -> Option<i32> {
+        self.best_by(list, but, |_| 0)
+    }
+
+    /// Like [`Counts::best`], where a lower `rank` counts for more than the load.
+    fn best_by(&self, list: &[i32], but: Option<i32>, rank: impl Fn(i32) -> usize) -> Option<i32> {
         let able = self.racks.keys().filter(|id| !list.contains(id) && Some(**id) != but);
-        able.copied().min_by_key(|id| (self.shares_rack(*id, list), self.replicas[id], *id))
+        let key = |id: &i32| (self.shares_rack(*id, list), rank(*id), self.replicas[id], *id);
+        able.copied().min_by_key(key)
     }
 
     /// Whether a majority of these nodes is alive.
@@ -114,12 +122,31 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
 
 /// Plans to move all replicas off a node.
 pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Step>, NoPlan> {
+    drain_to(nodes, assigned, node, None, &Pins::default())
+}
+
+/// Like [`drain`]. A `successor` takes the node's place in every list that does not have it yet.
+pub(crate) fn drain_to(
+    nodes: &[Node],
+    assigned: &[Assigned],
+    node: i32,
+    successor: Option<i32>,
+    pins: &Pins,
+) -> Result<Vec<Step>, NoPlan> {
     let mut counts = Counts::new(nodes, assigned);
     let mut steps = Vec::new();
     for partition in assigned.iter().filter(|partition| partition.replicas.contains(&node)) {
         check_majority(&counts, partition)?;
         let rest: Vec<i32> = partition.replicas.iter().copied().filter(|id| *id != node).collect();
-        let replacement = counts.best(&rest, Some(node)).ok_or_else(|| {
+        let successor = successor.filter(|id| !rest.contains(id));
+        if let Some(id) = successor.filter(|id| !counts.racks.contains_key(id)) {
+            return Err(NoPlan(format!(
+                "node {id} cannot take the replicas of node {node}: it is not a running broker"
+            )));
+        }
+        let best =
+            || counts.best_by(&rest, Some(node), |id| pins.rank(&partition.topic, nodes, id));
+        let replacement = successor.or_else(best).ok_or_else(|| {
             let others = nodes.iter().filter(|other| other.id != node).count();
             NoPlan(format!(
                 "node {node} cannot be drained: {}-{} has {} replicas and only {others} other \
@@ -131,13 +158,32 @@ pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Ste
         })?;
         let replace = |id: &i32| if *id == node { replacement } else { *id };
         let mut to: Vec<i32> = partition.replicas.iter().map(replace).collect();
-        if partition.replicas[0] == node {
+        if partition.replicas[0] == node && successor.is_none() {
             to = counts.led_by_least(to);
         }
+        let to = pins.order(&partition.topic, nodes, to);
         counts.replace(&partition.replicas, &to);
         steps.push(step(partition, to));
     }
     Ok(steps)
+}
+
+/// Plans to give one partition exactly these replicas.
+pub(crate) fn move_to(nodes: &[Node], partition: &Assigned, to: Vec<i32>) -> Result<Step, NoPlan> {
+    let counts = Counts::new(nodes, &[]);
+    // The present replicas need no copy and no majority: that cancels a reassignment.
+    if to != partition.replicas {
+        check_majority(&counts, partition)?;
+        if let Some(id) = to.iter().find(|id| !counts.racks.contains_key(id)) {
+            return Err(NoPlan(format!(
+                "node {id} is not a running broker; `millrace cluster nodes` lists them"
+            )));
+        }
+    }
+    match (1..to.len()).find(|at| to[..*at].contains(&to[*at])) {
+        Some(at) => Err(NoPlan(format!("node {} is named twice", to[at]))),
+        None => Ok(step(partition, to)),
+    }
 }
 
 /// Plans to give every partition of a topic this replication factor.
@@ -241,6 +287,26 @@ pub(crate) mod tests {
         assert!(after.iter().all(|p| !p.replicas.contains(&1) && p.replicas.len() == 2));
         assert!(spread(&nodes[1..], &after).0 <= 1, "{after:?}");
         assert_eq!(drain(&nodes, &after, 1), Ok(Vec::new()), "nothing is left to do");
+    }
+
+    #[test]
+    fn a_successor_takes_the_place_of_a_node_in_every_list_that_lacks_it() {
+        let (nodes, pins) = (nodes(&["", "", "", ""]), Pins::default());
+        let assigned = topic(&[&[1, 2], &[2, 1], &[1, 4]]);
+        let steps = drain_to(&nodes, &assigned, 1, Some(4), &pins).expect("there is room");
+        let targets: Vec<&[i32]> = steps.iter().map(|step| &step.to[..]).collect();
+        assert_eq!(targets, [[4, 2], [2, 4], [3, 4]]);
+        let NoPlan(sentence) = drain_to(&nodes, &assigned, 1, Some(5), &pins).expect_err("dead");
+        assert!(sentence.starts_with("node 5 cannot take the replicas"), "{sentence}");
+    }
+
+    #[test]
+    fn a_drain_keeps_a_pinned_leader_in_its_rack() {
+        let nodes = nodes(&["a", "b", "c", "a"]);
+        let pins = Pins([("t".to_owned(), vec!["a".to_owned()])].into());
+        let assigned = topic(&[&[1, 2], &[4, 3], &[4, 2]]);
+        let steps = drain_to(&nodes, &assigned, 1, None, &pins).expect("there is room");
+        assert_eq!(steps[0].to, [4, 2], "although node 3 has fewer replicas, and 2 leads fewer");
     }
 
     #[test]

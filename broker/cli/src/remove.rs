@@ -14,10 +14,12 @@ use client::{Client, ErrorCode, Registered, Voter};
 use serde_json::json;
 
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
-use crate::command::Connect;
+use crate::command::{Connect, Output};
 use crate::health_report::{HealthReport, use_current_node};
 use crate::output::{done, list, note};
-use crate::{plan, progress};
+use crate::pins::Pins;
+use crate::plan::{self, Step};
+use crate::progress;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -32,17 +34,29 @@ pub struct Args {
     connect: Connect,
 }
 
+/// The removal of one node.
+#[derive(Clone, Copy)]
+pub struct Removal {
+    pub node: i32,
+    /// The node that takes its replicas; otherwise they are spread.
+    pub successor: Option<i32>,
+    pub options: PlanOptions,
+    /// Seconds to wait for the node to be stopped.
+    pub timeout: Option<u64>,
+    pub output: Output,
+}
+
 pub fn run(args: &Args) -> Result<()> {
-    let (node, output) = (args.node, args.connect.output);
-    let mut client = connect_excluding(&mut args.connect.client()?, node)?;
-    use_current_node(&mut client)?;
+    let Args { node, options, timeout, .. } = *args;
+    let output = args.connect.output;
+    let removal = Removal { node, successor: None, options, timeout, output };
+    let mut client = removal.connect(&args.connect)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
-    let voters = client.voters()?;
     // A controller that is not a voter appears in no list; only unregistering it reveals it.
-    if !is_known(&mut client, node, &nodes, &voters)?
-        && (args.options.dry_run || unregister_if_stopped(&mut client, node)?)
+    if !removal.is_known(&mut client)?
+        && (options.dry_run || unregister_if_stopped(&mut client, node)?)
     {
-        if !args.options.dry_run {
+        if !options.dry_run {
             replace_voters(&mut client, node)?;
         }
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
@@ -50,39 +64,12 @@ pub fn run(args: &Args) -> Result<()> {
             format!("node {node} is not part of the cluster; its nodes are {}", list(&known));
         return done(output, &sentence, &json!({ "removed": node }));
     }
-    check_votes(node, &nodes, &voters)?;
-    if args.options.dry_run {
-        let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
-        execute(&mut client, &steps.map_err(sentence)?, args.options, output)?;
-        return Ok(());
+    check_votes(node, &nodes, &client.voters()?)?;
+    if options.dry_run {
+        let steps = removal.plan(&mut client)?;
+        return execute(&mut client, &steps, options, output).map(drop);
     }
-    let mut is_notified = false;
-    let since = Instant::now();
-    loop {
-        drain_node(&mut client, args)?;
-        if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
-            client.remove_voter(voter)?;
-            replace_voters(&mut client, node)?;
-        }
-        if unregister_if_stopped(&mut client, node)? {
-            // A topic may have been created on the node since it was drained.
-            if !has_replicas(&mut client, node)? {
-                break;
-            }
-            continue;
-        }
-        if args.timeout.is_some_and(|most| since.elapsed() >= Duration::from_secs(most)) {
-            bail!(
-                "node {node} is drained and not a voter, but still running; stop it, then \
-                 remove it again"
-            );
-        }
-        if !is_notified {
-            note(&format!("node {node} is drained and not a voter; stop it now"));
-            is_notified = true;
-        }
-        sleep(POLL_INTERVAL);
-    }
+    removal.execute(&mut client)?;
     let (voters, intended) = replace_voters(&mut client, node)?;
     if voters.len() < intended {
         note(&format!(
@@ -93,11 +80,83 @@ pub fn run(args: &Args) -> Result<()> {
     } else if voters.len().is_multiple_of(2) {
         note(&format!(
             "the metadata voters are now nodes {}; one voter fewer tolerates as many failures, \
-             and one more tolerates more (kafka-metadata-quorum add-controller)",
+             and one more tolerates more (millrace cluster voter add)",
             list(&voters)
         ));
     }
     done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
+}
+
+impl Removal {
+    /// A client that does not depend on the node being removed.
+    pub fn connect(&self, connect: &Connect) -> Result<Client> {
+        let (node, mut client) = (self.node, connect.client()?);
+        let mut others = client.live_nodes()?;
+        others.retain(|other| other.id != node);
+        if others.is_empty() {
+            bail!("node {node} cannot be removed: no other node is alive");
+        }
+        let addresses: Vec<String> = others.into_iter().map(|other| other.address).collect();
+        let mut client = Client::connect_with(&addresses.join(","), client.security())?;
+        use_current_node(&mut client)?;
+        Ok(client)
+    }
+
+    /// Whether there is anything left to remove.
+    pub fn is_known(&self, client: &mut Client) -> Result<bool> {
+        let is_member = client.registered_nodes()?.iter().any(|other| other.id == self.node);
+        let votes = client.voters()?.iter().any(|voter| voter.id == self.node);
+        Ok(is_member || votes || has_replicas(client, self.node)?)
+    }
+
+    /// The moves that would drain the node now.
+    pub fn plan(&self, client: &mut Client) -> Result<Vec<Step>> {
+        let (nodes, mut assigned) = (client.live_nodes()?, client.assignments()?);
+        // A reassignment in progress lists its old and its new replicas.
+        for moving in client.reassignments()? {
+            let key = (&moving.topic, moving.partition);
+            if let Ok(at) = assigned.binary_search_by(|it| (&it.topic, it.partition).cmp(&key)) {
+                assigned[at].replicas.retain(|node| !moving.removing.contains(node));
+            }
+        }
+        plan::drain_to(&nodes, &assigned, self.node, self.successor, &Pins::fetch(client)?)
+            .map_err(sentence)
+    }
+
+    /// Drains the node, takes its vote, and unregisters it once it is stopped.
+    pub fn execute(&self, client: &mut Client) -> Result<()> {
+        let (node, since) = (self.node, Instant::now());
+        let mut is_notified = false;
+        loop {
+            wait_for_reassignments(client, node)?;
+            let steps = self.plan(client)?;
+            if !is_notified || !steps.is_empty() {
+                execute(client, &steps, self.options, self.output)?;
+            }
+            if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
+                client.remove_voter(voter)?;
+                replace_voters(client, node)?;
+            }
+            if unregister_if_stopped(client, node)? {
+                // A topic may have been created on the node since it was drained.
+                if !has_replicas(client, node)? {
+                    return Ok(());
+                }
+                continue;
+            }
+            if self.timeout.is_some_and(|most| since.elapsed() >= Duration::from_secs(most)) {
+                bail!(
+                    "node {node} is drained and not a voter, but still running; stop it, then \
+                     repeat this command"
+                );
+            }
+            if !is_notified {
+                note(&format!("node {node} is drained and not a voter; stop it now"));
+                is_notified = true;
+            }
+            sleep(POLL_INTERVAL);
+        }
+    }
 }
 
 /// Makes other controllers voters until the quorum has its intended size. Returns the voters, and
@@ -138,31 +197,8 @@ fn unregister_if_stopped(client: &mut Client, node: i32) -> Result<bool> {
     }
 }
 
-/// A client that does not depend on the node being removed.
-fn connect_excluding(client: &mut Client, node: i32) -> Result<Client> {
-    let mut others = client.live_nodes()?;
-    others.retain(|other| other.id != node);
-    if others.is_empty() {
-        bail!("node {node} cannot be removed: no other node is alive");
-    }
-    let addresses: Vec<String> = others.into_iter().map(|other| other.address).collect();
-    Ok(Client::connect_with(&addresses.join(","), client.security())?)
-}
-
 fn has_replicas(client: &mut Client, node: i32) -> Result<bool> {
     Ok(client.assignments()?.iter().any(|partition| partition.replicas.contains(&node)))
-}
-
-/// Whether there is anything left to remove.
-fn is_known(
-    client: &mut Client,
-    node: i32,
-    nodes: &[Registered],
-    voters: &[Voter],
-) -> Result<bool> {
-    let is_member = nodes.iter().any(|other| other.id == node);
-    let votes = voters.iter().any(|voter| voter.id == node);
-    Ok(is_member || votes || has_replicas(client, node)?)
 }
 
 /// Checks, before anything is moved, that the remaining voters have a live majority.
@@ -175,7 +211,7 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
     if left.is_empty() {
         bail!(
             "node {node} cannot be removed: it is the only metadata voter; add another one first \
-             (kafka-metadata-quorum add-controller)"
+             (millrace cluster voter add)"
         );
     }
     let is_alive = |id: &&i32| nodes.contains(&Registered { id: **id, alive: true });
@@ -190,9 +226,8 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
     Ok(())
 }
 
-/// Moves all replicas off the node, after waiting for reassignments that are already running.
-fn drain_node(client: &mut Client, args: &Args) -> Result<()> {
-    let node = args.node;
+/// Cancels the reassignments to the node, and waits for the others.
+fn wait_for_reassignments(client: &mut Client, node: i32) -> Result<()> {
     let incoming: Vec<(String, i32)> = client
         .reassignments()?
         .into_iter()
@@ -214,7 +249,5 @@ fn drain_node(client: &mut Client, args: &Args) -> Result<()> {
         sleep(POLL_INTERVAL);
     }
     spinner.finish_and_clear();
-    let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
-    execute(client, &steps.map_err(sentence)?, args.options, args.connect.output)?;
     Ok(())
 }

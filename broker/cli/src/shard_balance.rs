@@ -87,7 +87,8 @@ pub fn spread(client: &mut Client) -> Result<usize> {
     Ok(moved)
 }
 
-fn moving(client: &mut Client) -> Result<u64> {
+/// The number of reassignments, including those that Kafka does not list.
+pub fn moving(client: &mut Client) -> Result<u64> {
     let json = Balancing::new(client).progress()?.context("the node does not report moves")?;
     let progress: Value = serde_json::from_slice(&json)?;
     progress["moving"].as_u64().context("the node's count of moves is malformed")

@@ -50,6 +50,7 @@ mod monitoring;
 mod moving;
 mod node;
 mod offline_replicas;
+mod planned_work;
 mod process_crash;
 mod produce_command;
 mod producer_bound;

@@ -51,7 +51,7 @@ pub fn run(args: &Args) -> Result<()> {
         if steps.is_empty() && !args.dry_run {
             confirm_replication(&mut client, &args.topic)?;
         }
-        let options = PlanOptions { dry_run: args.dry_run };
+        let options = PlanOptions { dry_run: args.dry_run, throttle: None };
         if !cluster::execute(&mut client, &steps, options, output)? && output == Output::Json {
             return Ok(());
         }

@@ -1,0 +1,85 @@
+//! `millrace cluster replace`: a new node takes the vote and the replicas of an old one, which is
+//! then removed.
+//!
+//! The vote comes first, because a dead voter leaves the quorum without a reserve. The new voter is
+//! added before the old one is removed, so a repetition can still tell that a vote is due. Like
+//! `remove.rs`, which does the rest, each step does only what remains.
+
+use anyhow::{Result, bail};
+use client::{Client, Voter};
+use serde_json::json;
+
+use crate::cluster::{PlanOptions, execute};
+use crate::command::Connect;
+use crate::output::{done, note};
+use crate::remove::Removal;
+use crate::voter::candidate;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The node.id of the node to remove, alive or dead
+    old: i32,
+    /// The node.id of the running node that takes its place
+    new: i32,
+    #[command(flatten)]
+    options: PlanOptions,
+    /// Seconds to wait for the old node to be stopped (default: no limit)
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u64>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let Args { old, new, options, timeout, .. } = *args;
+    let output = args.connect.output;
+    if old == new {
+        bail!("node {old} cannot replace itself; start the new node with another node.id");
+    }
+    let removal = Removal { node: old, successor: Some(new), options, timeout, output };
+    let mut client = removal.connect(&args.connect)?;
+    // Everything is checked before the first change.
+    let voters = client.voters()?;
+    let old_voter = voters.iter().copied().find(|voter| voter.id == old);
+    let is_vote_due = old_voter.is_some() && voters.iter().all(|voter| voter.id != new);
+    let new_voter = is_vote_due.then(|| candidate(&mut client, new)).transpose()?;
+    if new_voter.is_none() {
+        check_running(&mut client, new)?;
+    }
+    let steps = removal.plan(&mut client)?;
+    let is_known = removal.is_known(&mut client)?;
+    if options.dry_run {
+        if is_vote_due {
+            note(&format!("node {new} would take the metadata vote of node {old}"));
+        }
+        return execute(&mut client, &steps, options, output).map(drop);
+    }
+    move_vote(&mut client, old_voter, new_voter)?;
+    removal.execute(&mut client)?;
+    let sentence = match is_known {
+        true => format!("node {new} has replaced node {old}"),
+        false => format!("node {old} is not part of the cluster"),
+    };
+    done(output, &sentence, &json!({ "removed": old, "replaced_by": new }))
+}
+
+fn check_running(client: &mut Client, node: i32) -> Result<()> {
+    let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
+    if !nodes.iter().any(|it| it.id == node && it.alive) {
+        bail!("node {node} is not running; start it first, or see `millrace cluster nodes`");
+    }
+    Ok(())
+}
+
+fn move_vote(client: &mut Client, old: Option<Voter>, new: Option<Voter>) -> Result<()> {
+    let Some(old) = old else { return Ok(()) };
+    if let Some(new) = new {
+        client.add_voter(new)?;
+        note(&format!(
+            "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \
+             there instead of node {}",
+            new.id, old.id
+        ));
+    }
+    Ok(client.remove_voter(old)?)
+}

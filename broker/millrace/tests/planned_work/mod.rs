@@ -1,0 +1,6 @@
+//! The commands for planned work on a running cluster.
+
+mod maintenance;
+mod moves;
+mod operator;
+mod replacement;
