@@ -89,13 +89,21 @@ pub fn stored_header(header: &BatchHeader) -> BatchHeader {
 
 /// The header bytes with which a checked batch is stored, except for the leader epoch.
 pub fn stored_head(batch: &BatchView<'_>) -> [u8; layout::RECORDS] {
+    head_with(batch, producer_of(&stored_header(&batch.header)))
+}
+
+fn producer_of(header: &BatchHeader) -> (i64, i16, i32) {
+    (header.producer_id, header.producer_epoch, header.base_sequence)
+}
+
+fn head_with(batch: &BatchView<'_>, producer: (i64, i16, i32)) -> [u8; layout::RECORDS] {
     let mut head: [u8; layout::RECORDS] = layout::array(batch.bytes(), 0);
-    let stored = stored_header(&batch.header);
-    if stored != batch.header {
+    if producer != producer_of(&batch.header) {
+        let (id, epoch, sequence) = producer;
         let mut put = |at: usize, field: &[u8]| head[at..at + field.len()].copy_from_slice(field);
-        put(layout::PRODUCER_ID, &stored.producer_id.to_be_bytes());
-        put(layout::PRODUCER_EPOCH, &stored.producer_epoch.to_be_bytes());
-        put(layout::BASE_SEQUENCE, &stored.base_sequence.to_be_bytes());
+        put(layout::PRODUCER_ID, &id.to_be_bytes());
+        put(layout::PRODUCER_EPOCH, &epoch.to_be_bytes());
+        put(layout::BASE_SEQUENCE, &sequence.to_be_bytes());
         let crc = ::crc32c::crc32c(&head[layout::ATTRIBUTES..]);
         let crc = ::crc32c::crc32c_append(crc, batch.records_bytes());
         head[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
@@ -103,9 +111,16 @@ pub fn stored_head(batch: &BatchView<'_>) -> [u8; layout::RECORDS] {
     head
 }
 
-/// The checksum with which the batch at the start of `bytes` is stored.
-pub fn stored_crc(bytes: &[u8]) -> Result<u32, BatchError> {
-    Ok(layout::u32_at(&stored_head(&BatchView::parse(bytes)?), layout::CRC))
+/// Whether `batch` and the batch with the header `other` differ in nothing but their producer. Either
+/// may be a copy of the other, by any number of hops.
+pub fn is_same_but_for_producer(batch: &BatchView<'_>, other: &BatchHeader) -> bool {
+    layout::u32_at(&head_with(batch, producer_of(other)), layout::CRC) == other.crc
+}
+
+/// A checksum of a batch that every copy of it has too.
+pub fn fingerprint(batch: &BatchView<'_>) -> u32 {
+    let none = (layout::NO_PRODUCER_ID, layout::NO_PRODUCER_EPOCH, layout::NO_SEQUENCE);
+    layout::u32_at(&head_with(batch, none), layout::CRC)
 }
 
 /// Rebuilds a data batch so that it begins at `offset`, which lies inside it.
@@ -158,9 +173,23 @@ mod tests {
         let (plain, transactional) = (stored(&batch(false)), stored(&batch(true)));
         assert_eq!((plain.producer_id, plain.producer_epoch, plain.base_sequence), (-1, -1, -1));
         assert_eq!(transactional.producer_id, PRODUCER_ID_MIN + 7);
-        assert_eq!(stored_crc(&batch(true)), Ok(transactional.crc));
         assert_eq!(stored_producer_id(PRODUCER_ID_MIN + 7), 2 * PRODUCER_ID_MIN + 7);
         assert!(stored_producer_id(i64::MAX) >= PRODUCER_ID_MIN);
+    }
+
+    #[test]
+    fn a_batch_and_its_copy_are_recognized_as_the_same() {
+        for is_transactional in [false, true] {
+            let (original, other) = (batch(is_transactional), batch(!is_transactional));
+            let [original, other] = [&original, &other].map(|it| BatchView::parse(it).unwrap());
+            let copy = [&stored_head(&original)[..], original.records_bytes()].concat();
+            let copy = BatchView::parse(&copy).unwrap();
+            assert!(is_same_but_for_producer(&copy, &original.header));
+            assert!(is_same_but_for_producer(&original, &copy.header));
+            assert!(!is_same_but_for_producer(&copy, &other.header));
+            assert_eq!(fingerprint(&copy), fingerprint(&original));
+            assert_ne!(fingerprint(&copy), fingerprint(&other));
+        }
     }
 
     #[test]

@@ -114,7 +114,8 @@ impl Position {
             (true, true) => true,
             (true, false) if header.base_offset != ours.base_offset => false,
             (true, false) if is_compacted(header) || is_compacted(ours) => true,
-            (true, false) => record::mirrored::stored_crc(theirs.bytes())? == ours.crc,
+            // After a reversal, ours is the original and theirs the copy.
+            (true, false) => record::mirrored::is_same_but_for_producer(theirs, ours),
         };
         if is_same {
             Ok(())
@@ -169,7 +170,7 @@ pub(super) fn valid_batches(mut bytes: &[u8]) -> impl Iterator<Item = BatchView<
 }
 
 /// Whether compaction has rewritten the batch, which each side does at its own time.
-fn is_compacted(batch: &BatchHeader) -> bool {
+pub(crate) fn is_compacted(batch: &BatchHeader) -> bool {
     batch.records_count <= batch.last_offset_delta || batch.attributes.has_delete_horizon()
 }
 
