@@ -177,6 +177,10 @@ impl SchemasTopic {
             let remedy = "retention would delete schemas; set cleanup.policy=compact on it";
             return Err(TopicError::Misconfigured(remedy));
         }
+        if image.topic_by_id(id).is_some_and(|topic| topic.is_read_only()) {
+            let remedy = "it is a read-only copy; change schemas in its source, or promote it";
+            return Err(TopicError::Misconfigured(remedy));
+        }
         let now_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_millis() as i64);
         let batch = conditional_batch(store, entries, now_ms).map_err(ClientError::from)?;
