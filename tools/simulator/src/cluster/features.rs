@@ -57,6 +57,8 @@ pub enum Feature {
     RelayedLeaders,
     /// A link mirrors topics of the cluster into the cluster, and is promoted
     Link,
+    /// A link is promoted and reversed several times; with `access`, another copies ACLs
+    Reversal,
     /// Two or three drives on each node, with moves, outages and a replacement
     Drives,
     /// With `drives` and `scrubber`: a drive is put back to a snapshot
@@ -115,6 +117,7 @@ impl Feature {
             Feature::Balancing => 20,
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
+            Feature::Reversal => 15,
             Feature::ConnectionMoves => 75,
             Feature::ShardDirect => 25,
             Feature::FetchSessions => 30,

@@ -19,8 +19,9 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
         for path in node.with_disk(|disk| disk.files(".log")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
             let is_internal = topic.starts_with("__") || topic == registry_log::TOPIC;
-            let may_be_compacted =
-                [super::topic_copy::TOPIC, super::tombstones::TOPIC].contains(&topic);
+            let may_be_compacted = [super::topic_copy::TOPIC, super::tombstones::TOPIC]
+                .contains(&topic)
+                || super::link::is_compacted_site(&cluster.plan, topic);
             let source = topic.strip_prefix(super::link::PREFIX).unwrap_or(topic);
             if is_internal || may_be_compacted || TopicKind::of(source) == TopicKind::Compacted {
                 continue;

@@ -7,7 +7,7 @@ use crate::shared::{RETRY_PAUSE, topic_name};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{FetchRequest, ProduceRequest};
+use protocol::messages::{FetchRequest, ProduceRequest, TransactionalId};
 use protocol::{ApiRequest, ErrorCode};
 use record::BatchBuilder;
 use runtime::time::{sleep, timeout};
@@ -25,22 +25,36 @@ pub async fn write(
     let mut batch = BatchBuilder::new();
     batch.push(runtime::time::wall_clock_ms(), Some(key), value, &[]).expect("it is small");
     let records = batch.finish().expect("nothing is compressed").to_vec();
+    loop {
+        if let Some(offset) = try_append(client, at, None, records.clone()).await {
+            return offset;
+        }
+    }
+}
+
+/// Sends a batch once, and returns its offset if it is acknowledged. It pauses after a failure.
+pub async fn try_append(
+    client: &mut Client,
+    at: &TopicPartition,
+    transactional_id: Option<TransactionalId>,
+    records: Vec<u8>,
+) -> Option<i64> {
     let data = PartitionProduceData::default().with_index(at.1).with_records(Some(records.into()));
     let topic =
         TopicProduceData::default().with_name(topic_name(&at.0)).with_partition_data(vec![data]);
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(2_000).with_topic_data(vec![topic]);
-    loop {
-        let leader = client.leader(at).await;
-        if let Some(response) = call(client, leader, &request).await
-            && let result = &response.responses[0].partition_responses[0]
-            && result.error_code == ErrorCode::None.code()
-        {
-            return result.base_offset;
-        }
-        client.forget_leaders();
-        sleep(RETRY_PAUSE).await;
+    let leader = client.leader(at).await;
+    if let Some(response) =
+        call(client, leader, &request.with_transactional_id(transactional_id)).await
+        && let result = &response.responses[0].partition_responses[0]
+        && result.error_code == ErrorCode::None.code()
+    {
+        return Some(result.base_offset);
     }
+    client.forget_leaders();
+    sleep(RETRY_PAUSE).await;
+    None
 }
 
 /// One `read_committed` fetch from `node`; `None` after any error. A `leader_epoch` of -1 is not

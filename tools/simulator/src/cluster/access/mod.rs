@@ -7,4 +7,5 @@
 mod subject;
 mod workload;
 
+pub use subject::{Kind, Subject, apply, exists};
 pub use workload::{PROPERTIES, check, start};

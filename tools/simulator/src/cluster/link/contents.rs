@@ -66,6 +66,11 @@ impl Contents {
         }
     }
 
+    /// The value of the record at an offset.
+    pub fn value_at(&self, offset: i64) -> Option<&[u8]> {
+        self.records.get(&offset)?.1.as_deref()
+    }
+
     /// Describes how this mirror differs from its source. An incomplete one may lack the end, and
     /// the transactions that its promotion aborted.
     pub fn difference(

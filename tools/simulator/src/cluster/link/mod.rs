@@ -1,8 +1,13 @@
-//! Feature `link`: the cluster mirrors its own topics under a prefix, so every fault hits the source,
-//! the target or both, and the mirrors carry whatever the other features write.
+//! Features `link` and `reversal`: the cluster mirrors its own topics under a prefix, so every fault
+//! hits the source, the target or both. With `link`, the mirrors carry whatever the other features
+//! write.
 
+mod access_rules;
 mod admin;
 mod contents;
+mod reversal;
+mod site_writer;
 mod workload;
 
+pub use reversal::is_compacted_site;
 pub use workload::{PREFIX, finish, start};

@@ -1,34 +1,39 @@
 //! Creates the link while faults last, and promotes it: by force at a random time in a third of the
 //! runs, and otherwise once the source's clients have stopped.
 
-use super::admin::{failed_topics, insist, perform};
+use super::admin::{failed_topics, insist, own_addresses, perform};
 use super::contents::{Completeness, Contents};
+use super::{access_rules, reversal};
 use crate::cluster::client::Client;
 use crate::cluster::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use crate::cluster::features::Feature;
-use crate::cluster::plan::CLIENT_PORT;
 use crate::cluster::single_records::write;
 use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition, reassign};
 use crate::requests;
 use crate::shared::RETRY_PAUSE;
 use crate::workload::topics;
+use futures_util::future::select;
 use protocol::StrBytes;
 use protocol::link::FORCE;
 use protocol::messages::{BrokerId, OffsetCommitResponse};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Precedes the source's name in the name of a mirror topic.
 pub const PREFIX: &str = "mirror.";
+const LINK: &str = "loop";
 const GROUP: &str = "linked";
 /// The source of the records that are written just before the promotion. The history has none of
 /// them.
 const LATE: &str = "late";
 const IMMEDIATE_ATTEMPTS_MAX: u32 = 20;
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Below the time that all clients have to finish.
+const CHECKED_TIMEOUT: Duration = Duration::from_secs(110);
 
 /// A second copy of every record would not fit on a small volume.
 fn is_on(cluster: &Cluster) -> bool {
@@ -53,20 +58,41 @@ fn mirror_of((topic, index): &TopicPartition) -> TopicPartition {
     (format!("{PREFIX}{topic}"), *index)
 }
 
-/// The task ends when the run is quiet.
-pub fn start(cluster: &Rc<Cluster>) -> Option<Task<()>> {
-    is_on(cluster).then(|| spawn(Class::Latency, run(cluster.clone())))
+/// The tasks end once the run is quiet.
+pub fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
+    let mut tasks = Vec::new();
+    tasks.extend(is_on(cluster).then(|| spawn(Class::Latency, run(cluster.clone()))));
+    if cluster.has(Feature::Reversal) && !cluster.has(Feature::SmallVolume) {
+        tasks.push(spawn(Class::Latency, checked(cluster.clone(), reversal::run(cluster.clone()))));
+        if cluster.has(Feature::Access) {
+            let copy = access_rules::run(cluster.clone());
+            tasks.push(spawn(Class::Latency, checked(cluster.clone(), copy)));
+        }
+    }
+    tasks
+}
+
+/// Runs a workload, which must succeed soon after the run is quiet.
+async fn checked(cluster: Rc<Cluster>, workload: impl Future<Output = Result<(), String>>) {
+    let deadline = async {
+        while !cluster.quiet.get() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        sleep(CHECKED_TIMEOUT).await;
+        Err(format!("a link did not finish: {}", cluster.last_missing.take()))
+    };
+    if let Err(error) = select(pin!(workload), pin!(deadline)).await.factor_first().0 {
+        cluster.violation(error);
+    }
 }
 
 async fn run(cluster: Rc<Cluster>) {
     let (mut client, sources) = (Client::new(&cluster), sources(&cluster));
     // A late start finds records that are already deleted or compacted.
     sleep(Duration::from_millis(cluster.below(2) * cluster.below(8_000))).await;
-    let addresses: Vec<_> =
-        cluster.nodes.iter().map(|node| format!("{}:{CLIENT_PORT}", node.ip())).collect();
     let mut topics: Vec<&str> = sources.iter().map(|(topic, _)| topic.as_str()).collect();
     topics.push("late*");
-    let (addresses, topics) = (addresses.join(","), topics.join(","));
+    let (addresses, topics) = (own_addresses(&cluster), topics.join(","));
     let settings = [
         ("bootstrap.servers", &*addresses),
         ("topics", &*topics),
@@ -75,13 +101,13 @@ async fn run(cluster: Rc<Cluster>) {
         ("replication.factor", "3"),
         ("sync.interval.ms", "1500"),
     ];
-    insist(&mut client, "create", &settings).await;
+    insist(&mut client, LINK, "create", &settings).await;
     for round in 0.. {
         sleep(Duration::from_millis(cluster.below(4_000))).await;
         if is_forced(&cluster)
             && (cluster.quiet.get() || round >= cluster.plan.choice("link lost", 8))
         {
-            insist(&mut client, "promote", &[(FORCE, "true")]).await;
+            insist(&mut client, LINK, "promote", &[(FORCE, "true")]).await;
             return cluster.mark("a link was promoted by force");
         }
         if cluster.quiet.get() {
@@ -154,13 +180,13 @@ async fn drain(cluster: &Rc<Cluster>, client: &mut Client) -> Result<TopicPartit
         while let Ok(None) = group.send_request(&request, REQUEST_TIMEOUT, code).await {}
     }
     let mut attempts = 0;
-    while let Err(error) = perform(client, "promote", &[]).await {
+    while let Err(error) = perform(client, LINK, "promote", &[]).await {
         *cluster.last_missing.borrow_mut() = error;
         attempts += 1;
         if is_hurried && attempts < IMMEDIATE_ATTEMPTS_MAX {
             continue;
         }
-        for (topic, reason) in failed_topics(client).await {
+        for (topic, reason) in failed_topics(client, LINK).await {
             let source = (topic.strip_prefix(PREFIX).unwrap_or_default().to_owned(), 0);
             if !may_fail(cluster, &source, &reason) {
                 return Err(format!("{topic} failed without cause: {reason}"));
