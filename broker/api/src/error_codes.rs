@@ -51,7 +51,7 @@ impl KafkaCode for CommitError {
 impl KafkaCode for cluster_link::LinkError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::FormatVersion => ErrorCode::UnsupportedVersion,
+            Self::FormatVersion | Self::FormatVersion9 => ErrorCode::UnsupportedVersion,
             Self::UnknownLink(_) => ErrorCode::ResourceNotFound,
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::Source(_) => ErrorCode::InvalidConfig,

@@ -122,6 +122,8 @@ methods! {
     LinkDrain = 222,
     /// The problems of a link's last round.
     LinkNotices = 223,
+    /// Summaries of batches, which the reversal of a link compares.
+    LinkListing = 224,
     /// A shard's traffic, for the balancer.
     MeasureLoad = 240,
     /// The balancer's state.

@@ -7,12 +7,14 @@ use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
     FormatVersion, Image, Link, LinkRecord, LinkSettings, MetadataRecord, Mirror, MirrorState,
-    ProtectedTopics,
+    OriginRecord, ProtectedTopics,
 };
 use runtime::time::timeout;
 
-use crate::settings::{BOOTSTRAP, CONNECTION_KEYS, PREFIX, Settings};
-use crate::source::{Pool, Source};
+use crate::error::SourceError;
+use crate::reversal::reject_unfinished;
+use crate::settings::{BOOTSTRAP, CONNECTION_KEYS, COPY, Copies, PREFIX, Settings};
+use crate::source::{Pool, Source, read_access};
 use crate::sync::{NewTopics, SkipCause, discover, wanted_names};
 use crate::{LinkError, LinkShard};
 
@@ -47,17 +49,19 @@ pub fn define<'a>(
         if image.format_version() < FormatVersion::V5 {
             return Err(LinkError::FormatVersion);
         }
+        reject_unfinished(&image, name)?;
         let mut link = match is_update {
             true => updated(known_link(&image, name)?, given)?,
-            false => created(&image, name, given)?,
+            false => new_link(name, given).and_then(|it| check_new(&image, &it).map(|_| it))?,
         };
-        let settings = Settings::parse(&link.settings).map_err(LinkError::Invalid)?;
+        let settings = parse_settings(shard, &image, &link.settings)?;
         let pool =
             Pool::new(Source::new(settings.clone(), is_update.then_some(&*link.source_cluster_id)));
         let read = async {
             let source = pool.topics(wanted_names(&image, &link, &settings).as_deref()).await?;
             link.source_cluster_id = pool.source.cluster_id().to_owned();
             let topics = discover(shard, &pool, &link, &source).await?;
+            check_access(&pool, &image).await?;
             // The addresses that the source advertises may not be reachable from here.
             let mut reached = Ok(());
             for broker in pool.source.broker_ids().into_iter().take(ADVERTISED_TRIED_MAX) {
@@ -69,32 +73,61 @@ pub fn define<'a>(
             reached.map(|()| topics)
         };
         let timed_out = |_| LinkError::Source("the source did not respond in time".to_owned());
-        let topics = timeout(SOURCE_TIMEOUT, read).await.map_err(timed_out)?;
-        let topics = topics.map_err(|error| LinkError::Source(error.to_string()))?;
+        let topics = timeout(SOURCE_TIMEOUT, read).await.map_err(timed_out)??;
         let replaced = image.links.get(name).filter(|_| is_update).map(|it| it.settings.clone());
         Ok(Definition { link, replaced, settings, topics })
     })
 }
 
-fn created(image: &Image, name: &str, settings: LinkSettings) -> Result<Link, LinkError> {
+/// Parses settings that are to be stored, and checks that this cluster can follow them.
+pub(crate) fn parse_settings(
+    shard: &LinkShard,
+    image: &Image,
+    stored: &LinkSettings,
+) -> Result<Settings, LinkError> {
+    if stored.0.contains_key(COPY) && image.format_version() < FormatVersion::V9 {
+        return Err(LinkError::FormatVersion9);
+    }
+    let settings = Settings::parse(stored).map_err(LinkError::Invalid)?;
+    if settings.copies.acls && shard.context.node.config.access.authorizer.is_none() {
+        let reason = "this cluster has no authorizer.class.name, so it would ignore ACLs";
+        return Err(LinkError::Invalid(format!("{COPY}: {reason}")));
+    }
+    Ok(settings)
+}
+
+/// Checks that the source shows the access rules that the link is to copy.
+pub(crate) async fn check_access(pool: &Pool, image: &Image) -> Result<(), SourceError> {
+    if pool.source.settings.copies.has_access() {
+        read_access(pool, &image.cluster_id).await?;
+    }
+    Ok(())
+}
+
+/// Whether the link `name` copies quotas once it has the `given` settings.
+pub fn copies_quotas(image: &Image, name: &str, given: &LinkSettings) -> bool {
+    let list = given.0.get(COPY).or_else(|| image.links.get(name)?.settings.0.get(COPY));
+    list.is_some_and(|list| Copies::parse(list).is_ok_and(|copies| copies.quotas))
+}
+
+pub(crate) fn new_link(name: &str, settings: LinkSettings) -> Result<Link, LinkError> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_legal) {
         return Err(LinkError::Invalid(format!(
             "the name of a link has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'"
         )));
     }
-    let link = Link {
+    Ok(Link {
         name: name.to_owned(),
         source_cluster_id: String::new(),
         settings,
         is_promoted: false,
         promoted_topics: Default::default(),
-    };
-    check_new(image, &link).map(|_| link)
+    })
 }
 
 /// Returns whether the same link exists, as it does if a request is retried.
-fn check_new(image: &Image, link: &Link) -> Result<bool, LinkError> {
+pub(crate) fn check_new(image: &Image, link: &Link) -> Result<bool, LinkError> {
     match image.links.get(&link.name) {
         Some(old) if old.settings == link.settings && !old.is_promoted => Ok(true),
         Some(_) => Err(LinkError::Invalid(format!("link {} already exists", link.name))),
@@ -135,6 +168,7 @@ impl Definition {
 
     fn records(self, image: &Image) -> Result<Vec<MetadataRecord>, LinkError> {
         let Definition { mut link, replaced, settings, topics } = self;
+        reject_unfinished(image, &link.name)?;
         match replaced {
             None if check_new(image, &link)? => return Ok(Vec::new()),
             None => {}
@@ -168,12 +202,22 @@ impl Definition {
 }
 
 /// The records that delete a link. Its unpromoted topics prevent that, unless `with_topics` deletes
-/// them too: without a link nothing could make them writable.
+/// them too: without a link nothing could make them writable. An unfinished reversal is cancelled:
+/// its topics have only their own records, so they stay and become writable again.
 pub fn delete(image: &Image, name: &str, with_topics: bool) -> Change<Result<(), LinkError>> {
     as_change(known_link(image, name).and_then(|_| {
-        let mirrors =
-            image.links.mirrors_of(name).filter(|(_, it)| it.state != MirrorState::Promoted);
-        let topics: Vec<_> = mirrors.filter_map(|(id, _)| image.topic_by_id(id)).collect();
+        let (mut topics, mut records) = (Vec::new(), Vec::new());
+        for (topic, mirror) in image.links.mirrors_of(name) {
+            match mirror.state {
+                MirrorState::Mirroring | MirrorState::Failed(_) => {
+                    topics.extend(image.topic_by_id(topic))
+                }
+                MirrorState::Reversing { .. } => {
+                    records.push(MetadataRecord::Origin(OriginRecord::Promote { topic }))
+                }
+                MirrorState::Promoted => {}
+            }
+        }
         if !topics.is_empty() && !with_topics {
             return Err(LinkError::Invalid(format!(
                 "link {name} has {} topic(s) that are not promoted; promote them first, or delete \
@@ -181,7 +225,7 @@ pub fn delete(image: &Image, name: &str, with_topics: bool) -> Change<Result<(),
                 topics.len()
             )));
         }
-        let (protected, mut records) = (ProtectedTopics::of(image), Vec::new());
+        let protected = ProtectedTopics::of(image);
         for topic in topics {
             protected.check_deletion(topic).map_err(|it| LinkError::Invalid(it.to_string()))?;
             records.push(MetadataRecord::DeleteTopic { topic: topic.id });

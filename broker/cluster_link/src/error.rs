@@ -18,9 +18,14 @@ pub enum LinkError {
     /// The source cannot be used with these settings.
     #[error("{0}")]
     Source(String),
-    /// A promotion would lose or repeat records now, but may succeed later.
+    /// A promotion or reversal would lose or repeat records now, but may succeed later.
     #[error("{0}")]
     NotDrained(String),
+    /// Some nodes would not know the records or settings.
+    #[error(
+        "reversals and --copy need millrace.format.version 9; finish the upgrade of all nodes first"
+    )]
+    FormatVersion9,
 }
 
 /// A failed request to the source. The link retries it.
@@ -44,6 +49,12 @@ pub(crate) enum SourceError {
     UnknownBroker(i32),
     #[error("{0}")]
     Settings(String),
+}
+
+impl From<SourceError> for LinkError {
+    fn from(error: SourceError) -> LinkError {
+        LinkError::Source(error.to_string())
+    }
 }
 
 impl SourceError {

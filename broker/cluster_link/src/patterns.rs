@@ -46,6 +46,10 @@ impl Patterns {
         }
     }
 
+    pub(crate) fn include(&mut self, name: &str) {
+        self.included.names.insert(name.to_owned());
+    }
+
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.included.matches(name) && !self.excluded.matches(name)
     }

@@ -12,17 +12,18 @@ use cluster::{Change, Method, PeerCall};
 use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, OriginRecord, PartitionId,
-    TopicId,
+    FormatVersion, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, OriginRecord,
+    PartitionId, PartitionPoint, PromotionPoint, TopicId,
 };
 use runtime::Mutant;
-use runtime::time::timeout;
+use runtime::time::{timeout, wall_clock_ms};
 use serde::{Deserialize, Serialize};
 
 use crate::admin::{as_change, known_link};
 use crate::progress::{self, Progress};
+use crate::reversal::reject_unfinished;
 use crate::source::{Bound, Pool, SourceTopic, list_offsets};
-use crate::sync::{SkipCause, Skipped, Syncer, call_syncer};
+use crate::sync::{SkipCause, Skipped, Syncer, call_syncer, sync_access};
 use crate::{LinkError, LinkShard};
 
 /// Below the request timeouts of clients.
@@ -36,6 +37,9 @@ pub struct Promotion {
     topics: Vec<String>,
     /// The partition count of each topic that was checked; `None` if the promotion is forced.
     drained: Option<BTreeMap<TopicId, usize>>,
+    /// How far the partitions had copied, as far as their leaders responded.
+    progress: BTreeMap<PartitionId, Progress>,
+    now_ms: i64,
 }
 
 /// Checks that the mirrors have all of the source's records, and syncs them a last time. With
@@ -64,7 +68,12 @@ pub fn prepare_promotion<'a>(
                 Some(call_syncer(shard, call, DRAIN_TIMEOUT).await.ok_or_else(no_syncer)??)
             }
         };
-        Ok(Promotion { link: link.to_owned(), topics, drained })
+        let image = shard.images.current();
+        let mut mirrors = unpromoted(&image, link, &topics)?;
+        // The source of a failed mirror may have other records at the copied offsets.
+        mirrors.retain(|_, it| has_points(&image) && it.state == MirrorState::Mirroring);
+        let progress = progress::collect(shard, link, mirrors.into_keys()).await;
+        Ok(Promotion { link: link.to_owned(), topics, drained, progress, now_ms: wall_clock_ms() })
     })
 }
 
@@ -94,14 +103,48 @@ impl Promotion {
             if !link.is_promoted {
                 link.promoted_topics.insert(mirror.source_name.clone());
             }
+            let point = self.point(image, &link, topic, mirror)?;
             let mirror = Mirror { state: MirrorState::Promoted, ..mirror.clone() };
             records.push(MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror }));
             records.push(MetadataRecord::Origin(OriginRecord::Promote { topic }));
+            records.extend(point.map(MetadataRecord::Link));
         }
         records
             .extend((link != *before).then_some(MetadataRecord::Link(LinkRecord::SetLink(link))));
         Ok(records)
     }
+
+    /// The record from which a reversal finds where the two logs part.
+    fn point(
+        &self,
+        image: &Image,
+        link: &Link,
+        topic: TopicId,
+        mirror: &Mirror,
+    ) -> Result<Option<LinkRecord>, LinkError> {
+        let Some(found) = image.topic_by_id(topic).filter(|_| has_points(image)) else {
+            return Ok(None);
+        };
+        let of_partition = |index| match self.progress.get(&PartitionId { topic, index }) {
+            Some(it) => {
+                Ok(PartitionPoint { end: it.high_watermark, stable: it.last_stable_offset })
+            }
+            None if self.drained.is_none() => Ok(PartitionPoint::default()),
+            None => Err(not_drained(format_args!("{}-{index} has no leader", found.name))),
+        };
+        let partitions = (0..found.partitions.len() as i32).map(of_partition);
+        let point = PromotionPoint {
+            source_cluster_id: link.source_cluster_id.clone(),
+            source_id: mirror.source_id,
+            promoted_at_ms: self.now_ms,
+            partitions: partitions.collect::<Result<_, _>>()?,
+        };
+        Ok(Some(LinkRecord::SetPromotionPoint { topic, point }))
+    }
+}
+
+fn has_points(image: &Image) -> bool {
+    image.format_version() >= FormatVersion::V9
 }
 
 /// The mirrors with these names, or all of the link, that are still read-only.
@@ -111,6 +154,7 @@ fn unpromoted<'a>(
     names: &[String],
 ) -> Result<BTreeMap<TopicId, &'a Mirror>, LinkError> {
     known_link(image, link)?;
+    reject_unfinished(image, link)?;
     let find = |name: &String| {
         let id = image.topic(name).map(|topic| topic.id);
         let found = id.and_then(|id| Some((id, &**image.links.mirror(id)?)));
@@ -134,7 +178,7 @@ fn just_deleted() -> LinkError {
     not_drained("a mirror has just been deleted, and is not copied again yet")
 }
 
-fn not_drained(reason: impl ToString) -> LinkError {
+pub(crate) fn not_drained(reason: impl ToString) -> LinkError {
     LinkError::NotDrained(reason.to_string())
 }
 
@@ -179,6 +223,9 @@ async fn drain(
     }
     if names.is_empty() {
         reject_skipped(&synced.skipped)?;
+        let access = sync_access(shard, &syncer.pool, &syncer.name, true).await;
+        let unfinished = access.has_more.then(|| "access rules are still being copied".to_owned());
+        access.problem.or(unfinished).map_or(Ok(()), |problem| Err(not_drained(problem)))?;
     }
     let image = shard.images.current();
     let mut sources = BTreeMap::new();

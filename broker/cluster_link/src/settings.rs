@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use metadata::LinkSettings;
+use metadata::{LinkSettings, SCHEMAS_TOPIC};
 use sasl::Mechanism;
 use sasl::client::Credentials;
 use sasl::scram::Hash;
@@ -22,6 +22,8 @@ const GROUPS: &str = "groups";
 pub(crate) const PREFIX: &str = "topic.prefix";
 const REPLICAS: &str = "replication.factor";
 const INTERVAL: &str = "sync.interval.ms";
+/// Needs format version 9.
+pub(crate) const COPY: &str = "copy";
 
 /// The keys that describe the connection. They change together, or a new address would be sent
 /// the old password.
@@ -41,8 +43,8 @@ pub(crate) const CONNECTION_KEYS: [&str; 13] = [
     "ssl.endpoint.identification.algorithm",
 ];
 /// The keys whose values may be shown.
-pub(crate) const PUBLIC_KEYS: [&str; 8] =
-    [BOOTSTRAP, PROTOCOL, MECHANISM, TOPICS, GROUPS, PREFIX, REPLICAS, INTERVAL];
+pub(crate) const PUBLIC_KEYS: [&str; 9] =
+    [BOOTSTRAP, PROTOCOL, MECHANISM, TOPICS, GROUPS, PREFIX, REPLICAS, INTERVAL, COPY];
 
 const BOOTSTRAP_ADDRESSES_MAX: usize = 32;
 const INTERVAL_MS: RangeInclusive<u64> = 100..=3_600_000;
@@ -63,6 +65,36 @@ pub(crate) struct Settings {
     pub prefix: String,
     pub replication_factor: Option<u64>,
     pub sync_interval: Duration,
+    pub copies: Copies,
+}
+
+/// What a link copies besides its topics and group offsets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Copies {
+    pub acls: bool,
+    pub roles: bool,
+    pub quotas: bool,
+    pub schemas: bool,
+}
+
+impl Copies {
+    pub(crate) fn parse(list: &str) -> Result<Copies, String> {
+        let mut copies = Copies::default();
+        for word in list.split(',').map(str::trim).filter(|word| !word.is_empty()) {
+            match word {
+                "acls" => copies.acls = true,
+                "roles" => copies.roles = true,
+                "quotas" => copies.quotas = true,
+                "schemas" => copies.schemas = true,
+                _ => return Err(format!("{COPY}: choose among acls, roles, quotas and schemas")),
+            }
+        }
+        Ok(copies)
+    }
+
+    pub(crate) fn has_access(self) -> bool {
+        self.acls || self.roles || self.quotas
+    }
 }
 
 impl Settings {
@@ -83,8 +115,17 @@ impl Settings {
         let patterns = |key, default| {
             Patterns::parse(get(key).unwrap_or(default)).map_err(|why| format!("{key}: {why}"))
         };
-        let topics = patterns(TOPICS, "")?;
-        if topics.is_empty() {
+        let copies = Copies::parse(get(COPY).unwrap_or_default())?;
+        let mut topics = patterns(TOPICS, "")?;
+        if copies.schemas {
+            topics.include(SCHEMAS_TOPIC);
+            if !topics.matches(SCHEMAS_TOPIC) {
+                return Err(format!(
+                    "{TOPICS}: it excludes {SCHEMAS_TOPIC}, which has the schemas"
+                ));
+            }
+        }
+        if topics.is_empty() && !copies.has_access() {
             return Err(format!("{TOPICS}: name at least one topic or pattern"));
         }
         let setting =
@@ -99,7 +140,16 @@ impl Settings {
             prefix: get(PREFIX).unwrap_or_default().to_owned(),
             replication_factor: number(values, REPLICAS, 1..=i16::MAX as u64)?,
             sync_interval: Duration::from_millis(interval_ms),
+            copies,
         })
+    }
+
+    /// The name of a source topic's mirror. The registry reads only one name.
+    pub(crate) fn mirror_name(&self, topic: &str) -> String {
+        match self.copies.schemas && topic == SCHEMAS_TOPIC {
+            true => topic.to_owned(),
+            false => format!("{}{topic}", self.prefix),
+        }
     }
 
     /// Whether a source topic is to be mirrored. Wildcards skip names that begin with `_`, which
@@ -175,6 +225,14 @@ mod tests {
     }
 
     #[test]
+    fn copying_schemas_selects_their_topic_under_its_own_name() {
+        let settings = parse(&[(TOPICS, "a"), (PREFIX, "p."), (COPY, "schemas")]).unwrap();
+        assert!(settings.selects("_schemas"));
+        assert_eq!(["a", "_schemas"].map(|it| settings.mirror_name(it)), ["p.a", "_schemas"]);
+        assert!(parse(&[(TOPICS, "*,!_*"), (COPY, "schemas")]).is_err());
+    }
+
+    #[test]
     fn an_invalid_setting_is_named_without_its_value() {
         for (key, value) in [
             ("ssl.truststore.location", "secret"),
@@ -183,6 +241,7 @@ mod tests {
             (TOPICS, "!secret"),
             (INTERVAL, "99"),
             (REPLICAS, "0"),
+            (COPY, "acls,secret"),
         ] {
             let error = parse(&[(key, value)]).err().unwrap();
             assert!(error.starts_with(key) && !error.contains("secret"), "{error}");

@@ -16,7 +16,7 @@ use groups::GroupShard;
 use metadata::{Image, ImageDelta, Link, METADATA_SHARD, Mirror, MirrorState, PartitionId};
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_response::CreatableTopicResult;
-use replica::{MirroredAppender, PartitionReader, Partitions};
+use replica::{LeaderTracker, MirroredAppender, OffsetLookup, PartitionReader, Partitions};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class, Task, yield_if_slice_used};
 use runtime::time::{sleep, timeout};
@@ -24,6 +24,7 @@ use runtime::time::{sleep, timeout};
 use crate::mirroring::Fetchers;
 use crate::progress::ProgressCall;
 use crate::promotion::DrainCall;
+use crate::reversal::ListingCall;
 use crate::settings::Settings;
 use crate::source::Source;
 use crate::status::NoticesCall;
@@ -61,6 +62,8 @@ pub struct LinkShard {
     pub(crate) partitions: Partitions,
     pub(crate) reader: Rc<PartitionReader>,
     pub(crate) mirrored: Rc<MirroredAppender>,
+    pub(crate) lookups: Rc<OffsetLookup>,
+    pub(crate) leadership: Rc<LeaderTracker>,
     pub(crate) peers: Rc<Peers>,
     pub(crate) metadata_writer: Rc<MetadataWriter>,
     pub(crate) groups: Rc<GroupShard>,
@@ -88,6 +91,8 @@ impl LinkShard {
             partitions: replicas.partitions.clone(),
             reader: replicas.reader.clone(),
             mirrored: replicas.mirrored.clone(),
+            lookups: replicas.lookups.clone(),
+            leadership: replicas.leadership.clone(),
             peers: cluster.peers.clone(),
             metadata_writer: cluster.metadata_writer.clone(),
             groups: groups.clone(),
@@ -104,6 +109,7 @@ impl LinkShard {
         peers.register(&shard, CommitCall::serve);
         peers.register(&shard, DrainCall::serve);
         peers.register(&shard, NoticesCall::serve);
+        peers.register(&shard, ListingCall::serve);
         shard
     }
 

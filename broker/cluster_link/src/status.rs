@@ -21,6 +21,8 @@ pub struct LinkStatus {
     pub source_cluster_id: String,
     pub settings: Vec<(String, String)>,
     pub is_promoted: bool,
+    /// A reversal has stopped the producers of its topics, and is not finished.
+    pub is_reversing: bool,
     /// The problems of the last sync.
     pub notices: Vec<String>,
     /// By name.
@@ -110,6 +112,7 @@ pub fn status<'a>(
             source_cluster_id: link.source_cluster_id.clone(),
             settings: settings.map(|(key, value)| (key.clone(), value.clone())).collect(),
             is_promoted: link.is_promoted,
+            is_reversing: image.links.reversal_by(name).is_some(),
             notices: notices.unwrap_or_else(silent),
             topics,
         })

@@ -4,6 +4,7 @@
 //! A new record therefore fails until its bytes are pinned, and then until snapshots keep its state.
 
 mod history;
+mod link_history;
 mod security_history;
 mod variants;
 

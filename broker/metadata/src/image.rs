@@ -340,7 +340,7 @@ impl Image {
             }
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
             MetadataRecord::RegisterController(node) => self.register(node, false),
-            MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
+            MetadataRecord::Security(record) => crate::links::apply_security(self, record),
             MetadataRecord::Remote(remote) => remote.apply_to(self),
             MetadataRecord::Origin(origin) => {
                 origin.apply_to(&mut self.topics).map_err(contradiction)?

@@ -57,7 +57,10 @@ pub use ids::{
     node_of, replica_of,
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
-pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};
+pub use links::{
+    AccessEntry, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState, PartitionPoint,
+    PromotionPoint,
+};
 pub use nodes::{Peering, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};

@@ -2,7 +2,11 @@
 //!
 //! The progress of a mirror is not metadata: it is the end of each partition's log.
 //!
-//! Invariant: every mirror belongs to a link and to a live topic.
+//! Invariants: every mirror belongs to a link and to a live topic, every promotion point to a live
+//! topic, and every owned entry to a link.
+
+mod access_entry;
+mod promotion_point;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,15 +15,18 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+pub use self::access_entry::AccessEntry;
+pub(crate) use self::access_entry::apply_security;
+pub use self::promotion_point::{PartitionPoint, PromotionPoint};
 use crate::ids::TopicId;
 use crate::image::Image;
 
-/// A change of the links; it needs format version 5.
+/// A change of the links; it needs format version 5 or later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkRecord {
     /// Creates or replaces a link.
     SetLink(Link),
-    /// Removes a link and its mirrors, but not their topics.
+    /// Removes a link and its mirrors, but neither their topics nor the entries that it owns.
     RemoveLink {
         /// The link's name.
         name: String,
@@ -30,6 +37,20 @@ pub enum LinkRecord {
         topic: TopicId,
         /// Its source and state.
         mirror: Mirror,
+    },
+    /// Records what a topic had copied when it was promoted.
+    SetPromotionPoint {
+        /// The topic in this cluster.
+        topic: TopicId,
+        /// Its source and offsets.
+        point: PromotionPoint,
+    },
+    /// Makes a link the owner of an ACL, role member or quota; follows the record that sets it.
+    OwnAccess {
+        /// The link's name.
+        link: String,
+        /// The entry.
+        entry: AccessEntry,
     },
 }
 
@@ -80,6 +101,12 @@ pub enum MirrorState {
     Failed(String),
     /// An ordinary topic.
     Promoted,
+    /// Read-only, but still with only its own records: a reversal has stopped its producers, and
+    /// either makes it a mirror or is cancelled.
+    Reversing {
+        /// Distinguishes this reversal from one that was cancelled before.
+        id: u64,
+    },
 }
 
 /// The links and mirrors of an image.
@@ -87,6 +114,9 @@ pub enum MirrorState {
 pub struct Links {
     links: OrdMap<String, Arc<Link>>,
     mirrors: OrdMap<TopicId, Arc<Mirror>>,
+    promotion_points: OrdMap<TopicId, Arc<PromotionPoint>>,
+    /// The name of the link that created each entry.
+    owners: OrdMap<AccessEntry, Arc<str>>,
 }
 
 impl Links {
@@ -119,6 +149,34 @@ impl Links {
         all.filter(move |(_, mirror)| mirror.link == link)
     }
 
+    /// The id of the unfinished reversal that has made a topic read-only.
+    pub fn reversal_of(&self, topic: TopicId) -> Option<u64> {
+        match self.mirror(topic)?.state {
+            MirrorState::Reversing { id } => Some(id),
+            MirrorState::Mirroring | MirrorState::Failed(_) | MirrorState::Promoted => None,
+        }
+    }
+
+    /// The id of a link's unfinished reversal.
+    pub fn reversal_by(&self, link: &str) -> Option<u64> {
+        self.mirrors_of(link).find_map(|(topic, _)| self.reversal_of(topic))
+    }
+
+    /// The topics that were promoted from format version 9 on, by id.
+    pub fn promotion_points(&self) -> impl Iterator<Item = (TopicId, &PromotionPoint)> {
+        self.promotion_points.iter().map(|(topic, point)| (*topic, &**point))
+    }
+
+    /// The link that created an entry, unless an operator has set it since.
+    pub fn owner_of(&self, entry: &AccessEntry) -> Option<&str> {
+        self.owners.get(entry).map(|link| &**link)
+    }
+
+    /// The entries that a link owns.
+    pub fn owned_by<'a>(&'a self, link: &'a str) -> impl Iterator<Item = &'a AccessEntry> {
+        self.owners.iter().filter(move |(_, owner)| ***owner == *link).map(|(entry, _)| entry)
+    }
+
     /// Whether a link or mirror differs from `before`; it costs what changed.
     pub fn differs_from(&self, before: &Links) -> bool {
         before.links.diff(&self.links).next().is_some()
@@ -127,15 +185,30 @@ impl Links {
 
     pub(crate) fn forget_topic(&mut self, topic: TopicId) {
         self.mirrors.remove(&topic);
+        self.promotion_points.remove(&topic);
+    }
+
+    /// The records of the owners, which must follow the security records in a snapshot.
+    pub(crate) fn owner_records(&self) -> impl Iterator<Item = LinkRecord> {
+        let owners = self.owners.iter();
+        owners.map(|(entry, link)| LinkRecord::OwnAccess {
+            link: link.to_string(),
+            entry: entry.clone(),
+        })
     }
 
     pub(crate) fn to_records(&self) -> impl Iterator<Item = LinkRecord> {
-        let Links { links, mirrors } = self;
+        let Links { links, mirrors, promotion_points, owners: _ } = self;
+        let points = promotion_points.iter().map(|(topic, point)| LinkRecord::SetPromotionPoint {
+            topic: *topic,
+            point: (**point).clone(),
+        });
         let links = links.values().map(|link| LinkRecord::SetLink((**link).clone()));
-        links.chain(mirrors.iter().map(|(topic, mirror)| LinkRecord::SetMirror {
+        let mirrors = mirrors.iter().map(|(topic, mirror)| LinkRecord::SetMirror {
             topic: *topic,
             mirror: (**mirror).clone(),
-        }))
+        });
+        links.chain(mirrors).chain(points)
     }
 }
 
@@ -147,7 +220,9 @@ impl LinkRecord {
             }
             LinkRecord::RemoveLink { name } => {
                 let topics: Vec<_> = image.links.mirrors_of(name).map(|(id, _)| id).collect();
-                topics.into_iter().for_each(|topic| image.links.forget_topic(topic));
+                topics.iter().for_each(|topic| drop(image.links.mirrors.remove(topic)));
+                let owned: Vec<_> = image.links.owned_by(name).cloned().collect();
+                owned.iter().for_each(|entry| drop(image.links.owners.remove(entry)));
                 image.links.links.remove(name);
             }
             LinkRecord::SetMirror { topic, mirror } => {
@@ -155,6 +230,21 @@ impl LinkRecord {
                     return Err(format!("topic {topic} or link {} does not exist", mirror.link));
                 }
                 image.links.mirrors.insert(*topic, Arc::new(mirror.clone()));
+                if mirror.state == MirrorState::Mirroring {
+                    image.links.promotion_points.remove(topic);
+                }
+            }
+            LinkRecord::SetPromotionPoint { topic, point } => {
+                if image.topic_by_id(*topic).is_none() {
+                    return Err(format!("topic {topic} does not exist"));
+                }
+                image.links.promotion_points.insert(*topic, Arc::new(point.clone()));
+            }
+            LinkRecord::OwnAccess { link, entry } => {
+                if image.links.get(link).is_none() {
+                    return Err(format!("link {link} does not exist"));
+                }
+                image.links.owners.insert(entry.clone(), link.as_str().into());
             }
         }
         Ok(())
@@ -170,7 +260,7 @@ impl fmt::Display for LinkRecord {
             }
             LinkRecord::SetLink(Link { name, source_cluster_id, settings, .. }) => {
                 write!(f, "set link {name} to cluster {source_cluster_id}")?;
-                let shown = ["bootstrap.servers", "topics", "groups"];
+                let shown = ["bootstrap.servers", "topics", "groups", "copy"];
                 let mut shown = settings.0.iter().filter(|(key, _)| shown.contains(&key.as_str()));
                 shown.try_for_each(|(key, value)| write!(f, ", {key}={value}"))
             }
@@ -180,9 +270,14 @@ impl fmt::Display for LinkRecord {
                     MirrorState::Mirroring => "started",
                     MirrorState::Failed(_) => "stopped",
                     MirrorState::Promoted => "promoted",
+                    MirrorState::Reversing { .. } => "began a reversal to",
                 };
                 write!(f, "{verb} the mirror of topic {source_name} in link {link}")
             }
+            LinkRecord::SetPromotionPoint { topic, .. } => {
+                write!(f, "recorded the offsets at which topic {topic} was promoted")
+            }
+            LinkRecord::OwnAccess { link, .. } => write!(f, "link {link} copied an access rule"),
         }
     }
 }

@@ -61,6 +61,7 @@ impl MetadataRecord {
                     writer: MirrorWriter::Client | MirrorWriter::Link, ..
                 }
                 | OriginRecord::Promote { .. } => FormatVersion::V5,
+                OriginRecord::Demote { .. } => FormatVersion::V9,
             },
             Self::Capacity(CapacityRecord::Partitions { .. }) => FormatVersion::V5,
             Self::Balancer(record) => match record {
@@ -75,7 +76,11 @@ impl MetadataRecord {
                     MirrorState::Mirroring | MirrorState::Failed(_) | MirrorState::Promoted => {
                         FormatVersion::V5
                     }
+                    MirrorState::Reversing { .. } => FormatVersion::V9,
                 },
+                LinkRecord::SetPromotionPoint { .. } | LinkRecord::OwnAccess { .. } => {
+                    FormatVersion::V9
+                }
             },
             Self::Redundancy(
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },

@@ -108,6 +108,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     if !runtime::Mutant::SecurityNotInSnapshot.is_on() {
         after.extend(security.to_records().into_iter().map(MetadataRecord::Security));
     }
+    after.extend(links.owner_records().map(MetadataRecord::Link));
     let directory = remote_directory.iter().map(|name| name.to_string());
     after.extend(directory.map(|name| MetadataRecord::Remote(RemoteRecord::Directory(name))));
     after.extend(remote_ownership.clone().map(RemoteRecord::Ownership).map(MetadataRecord::Remote));

@@ -1,7 +1,8 @@
 //! Topics that are copies of a topic elsewhere, and read-only until they are promoted.
 //!
-//! Invariant: a topic becomes a copy only in the entry that creates it, and promotion is final. A
-//! node whose image shows a writable topic therefore never has to reject its producers later.
+//! A topic becomes a copy in the entry that creates it, so no leader has ever accepted a producer.
+//! The exception is the reversal of a link. Leaders with older metadata still accept producers after
+//! its `Demote`, so it writes a metadata barrier to each partition before it relies on the log end.
 
 use std::sync::Arc;
 
@@ -49,11 +50,20 @@ pub enum OriginRecord {
         /// The topic.
         topic: TopicId,
     },
+    /// Makes a writable topic a read-only copy that a link fills.
+    Demote {
+        /// The topic.
+        topic: TopicId,
+        /// See [`TopicOrigin::source`].
+        source: String,
+    },
 }
 
 impl OriginRecord {
     pub(crate) fn apply_to(&self, topics: &mut Topics) -> Result<(), String> {
-        let (OriginRecord::Begin { topic: id, .. } | OriginRecord::Promote { topic: id }) = self;
+        let (OriginRecord::Begin { topic: id, .. }
+        | OriginRecord::Promote { topic: id }
+        | OriginRecord::Demote { topic: id, .. }) = self;
         let topic = topics.by_id(*id).ok_or_else(|| format!("topic {id} does not exist"))?;
         let origin = match (self, topic.origin.as_deref()) {
             (OriginRecord::Begin { writer, source, .. }, None) => {
@@ -64,6 +74,13 @@ impl OriginRecord {
                 TopicOrigin { is_read_only: false, ..origin.clone() }
             }
             (OriginRecord::Promote { .. }, _) => return Ok(()),
+            (OriginRecord::Demote { .. }, Some(origin)) if origin.is_read_only => {
+                return Err(format!("topic {id} is read-only"));
+            }
+            (OriginRecord::Demote { source, .. }, _) => {
+                let writer = MirrorWriter::Link;
+                TopicOrigin { writer, source: source.clone(), is_read_only: true }
+            }
         };
         let topic = Topic { origin: Some(Arc::new(origin)), ..(**topic).clone() };
         topics.insert(topic);

@@ -121,21 +121,25 @@ impl MarkerSender {
     }
 }
 
-/// A read-only topic joins no transaction, so it has taken the name of a deleted one.
+/// A read-only topic joins no transaction, so it has taken the name of a deleted one, or a
+/// reversal has found none open in it. An unfinished reversal may be cancelled, so its markers wait.
 fn placement_of(image: &Image, (topic, index): &TopicPartition) -> Option<PartitionPlacement> {
-    image.placement(image.topic(topic).filter(|topic| !topic.is_read_only())?, *index)
+    let topic = image.topic(topic)?;
+    let awaits_markers = !topic.is_read_only() || image.links.reversal_of(topic.id).is_some();
+    image.placement(topic, *index).filter(|_| awaits_markers)
 }
 
 #[cfg(test)]
 mod tests {
     use metadata::{
-        MetadataRecord, MirrorWriter, NodeId, OriginRecord, PartitionRecord, RaftGroupId,
+        LinkRecord, MetadataRecord, Mirror, MirrorState, MirrorWriter, NodeId, OriginRecord,
+        PartitionRecord, RaftGroupId,
     };
 
     use super::*;
 
     #[test]
-    fn a_read_only_topic_awaits_no_marker() {
+    fn a_read_only_topic_awaits_no_marker_unless_its_reversal_is_unfinished() {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/d").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, config.values.into());
         let (topic, group) = (TopicId([9; 16]), RaftGroupId(1));
@@ -151,5 +155,28 @@ mod tests {
         assert!(placement_of(&image, &("t".into(), 0)).is_none());
         image.apply(&MetadataRecord::Origin(OriginRecord::Promote { topic })).unwrap();
         assert!(placement_of(&image, &("t".into(), 0)).is_some());
+
+        // A reversal that is cancelled must not leave a transaction open for good.
+        let link = metadata::Link {
+            name: "l".into(),
+            source_cluster_id: "s".into(),
+            settings: Default::default(),
+            is_promoted: false,
+            promoted_topics: Default::default(),
+        };
+        let records = [
+            MetadataRecord::FinalizeFormat { version: FormatVersion::V9 },
+            MetadataRecord::Link(LinkRecord::SetLink(link)),
+            MetadataRecord::Origin(OriginRecord::Demote { topic, source: "s".into() }),
+        ];
+        image.apply_all(&records).unwrap();
+        for (state, awaits) in
+            [(MirrorState::Reversing { id: 1 }, true), (MirrorState::Mirroring, false)]
+        {
+            let mirror =
+                Mirror { link: "l".into(), source_name: "t".into(), source_id: topic, state };
+            image.apply(&MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror })).unwrap();
+            assert_eq!(placement_of(&image, &("t".into(), 0)).is_some(), awaits);
+        }
     }
 }

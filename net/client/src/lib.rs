@@ -62,7 +62,10 @@ pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember, Typed};
 pub use health::{Freshness, Health};
 pub use http_endpoint::HttpEndpoint;
 pub use leadership::{Leadership, LeadershipOverview, MaintenanceStatus};
-pub use links::{LinkStatus, Links, MirrorPartition, MirrorTopic};
+pub use links::{
+    LinkStatus, Links, MirrorPartition, MirrorTopic, OffsetRange, Reversal, ReversalOptions,
+    ReversalState,
+};
 pub use log_dirs::{LogDir, LogDirReplica, LogDirs};
 pub use member::Member;
 pub use membership::{Registered, Voter};

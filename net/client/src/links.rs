@@ -1,19 +1,24 @@
 //! Links to other clusters. Only Millrace has them.
 
+mod reversal;
+
 use std::collections::BTreeMap;
 
 use protocol::link::{
-    FORCE, NOTICE, OPERATION, PARTITION, RESOURCE_TYPE, SOURCE_CLUSTER_ID, STATE, TOPIC,
+    ALLOW_DATA_LOSS, DIGEST, DRY_RUN, FORCE, NOTICE, OPERATION, PARTITION, RESOURCE_TYPE,
+    SOURCE_CLUSTER_ID, STATE, TOPIC,
 };
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::wire::STRING_BYTES_MAX;
 use protocol::{ErrorCode, StrBytes};
 
+pub use self::reversal::{OffsetRange, Reversal, ReversalOptions, ReversalState};
 use crate::client::{Client, retry};
 use crate::error::ClientError;
 
@@ -22,7 +27,7 @@ use crate::error::ClientError;
 #[non_exhaustive]
 pub struct LinkStatus {
     pub name: String,
-    /// `active` or `promoted`.
+    /// `active`, `reversing` or `promoted`.
     pub state: String,
     pub source_cluster_id: String,
     /// The settings that are not secret.
@@ -37,7 +42,7 @@ pub struct LinkStatus {
 #[non_exhaustive]
 pub struct MirrorTopic {
     pub name: String,
-    /// `mirroring`, `failed` or `promoted`.
+    /// `mirroring`, `failed`, `reversing` or `promoted`.
     pub state: String,
     /// Why it has failed.
     pub error: Option<String>,
@@ -113,7 +118,29 @@ impl<'a> Links<'a> {
         self.perform("promote", name, topics.chain(force.then_some((FORCE, "true"))))
     }
 
-    /// Whether a promotion that failed with this error may succeed later.
+    /// Performs the next step of making this cluster's topics mirrors of the copies that the source
+    /// has promoted. `settings` are those of [`Links::create`]. Call it until the state is final;
+    /// after [`ReversalState::Unconfirmed`], with the digest of that result.
+    pub fn reverse(
+        &mut self,
+        name: &str,
+        settings: &BTreeMap<String, String>,
+        options: &ReversalOptions,
+    ) -> Result<Reversal, ClientError> {
+        let settings = settings.iter().map(|(key, value)| (&**key, &**value));
+        let arguments = settings
+            .chain(options.is_dry_run.then_some((DRY_RUN, "true")))
+            .chain(options.allows_data_loss.then_some((ALLOW_DATA_LOSS, "true")))
+            .chain(options.digest.as_deref().map(|digest| (DIGEST, digest)));
+        let results = self.call("reverse", name, arguments)?;
+        Reversal::parse(&results).ok_or_else(|| ClientError::Refused {
+            what: format!("reverse link {name}"),
+            code: ErrorCode::UnknownServerError,
+            reason: "the node's report is not understood by this version".to_owned(),
+        })
+    }
+
+    /// Whether a promotion or reversal that failed with this error may succeed later.
     pub fn is_not_drained(error: &ClientError) -> bool {
         error.code() == Some(ErrorCode::InvalidTxnState)
     }
@@ -138,6 +165,15 @@ impl<'a> Links<'a> {
         name: &str,
         arguments: impl Iterator<Item = (&'b str, &'b str)>,
     ) -> Result<(), ClientError> {
+        self.call(operation, name, arguments).map(drop)
+    }
+
+    fn call<'b>(
+        &mut self,
+        operation: &'b str,
+        name: &str,
+        arguments: impl Iterator<Item = (&'b str, &'b str)>,
+    ) -> Result<Vec<AlterConfigsResourceResponse>, ClientError> {
         let configs = [(OPERATION, operation)].into_iter().chain(arguments).map(|(key, value)| {
             let value = Some(text(key, value)?);
             Ok(AlterableConfig::default().with_name(text("a key", key)?).with_value(value))
@@ -152,7 +188,8 @@ impl<'a> Links<'a> {
             let results = self.0.any()?.call(&request)?.responses;
             results.iter().try_for_each(|it| {
                 ClientError::check(what, it.error_code, it.error_message.as_deref())
-            })
+            })?;
+            Ok(results)
         })
     }
 }

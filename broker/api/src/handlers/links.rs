@@ -1,14 +1,16 @@
 //! Manages links to other clusters, through the config resource of `protocol::link`.
 //!
 //! A link makes nodes connect to an address of the client's choice, creates topics and sets group
-//! offsets, so every change needs ALTER on the cluster.
+//! offsets, so every change needs ALTER on the cluster. That right can grant itself any ACL or role,
+//! but setting quotas takes ALTER_CONFIGS, and so does a link that copies them.
 
 use std::time::Duration;
 
-use cluster_link::{LinkError, LinkStatus, PartitionStatus, TopicStatus};
+use cluster_link::{LinkError, LinkStatus, PartitionStatus, Report, ReversalRequest, TopicStatus};
 use metadata::{LinkSettings, MirrorState};
 use protocol::link::{
-    FORCE, NOTICE, OPERATION, PARTITION, RESOURCE_TYPE, SOURCE_CLUSTER_ID, STATE, TOPIC,
+    ALLOW_DATA_LOSS, BATCHES, DIGEST, DRY_RUN, FORCE, NOTICE, OPERATION, PARTITION, PROMOTIONS,
+    RESOURCE_TYPE, SOURCE_CLUSTER_ID, STATE, TOPIC,
 };
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
@@ -35,7 +37,7 @@ impl From<LinkError> for ApiError {
     }
 }
 
-/// Reports one link, or all.
+/// Reports one link, or all; or responds to the reversal of another cluster.
 pub async fn describe(
     ctx: &RequestContext,
     requested: &DescribeConfigsResource,
@@ -46,6 +48,9 @@ pub async fn describe(
             .with_resource_name(wire(name))
     };
     let described = async {
+        if let Some(entries) = describe_for_reversal(ctx, requested).await? {
+            return Ok(vec![result(&requested.resource_name).with_configs(entries)]);
+        }
         let cluster = ctx.cluster(Operation::DescribeConfigs)?;
         let (image, mut results) = (cluster.image(), Vec::new());
         let names: Vec<&str> = match requested.resource_name.as_str() {
@@ -64,12 +69,38 @@ pub async fn describe(
     }))
 }
 
+async fn describe_for_reversal(
+    ctx: &RequestContext,
+    requested: &DescribeConfigsResource,
+) -> Outcome<Option<Vec<DescribeConfigsResourceResult>>> {
+    let keys: Vec<&str> = requested.configuration_keys.iter().flatten().map(|it| &**it).collect();
+    let entry = |key: &str, value: Option<String>| {
+        let value = value.as_deref().map(wire);
+        DescribeConfigsResourceResult::default().with_name(wire(key)).with_value(value)
+    };
+    Ok(match requested.resource_name.as_str() {
+        PROMOTIONS => {
+            let entries = ctx.describe_promotions(keys.first().unwrap_or(&"")).await;
+            Some(entries.into_iter().map(|(key, value)| entry(key, Some(value))).collect())
+        }
+        BATCHES => {
+            let values = ctx.describe_batches(keys).await?;
+            Some(values.into_iter().map(|value| entry(PARTITION, value)).collect())
+        }
+        _ => None,
+    })
+}
+
 async fn entries(status: LinkStatus) -> Vec<DescribeConfigsResourceResult> {
     let entry = |key: &str, value: &str| {
         let value = wire(&value[..value.floor_char_boundary(STRING_BYTES_MAX)]);
         DescribeConfigsResourceResult::default().with_name(wire(key)).with_value(Some(value))
     };
-    let state = if status.is_promoted { "promoted" } else { "active" };
+    let state = match (status.is_promoted, status.is_reversing) {
+        (true, _) => "promoted",
+        (false, true) => "reversing",
+        (false, false) => "active",
+    };
     let mut all = vec![entry(STATE, state), entry(SOURCE_CLUSTER_ID, &status.source_cluster_id)];
     all.extend(status.settings.iter().map(|(key, value)| entry(key, value)));
     all.extend(status.notices.iter().map(|notice| entry(NOTICE, notice)));
@@ -80,6 +111,7 @@ async fn entries(status: LinkStatus) -> Vec<DescribeConfigsResourceResult> {
                 MirrorState::Mirroring => format!("{name} mirroring"),
                 MirrorState::Failed(reason) => format!("{name} failed {reason}"),
                 MirrorState::Promoted => format!("{name} promoted"),
+                MirrorState::Reversing { .. } => format!("{name} reversing"),
             },
         ));
         for PartitionStatus { end, source_end, error } in partitions {
@@ -92,26 +124,33 @@ async fn entries(status: LinkStatus) -> Vec<DescribeConfigsResourceResult> {
     all
 }
 
-/// Creates, updates, promotes or deletes one link.
+/// Creates, updates, promotes, reverses or deletes one link.
 pub async fn alter(
     ctx: &RequestContext,
     requested: &AlterConfigsResource,
     validate_only: bool,
 ) -> IncrementalAlterConfigsResponse {
-    let (code, message) = fields(&perform(ctx, requested, validate_only).await);
+    let outcome = perform(ctx, requested, validate_only).await;
+    let (code, message) = fields(&outcome);
     let response = AlterConfigsResourceResponse::default()
         .with_resource_type(RESOURCE_TYPE)
         .with_resource_name(requested.resource_name.clone())
         .with_error_code(code)
         .with_error_message(message);
-    IncrementalAlterConfigsResponse::default().with_responses(vec![response])
+    let mut responses = vec![response];
+    for (key, value) in outcome.ok().flatten().into_iter().flat_map(Report::into_entries) {
+        let entry = AlterConfigsResourceResponse::default().with_resource_type(RESOURCE_TYPE);
+        responses.push(entry.with_resource_name(wire(key)).with_error_message(Some(wire(&value))));
+        yield_if_slice_used().await;
+    }
+    IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 
 async fn perform(
     ctx: &RequestContext,
     requested: &AlterConfigsResource,
     validate_only: bool,
-) -> Outcome {
+) -> Outcome<Option<Report>> {
     let cluster = ctx.cluster(Operation::Alter)?;
     if validate_only || requested.configs.len() > ARGUMENTS_MAX {
         let limit = format!("has at most {ARGUMENTS_MAX} arguments and cannot be validated alone");
@@ -124,12 +163,19 @@ async fn perform(
     };
     let values =
         |wanted| arguments().filter(move |(key, _)| *key == wanted).map(|(_, value)| value);
-    let force = values(FORCE).any(|value| value == "true");
+    let is_set = |key| values(key).any(|value| value == "true");
+    let force = is_set(FORCE);
+    let settings = |other_keys: &[&str]| {
+        let given = arguments().filter(|(key, _)| !other_keys.contains(key));
+        let given = LinkSettings(given.map(|(key, value)| (key.into(), value.into())).collect());
+        if cluster_link::copies_quotas(&cluster.image(), &name, &given) {
+            ctx.cluster(Operation::AlterConfigs)?;
+        }
+        Outcome::Ok(given)
+    };
     match values(OPERATION).next() {
         Some(operation @ ("create" | "update")) => {
-            let given = arguments().filter(|(key, _)| *key != OPERATION);
-            let given =
-                LinkSettings(given.map(|(key, value)| (key.into(), value.into())).collect());
+            let given = settings(&[OPERATION])?;
             let definition =
                 cluster_link::define(links, &name, given, operation == "update").await?;
             cluster.change_metadata(|image| definition.decide(image)).await??;
@@ -142,12 +188,27 @@ async fn perform(
             let promotion = cluster_link::prepare_promotion(links, &name, topics, force).await?;
             cluster.change_metadata(|image| promotion.decide(image)).await??;
         }
+        Some("reverse") => {
+            let request = ReversalRequest {
+                settings: settings(&[OPERATION, DRY_RUN, ALLOW_DATA_LOSS, DIGEST])?,
+                is_dry_run: is_set(DRY_RUN),
+                allows_data_loss: is_set(ALLOW_DATA_LOSS),
+                digest: values(DIGEST).next().map(str::to_owned),
+            };
+            let reversal = cluster_link::prepare_reversal(links, &name, request).await?;
+            let report = cluster.change_metadata(|image| reversal.decide(image)).await??;
+            report.log_losses(&name);
+            return Ok(Some(report));
+        }
         Some("delete") => {
             cluster
                 .change_metadata(move |image| cluster_link::delete(image, &name, force))
                 .await??;
         }
-        _ => return Err(invalid("The operation on a link is create, update, promote or delete.")),
+        _ => {
+            let operations = "create, update, promote, reverse or delete";
+            return Err(invalid(format!("The operation on a link is {operations}.")));
+        }
     }
-    Ok(())
+    Ok(None)
 }

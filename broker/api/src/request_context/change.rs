@@ -4,7 +4,8 @@
 use cluster::{Change, ChangeError};
 use context::excerpt;
 use metadata::{
-    ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, OriginRecord, TopicId,
+    AccessEntry, ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, OriginRecord,
+    TopicId,
 };
 use protocol::ApiKey;
 use runtime::task::yield_if_slice_used;
@@ -83,7 +84,8 @@ impl RequestContext {
         let bytes_max = self.memory().access_state_bytes_max();
         let change = move |image: &Image| {
             let security = image.security();
-            let (records, response) = decide(security);
+            let (mut records, response) = decide(security);
+            records.retain(|record| !AccessEntry::is_repeated(image, record));
             let growth: isize = records.iter().map(|record| security.growth(record)).sum();
             let rejected = |error| Change { records: Vec::new(), response: Err(error) };
             match records.len() {
@@ -178,6 +180,9 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         }
         MetadataRecord::Origin(OriginRecord::Promote { topic }) => {
             format!("promoted topic {}", name(topic))
+        }
+        MetadataRecord::Origin(OriginRecord::Demote { topic, .. }) => {
+            format!("made topic {} read-only", name(topic))
         }
         MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
         MetadataRecord::BeginReassignment { topic, index, .. } => {

@@ -11,6 +11,7 @@ mod authorized;
 mod change;
 mod cluster;
 mod group;
+mod link_source;
 mod login_expiry;
 mod metadata_view;
 mod monitoring;

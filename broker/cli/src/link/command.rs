@@ -1,6 +1,8 @@
-//! `millrace link create|update|status|promote|delete`.
+//! `millrace link create|update|status|promote|reverse|delete`.
 
+use super::reverse::Reverse;
 use super::status;
+use super::wait::until_possible;
 use crate::command::Connect;
 use crate::examples::examples;
 use crate::output::{done, note};
@@ -12,10 +14,7 @@ use clap::{Args, Subcommand};
 use client::{Links, Security};
 use serde_json::json;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const NOTE_INTERVAL: Duration = Duration::from_secs(5);
+use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -23,14 +22,9 @@ pub enum Command {
     #[command(after_help = examples!(
         "millrace link create dc1 --source kafka-1:9092 --topics orders,payments",
         "millrace link create dc1 --source kafka-1:9093 --source-config dc1.properties --topics '*'",
+        "millrace link create dc1 --source dc1:9092 --topics '*' --copy acls,roles,quotas,schemas",
     ))]
-    Create {
-        #[command(flatten)]
-        definition: Definition,
-        /// Put this before the name of each mirror topic
-        #[arg(long, value_name = "TEXT")]
-        topic_prefix: Option<String>,
-    },
+    Create(NewLink),
     /// Change the settings of a link, and retry its failed topics
     #[command(after_help = examples!(
         "millrace link update dc1 --topics orders,payments,refunds",
@@ -57,6 +51,16 @@ pub enum Command {
         "millrace link promote dc1 --force",
     ))]
     Promote(Promote),
+    /// Make the old site a mirror of the site that was promoted
+    ///
+    /// Run it on the old site, with the promoted site as --source. It lists the records that were
+    /// never copied, and discards them only with --allow-data-loss. If it is interrupted, run it
+    /// again, or cancel it with `link delete`.
+    #[command(after_help = examples!(
+        "millrace link reverse dc2 --source dc2:9092 --topics '*' --dry-run",
+        "millrace link reverse dc2 --source dc2:9092 --topics '*' --allow-data-loss",
+    ))]
+    Reverse(Reverse),
     /// Delete a link; its promoted topics stay
     #[command(after_help = examples!("millrace link delete dc1"))]
     Delete {
@@ -70,9 +74,18 @@ pub enum Command {
 }
 
 #[derive(Debug, Args)]
+pub struct NewLink {
+    #[command(flatten)]
+    pub(super) definition: Definition,
+    /// Put this before the name of each mirror topic
+    #[arg(long, value_name = "TEXT")]
+    topic_prefix: Option<String>,
+}
+
+#[derive(Debug, Args)]
 pub struct Definition {
     /// The name of the link
-    name: String,
+    pub(super) name: String,
     /// Brokers of the source cluster, separated by commas
     #[arg(long, visible_alias = "source-bootstrap", value_name = "HOST:PORT")]
     source: Option<String>,
@@ -88,6 +101,9 @@ pub struct Definition {
     /// Groups whose offsets are synced, in the same form; '' for none (default: *)
     #[arg(long, visible_alias = "group", value_name = "PATTERNS")]
     groups: Vec<String>,
+    /// Also copy these, separated by commas: acls, roles, quotas, schemas; '' for none
+    #[arg(long, value_name = "KINDS")]
+    copy: Vec<String>,
     /// Replicas of new mirror topics (default: the source's, at least default.replication.factor)
     #[arg(long, value_name = "N")]
     replication: Option<u16>,
@@ -95,7 +111,7 @@ pub struct Definition {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     sync_interval: Option<Duration>,
     #[command(flatten)]
-    connect: Connect,
+    pub(super) connect: Connect,
 }
 
 #[derive(Debug, Args)]
@@ -117,14 +133,8 @@ pub struct Promote {
 
 pub fn run(command: Command) -> Result<()> {
     match command {
-        Command::Create { definition, topic_prefix } => {
-            let mut settings = definition.settings()?;
-            ensure!(
-                settings.contains_key(BOOTSTRAP_KEY),
-                "give the source's address with --source"
-            );
-            ensure!(settings.contains_key("topics"), "name the topics to mirror with --topics");
-            settings.extend(topic_prefix.map(|prefix| ("topic.prefix".to_owned(), prefix)));
+        Command::Create(link) => {
+            let (settings, definition) = (link.settings()?, link.definition);
             let mut client = definition.connect.client()?;
             Links::of(&mut client).create(&definition.name, &settings)?;
             definition.report("created", Links::of(&mut client))
@@ -139,10 +149,24 @@ pub fn run(command: Command) -> Result<()> {
             status::print(&links, connect.output, partitions)
         }
         Command::Promote(promote) => promote.run(),
+        Command::Reverse(reverse) => reverse.run(),
         Command::Delete { name, delete_topics, connect } => {
             Links::of(&mut connect.client()?).delete(&name, delete_topics)?;
             done(connect.output, &format!("deleted link {name}"), &json!({"deleted": name}))
         }
+    }
+}
+
+impl NewLink {
+    pub(super) fn settings(&self) -> Result<Properties> {
+        let mut settings = self.definition.settings()?;
+        ensure!(settings.contains_key(BOOTSTRAP_KEY), "give the source's address with --source");
+        ensure!(
+            settings.contains_key("topics") || settings.contains_key("copy"),
+            "name the topics to mirror with --topics"
+        );
+        settings.extend(self.topic_prefix.clone().map(|it| ("topic.prefix".to_owned(), it)));
+        Ok(settings)
     }
 }
 
@@ -165,6 +189,7 @@ impl Definition {
         for (key, value) in [
             ("topics", list(&self.topics)),
             ("groups", list(&self.groups)),
+            ("copy", list(&self.copy)),
             ("replication.factor", self.replication.map(|it| it.to_string())),
             ("sync.interval.ms", self.sync_interval.map(|it| it.as_millis().to_string())),
         ] {
@@ -190,26 +215,13 @@ impl Promote {
         let before = status.into_iter().flat_map(|link| link.topics);
         let mut before: Vec<_> = before.filter(|topic| topic.state != "promoted").collect();
         before.retain(|topic| self.topics.is_empty() || self.topics.contains(&topic.name));
-        let (began, mut noted) = (Instant::now(), None::<Instant>);
-        while let Err(error) = links.promote(&self.name, &self.topics, self.force) {
-            if !Links::is_not_drained(&error) {
-                return Err(error.into());
-            }
-            let reason = match &error {
-                client::ClientError::Refused { reason, .. } => reason.clone(),
-                other => other.to_string(),
-            };
-            ensure!(
-                began.elapsed() < self.timeout,
+        let promote = || links.promote(&self.name, &self.topics, self.force);
+        until_possible(self.timeout, promote, |reason| {
+            format!(
                 "nothing was promoted: {reason}. Stop the source's clients and try again, or use \
                  --force if the source is lost"
-            );
-            if noted.is_none_or(|at| at.elapsed() >= NOTE_INTERVAL) {
-                note(&format!("waiting: {reason}"));
-                noted = Some(Instant::now());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            )
+        })?;
         for topic in before.iter().filter(|_| self.force) {
             if let Some(lag @ 1..) = topic.lag() {
                 note(&format!("{} lacked {lag} offsets at its last fetch", topic.name));

@@ -1,6 +1,8 @@
 //! `millrace link`.
 
 mod command;
+mod reverse;
 mod status;
+mod wait;
 
 pub use command::{Command, run};

@@ -89,12 +89,16 @@ impl Fetchers {
     /// Sets the partitions to mirror, which are sorted.
     pub(crate) fn set_partitions(&self, led: Vec<(PartitionId, Arc<Mirror>)>) {
         let mut cursors = self.cursors.borrow_mut();
-        if cursors.keys().eq(led.iter().map(|(id, _)| id)) {
+        let current = cursors.values().map(|it| (&it.id, &it.mirror));
+        if current.eq(led.iter().map(|(id, mirror)| (id, mirror))) {
             return;
         }
         let mut before = std::mem::take(&mut *cursors);
-        let cursor = |(id, mirror)| {
-            (id, before.remove(&id).unwrap_or_else(|| Rc::new(Cursor::new(id, mirror))))
+        let cursor = |(id, mirror): (PartitionId, Arc<Mirror>)| {
+            // A reversal can give a topic another source.
+            let is_same = before.get(&id).is_some_and(|it| it.mirror == mirror);
+            let kept = is_same.then(|| before.remove(&id)).flatten();
+            (id, kept.unwrap_or_else(|| Rc::new(Cursor::new(id, mirror))))
         };
         *cursors = led.into_iter().map(cursor).collect();
         before.values().for_each(|cursor| cursor.assignment.set(None));

@@ -11,3 +11,4 @@ mod position;
 mod session;
 
 pub(crate) use fetchers::Fetchers;
+pub(crate) use position::is_compacted;

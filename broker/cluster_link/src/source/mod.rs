@@ -1,5 +1,6 @@
 //! A Kafka client for the source cluster that runs on a shard.
 
+mod access;
 mod cluster;
 mod connection;
 mod groups;
@@ -7,6 +8,7 @@ mod login;
 mod pool;
 mod topics;
 
+pub(crate) use access::{SourceAccess, read_access};
 pub(crate) use cluster::Source;
 pub(crate) use connection::Connection;
 pub(crate) use groups::{GroupOffset, SourceGroup, read_groups};

@@ -104,6 +104,11 @@ impl SourceTopics {
         }
     }
 
+    /// Whether the source has stated that a topic does not exist.
+    pub(crate) fn is_unknown(&self, name: &str) -> bool {
+        matches!(self.0.get(name), Some(&Err(code)) if code == ErrorCode::UnknownTopicOrPartition.code())
+    }
+
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }

@@ -31,24 +31,24 @@ const EFFECTIVE_KEYS: [&str; 8] = [
     "message.timestamp.type",
 ];
 
-pub(super) fn is_synced(key: &str) -> bool {
+pub(crate) fn is_synced(key: &str) -> bool {
     config::topic_key(key).is_some() && !LOCAL_PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
 /// Turns the configs of source topics into overrides.
-pub(super) struct ConfigRules {
+pub(crate) struct ConfigRules {
     /// What a topic of this cluster inherits.
     inherited: BTreeMap<String, String>,
 }
 
 impl ConfigRules {
-    pub(super) fn new(defaults: &BrokerValues) -> ConfigRules {
+    pub(crate) fn new(defaults: &BrokerValues) -> ConfigRules {
         let entries = TopicOverrides::default().describe(defaults).into_iter();
         ConfigRules { inherited: entries.filter_map(|it| Some((it.name, it.value?))).collect() }
     }
 
     /// The synced overrides of a mirror. Values that this cluster rejects go to `notices`.
-    pub(super) fn overrides(
+    pub(crate) fn overrides(
         &self,
         topic: &str,
         source: &[SourceConfig],

@@ -1,8 +1,11 @@
-//! Syncs everything but records: new topics, partition counts, configs and group offsets.
+//! Syncs everything but records: new topics, partition counts, configs, group offsets and access
+//! rules.
 //!
 //! One node does this for all links, on its metadata shard. It keeps nothing that its successor
 //! needs.
 
+mod access;
+mod access_plan;
 mod configs;
 mod group_offsets;
 mod new_topics;
@@ -10,7 +13,9 @@ mod offset_writer;
 mod syncer;
 mod topic_changes;
 
+pub(crate) use access::sync_access;
+pub(crate) use configs::{ConfigRules, is_synced};
 pub(crate) use new_topics::{NewTopics, SkipCause, Skipped, discover, wanted_names};
 pub(crate) use offset_writer::{CommitCall, OffsetWriter};
 pub(crate) use syncer::{Syncer, call_syncer, syncing_node};
-pub(crate) use topic_changes::fail_mirrors;
+pub(crate) use topic_changes::{commit, fail_mirrors};

@@ -7,7 +7,7 @@ use cluster::Change;
 use context::{NodeContext, excerpt};
 use metadata::{
     INTERNAL_TOPICS, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, MirrorWriter,
-    OriginRecord, TopicId,
+    OriginRecord, SCHEMAS_TOPIC, TopicId,
 };
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
@@ -77,21 +77,27 @@ pub(crate) async fn discover(
     source: &SourceTopics,
 ) -> Result<NewTopics, SourceError> {
     let (image, settings) = (shard.images.current(), &pool.source.settings);
-    let (create, node) = (shard.create_topics, shard.context.node.clone());
-    let mut new =
-        NewTopics { create, node, topics: BTreeMap::new(), skipped: Vec::new(), has_more: false };
+    let mut new = NewTopics::empty(shard);
+    // After a reversal, a mirror's name need not follow from its source's.
+    let mirrors = image.links.mirrors_of(&link.name);
+    let mirrored: BTreeSet<&str> = mirrors.map(|(_, it)| it.source_name.as_str()).collect();
+    // A registry creates its topic with the first schema. A listing also hides a forbidden topic.
+    let lacks_schemas = settings.copies.schemas
+        && source.get(SCHEMAS_TOPIC).is_err()
+        && pool.topics(Some(&[SCHEMAS_TOPIC])).await?.is_unknown(SCHEMAS_TOPIC);
     let (mut found, mut partitions) = (Vec::new(), 0);
     let matched = source.names().filter(|name| !settings.topics.has_name(name));
     for name in settings.topics.names().chain(matched).filter(|_| !link.is_promoted) {
         yield_if_slice_used().await;
-        let local = format!("{}{name}", settings.prefix);
+        let local = settings.mirror_name(name);
         let mirror_of = |name: &str| image.links.mirror(image.topic(name)?.id);
         let is_own = |name: &str| mirror_of(name).is_some_and(|it| it.link == link.name);
         // A link to this same cluster must not mirror its own mirrors.
         let is_loop = *link.source_cluster_id == *image.cluster_id && is_own(name);
         if !settings.selects(name)
             || link.promoted_topics.contains(name)
-            || is_own(&local)
+            || mirrored.contains(name)
+            || (lacks_schemas && name == SCHEMAS_TOPIC)
             || is_loop
         {
             continue;
@@ -139,23 +145,41 @@ pub(crate) async fn discover(
                 continue;
             }
         };
-        let configs = overrides.into_iter().map(|(key, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_string(key))
-                .with_value(Some(StrBytes::from_string(value)))
-        });
         let replicas = topic.replicas.max(default_replicas).min(image.brokers().count());
-        let request = CreatableTopic::default()
-            .with_name(topic_name(&local))
-            .with_num_partitions(topic.leaders.len() as i32)
-            .with_replication_factor(settings.replication_factor.unwrap_or(replicas as u64) as i16)
-            .with_configs(configs.collect());
-        new.topics.insert(local, (request, name.to_owned(), topic.id));
+        let replicas = settings.replication_factor.map_or(replicas, |it| it as usize);
+        new.add(local, (name, topic.id), topic.leaders.len(), replicas, overrides);
     }
     Ok(new)
 }
 
 impl NewTopics {
+    pub(crate) fn empty(shard: &LinkShard) -> NewTopics {
+        let (create, node) = (shard.create_topics, shard.context.node.clone());
+        NewTopics { create, node, topics: BTreeMap::new(), skipped: Vec::new(), has_more: false }
+    }
+
+    /// Adds the mirror `name` of the source's topic with this name and id.
+    pub(crate) fn add(
+        &mut self,
+        name: String,
+        (source_name, source_id): (&str, TopicId),
+        partitions: usize,
+        replicas: usize,
+        overrides: BTreeMap<String, String>,
+    ) {
+        let configs = overrides.into_iter().map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(StrBytes::from_string(key))
+                .with_value(Some(StrBytes::from_string(value)))
+        });
+        let request = CreatableTopic::default()
+            .with_name(topic_name(&name))
+            .with_num_partitions(partitions as i32)
+            .with_replication_factor(replicas as i16)
+            .with_configs(configs.collect());
+        self.topics.insert(name, (request, source_name.to_owned(), source_id));
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }

@@ -19,9 +19,10 @@ use runtime::time::{Instant, sleep};
 use super::configs::ConfigRules;
 use super::group_offsets::{self, Reading};
 use super::topic_changes::{self, Wanted, commit, fail_mirrors, mirroring};
-use super::{Skipped, discover, wanted_names};
+use super::{Skipped, discover, sync_access, wanted_names};
 use crate::LinkShard;
 use crate::error::SourceError;
+use crate::reversal::UNFINISHED_REVERSAL;
 use crate::source::{Pool, Source, SourceTopic, SourceTopics, describe_configs, read_groups};
 
 /// A periodic round reads the configs of this many topics, and the next round those of others.
@@ -113,22 +114,28 @@ impl Syncer {
         }
     }
 
-    /// Returns whether topics wait to be created.
+    /// Returns whether topics wait to be created, or access rules to be changed.
     async fn round(&self, shard: &LinkShard) -> bool {
         let _lock = self.lock.acquire(1).await;
+        if shard.images.current().links.reversal_by(&self.name).is_some() {
+            self.notices.replace(vec![UNFINISHED_REVERSAL.to_owned()]);
+            return true;
+        }
         let began = Instant::now();
+        let access = sync_access(shard, &self.pool, &self.name, false).await;
         let (mut notices, has_more) = match self.sync_topics(shard, false).await {
             Ok(SyncedTopics { present, absent, has_more, skipped, notices }) => {
                 self.skipped_topics.set(skipped.len());
                 let mirrors = present.into_iter().map(|(id, (name, _))| (name, id)).collect();
                 let groups = self.sync_groups(shard, &mirrors, false).await;
-                if groups.is_read {
+                if groups.is_read && access.problem.is_none() {
                     self.synced_at.set(began);
                 }
                 ([absent.into_values().collect(), groups.problems, notices].concat(), has_more)
             }
             Err(error) => (vec![error.to_string()], false),
         };
+        notices.splice(0..0, access.problem.into_iter().chain(access.notice));
         notices.truncate(NOTICES_MAX);
         // A problem that lasts for only one round is a failover.
         let lasting = notices.iter().find(|it| self.notices.borrow().contains(it));
@@ -140,7 +147,7 @@ impl Syncer {
             );
         }
         self.notices.replace(notices);
-        has_more
+        has_more || access.has_more
     }
 
     /// Creates and updates mirror topics. With `is_final` it reads the configs of all.

@@ -32,7 +32,7 @@ impl Wanted {
 }
 
 /// Commits a change even if the calling task is dropped, as the tasks of a link are.
-pub(super) async fn commit<T: Send + 'static>(
+pub(crate) async fn commit<T: Send + 'static>(
     writer: &Rc<MetadataWriter>,
     decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
 ) -> Result<T, ChangeError> {

@@ -19,6 +19,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(redundancy().into_iter().map(owned));
     history.extend(deleted_topics().into_iter().map(owned));
     history.extend(token_roles());
+    history.extend(super::link_history::link_history());
     history.extend(maintenance().into_iter().map(owned));
     history.extend(unclean_elections().into_iter().map(owned));
     history

@@ -10,10 +10,10 @@ use crate::node::{Node, eventually};
 use crate::security::site::{ADA, PLAIN, Site, USERS};
 
 const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
-const FAST: &str = "--sync-interval 100ms";
+pub(super) const FAST: &str = "--sync-interval 100ms";
 
 /// Waits until the output of a line has `expected`, with runs of white space as one space.
-fn wait_for(shell: &Shell, line: &str, expected: &str) {
+pub(super) fn wait_for(shell: &Shell, line: &str, expected: &str) {
     eventually(&format!("`{line}` prints {expected}"), || {
         let printed = shell.output(&format!("{line} || true"));
         printed.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected).then_some(())

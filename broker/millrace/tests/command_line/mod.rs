@@ -2,6 +2,8 @@
 
 mod administration;
 mod diagnostics;
+mod link_access;
+mod link_reversal;
 mod links;
 mod protected_topics;
 mod records;

@@ -32,11 +32,15 @@ const RESPONSES: &[(i16, i16, i16, &str)] = &[
     (17, 1, 1, "2[8;s]"),
     // ApiVersions
     (18, 0, 0, "2[8;222]"),
+    // DescribeAcls
+    (29, 1, 1, "42S[8;1s1[8;ss11]]"),
     // DescribeConfigs
     (32, 1, 2, "4[8;2S1s[8;sSb1b[8;sS1]]]"),
     // SaslAuthenticate
     (36, 0, 0, "2Sy"),
     (36, 1, 1, "2Sy8"),
+    // DescribeClientQuotas
+    (48, 0, 0, "42S?[8;[8;sS][8;s8]]"),
 ];
 
 /// The versions of an API whose responses [`check_response`] knows, ascending.
@@ -110,6 +114,11 @@ mod tests {
         let results = vec![result.with_configs(vec![entry.with_synonyms(one())])];
         assert_covered(DescribeConfigsResponse::default().with_results(results));
         assert_covered(SaslAuthenticateResponse::default());
+        let resource = describe_acls_response::DescribeAclsResource::default().with_acls(one());
+        assert_covered(DescribeAclsResponse::default().with_resources(vec![resource]));
+        let entry = describe_client_quotas_response::EntryData::default().with_entity(one());
+        let entries = vec![entry.with_values(one())];
+        assert_covered(DescribeClientQuotasResponse::default().with_entries(Some(entries)));
     }
 
     #[test]

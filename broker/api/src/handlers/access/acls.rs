@@ -129,10 +129,13 @@ fn decide_creations(
     image: &SecurityImage,
     acls: Vec<Outcome<Acl>>,
 ) -> (Vec<SecurityRecord>, Vec<Outcome>) {
-    let mut new = BTreeSet::new();
+    // Creating an ACL again takes it from the link that copied it.
+    let (mut new, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     let outcomes = acls.into_iter().map(|acl| {
         let acl = acl?;
-        if !image.acls().contains(&acl) && !new.contains(&acl) {
+        if image.acls().contains(&acl) {
+            repeated.insert(acl);
+        } else if !new.contains(&acl) {
             if image.acls().len() + new.len() >= ACLS_MAX {
                 return Err(too_many("ACLs", ACLS_MAX));
             }
@@ -141,7 +144,7 @@ fn decide_creations(
         Ok(())
     });
     let outcomes = outcomes.collect();
-    (new.into_iter().map(SecurityRecord::CreateAcl).collect(), outcomes)
+    (new.into_iter().chain(repeated).map(SecurityRecord::CreateAcl).collect(), outcomes)
 }
 
 /// Handles a DeleteAcls request.

@@ -175,7 +175,8 @@ fn decide(
         if before.is_none() && value.is_some() {
             room = room.checked_sub(1).ok_or_else(|| too_many("quotas", QUOTAS_MAX))?;
         }
-        if before != value {
+        // Setting the same value again takes the quota from the link that copied it.
+        if before.is_some() || value.is_some() {
             records.push(SecurityRecord::SetQuota { entity: entity.clone(), kind, value });
         }
     }

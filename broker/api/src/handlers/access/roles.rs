@@ -125,7 +125,9 @@ fn decide(
                 memberships += 1;
                 records.push(SecurityRecord::AddRoleMember { role, member });
             }
-            _ => {}
+            // That takes the membership from the link that copied it.
+            (true, true) => records.push(SecurityRecord::AddRoleMember { role, member }),
+            (false, false) => {}
         }
     }
     Ok(records)

@@ -1,0 +1,26 @@
+//! Reverses a link: the old site's topics become mirrors of the copies that were promoted elsewhere.
+//!
+//! It runs on the old site, and changes nothing on the new one, which is now the *source*.
+//!
+//! - `promoted.rs`: the source's record of what it had copied at the promotion;
+//! - `listing.rs`: summaries of batches, which both sites compute in the same way;
+//! - `comparison.rs`: what one partition holds that the source lacks;
+//! - `survey.rs`: runs the comparisons, and chooses what happens to each topic;
+//! - `steps.rs`, `changes.rs`: the two steps, and their metadata records;
+//! - `report.rs`: the response to the operator.
+
+mod changes;
+mod comparison;
+mod listing;
+mod promoted;
+mod report;
+mod steps;
+mod survey;
+mod text;
+
+pub(crate) use listing::ListingCall;
+pub use listing::describe_batches;
+pub use promoted::describe_promotions;
+pub use report::Report;
+pub use steps::{Reversal, ReversalRequest, prepare_reversal};
+pub(crate) use steps::{UNFINISHED_REVERSAL, reject_unfinished};

@@ -1,0 +1,107 @@
+//! What a reversal tells the operator, in the keys of `protocol::link`.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+
+use protocol::link::{DIGEST, EXPIRED, LOST, STATE, STOPPED, TOPIC};
+
+use super::comparison::Difference;
+use super::survey::Pair;
+
+/// The log names so many partitions that lost records.
+const LOGGED_MAX: usize = 100;
+
+/// Where a request has left the reversal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// A dry run.
+    Planned,
+    /// Records would be lost, and the request does not allow that.
+    Refused,
+    /// The producers are stopped now, and the next request compares again.
+    Stopped,
+    /// The client has yet to confirm that it has received the final list of lost records.
+    Unconfirmed,
+    Reversed,
+}
+
+/// The result of one step of a reversal.
+pub struct Report {
+    pub(super) state: State,
+    /// The topics are read-only and not mirrored.
+    pub(super) is_stopped: bool,
+    topics: Vec<String>,
+    pub(super) lost: Vec<String>,
+    expired: Vec<String>,
+}
+
+impl Report {
+    /// `kept` names the selected topics of which the source has no promoted copy.
+    pub(super) fn new(pairs: &[Pair], kept: &[String], is_stopped: bool) -> Report {
+        let paired = pairs.iter().map(|pair| {
+            let action = if pair.needs_replacement() { "replace" } else { "continue" };
+            format!("{} {action}", pair.ours.name)
+        });
+        Report {
+            state: State::Planned,
+            is_stopped,
+            topics: paired.chain(kept.iter().map(|name| format!("{name} keep"))).collect(),
+            lost: ranges(pairs, |it| &it.lost),
+            expired: ranges(pairs, |it| &it.expired),
+        }
+    }
+
+    /// Identifies the lost ranges. Another build may compute another, which costs one more request.
+    pub(super) fn digest(&self) -> String {
+        let mut hasher = DefaultHasher::new();
+        self.lost.hash(&mut hasher);
+        format!("{:x}", hasher.finish())
+    }
+
+    /// Logs the records that a finished reversal has discarded.
+    pub fn log_losses(&self, link: &str) {
+        if self.state == State::Reversed && !self.lost.is_empty() {
+            let partitions = self.lost.len();
+            let offsets = self.lost[..partitions.min(LOGGED_MAX)].join(", ");
+            tracing::warn!(
+                link,
+                partitions,
+                offsets,
+                "a reversal discarded records that were never copied"
+            );
+        }
+    }
+
+    /// The keys and values of the response.
+    pub fn into_entries(self) -> impl Iterator<Item = (&'static str, String)> {
+        let state = match self.state {
+            State::Planned => "planned",
+            State::Refused => "refused",
+            State::Stopped => "stopped",
+            State::Unconfirmed => "unconfirmed",
+            State::Reversed => "reversed",
+        };
+        let head = [
+            (STATE, state.into()),
+            (STOPPED, self.is_stopped.to_string()),
+            (DIGEST, self.digest()),
+        ];
+        let lists = [(TOPIC, self.topics), (LOST, self.lost), (EXPIRED, self.expired)];
+        let lists =
+            lists.into_iter().flat_map(|(key, all)| all.into_iter().map(move |it| (key, it)));
+        head.into_iter().chain(lists)
+    }
+}
+
+fn ranges(pairs: &[Pair], of: fn(&Difference) -> &Range<i64>) -> Vec<String> {
+    let mut all = Vec::new();
+    for pair in pairs {
+        let ranges = pair.differences.iter().map(of).enumerate().filter(|(_, it)| !it.is_empty());
+        all.extend(
+            ranges.map(|(index, it)| {
+                format!("{} {index} {} {}", pair.ours.name, it.start, it.end - 1)
+            }),
+        );
+    }
+    all
+}

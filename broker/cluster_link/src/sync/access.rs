@@ -1,0 +1,83 @@
+//! Syncs the ACLs, roles and quotas of one link, until the whole link is promoted.
+
+use std::sync::Arc;
+
+use cluster::Change;
+use context::{excerpt, run_to_completion};
+use metadata::{Image, MetadataRecord};
+use runtime::task::{compute, yield_if_slice_used};
+
+use super::access_plan::{AccessRules, Remainder};
+use crate::LinkShard;
+use crate::source::{Pool, read_access};
+
+/// The result of syncing access rules.
+#[derive(Default)]
+pub(crate) struct SyncedAccess {
+    /// Why this cluster may still differ from the source.
+    pub problem: Option<String>,
+    /// Describes entries that can never be copied.
+    pub notice: Option<String>,
+    /// Further changes wait for the next round.
+    pub has_more: bool,
+}
+
+/// With `is_final` it does not trust this node's image to show that nothing differs.
+pub(crate) async fn sync_access(
+    shard: &LinkShard,
+    pool: &Pool,
+    name: &str,
+    is_final: bool,
+) -> SyncedAccess {
+    let (image, mut synced) = (shard.images.current(), SyncedAccess::default());
+    let link = image.links.get(name).filter(|it| !it.is_promoted).cloned();
+    let Some(link) = link.filter(|_| pool.source.settings.copies.has_access()) else {
+        return synced;
+    };
+    let source = match read_access(pool, &image.cluster_id).await {
+        Ok(source) => Arc::new(source),
+        Err(error) => return SyncedAccess { problem: Some(error.to_string()), ..synced },
+    };
+    synced.notice = (source.invalid > 0).then(|| {
+        format!("{} ACLs, role members or quotas of the source are invalid here", source.invalid)
+    });
+    let node = &shard.context.node;
+    let authorizer = node.config.access.authorizer.as_ref();
+    let rules = AccessRules {
+        link: name.to_owned(),
+        super_users: authorizer.map(|it| it.super_users.clone()).unwrap_or_default(),
+        bytes_max: node.memory.access_state_bytes_max() / 2,
+    };
+    let decide = move |image: &Image| {
+        let now = image.links.get(&link.name);
+        let Change { records, response } =
+            match now.is_some_and(|it| it.settings == link.settings && !it.is_promoted) {
+                true => rules.plan(image, &source),
+                false => Change { records: Vec::new(), response: Remainder::Nothing },
+            };
+        let changes = records.iter().filter_map(|record| match record {
+            MetadataRecord::Security(record) => Some(record.to_string()),
+            _ => None,
+        });
+        let changes: Vec<String> = changes.collect();
+        Change { records, response: (response, changes) }
+    };
+    let (preview, writer) = (decide.clone(), shard.metadata_writer.clone());
+    let (mut remainder, mut changes) = compute(move || preview(&image).response).await;
+    if is_final || !changes.is_empty() {
+        match run_to_completion(async move { writer.change_metadata_off_shard(decide).await }).await
+        {
+            Ok(committed) => (remainder, changes) = committed,
+            Err(error) => return SyncedAccess { problem: Some(error.to_string()), ..synced },
+        }
+    }
+    for change in &changes {
+        tracing::info!(change = excerpt(change), link = name, "access control changed");
+        yield_if_slice_used().await;
+    }
+    synced.has_more = remainder == Remainder::ForNextChange;
+    synced.problem = (remainder == Remainder::WithoutRoom).then(|| {
+        "the source's ACLs, roles and quotas exceed half of a limit of this cluster".to_owned()
+    });
+    synced
+}

@@ -1,0 +1,121 @@
+//! `millrace link create --copy`: ACLs, roles, quotas and schemas.
+
+use super::links::{FAST, wait_for};
+use super::shell::Shell;
+
+const AUTHORIZER: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
+const LIST: &str = "(millrace acl list; millrace role list; millrace quota list)";
+
+fn create_from(source: &Shell) -> String {
+    format!("millrace link create l --source {} {FAST}", source.node.address)
+}
+
+fn assert_lists(shell: &Shell, present: &[&str], absent: &[&str]) {
+    let listed = shell.output(LIST);
+    assert!(present.iter().all(|it| listed.contains(it)), "{listed}");
+    assert!(!absent.iter().any(|it| listed.contains(it)), "{listed}");
+}
+
+#[test]
+fn access_rules_follow_the_source_until_the_promotion_and_local_ones_stay() {
+    let source = Shell::start(&AUTHORIZER);
+    let shell = Shell::start(&[AUTHORIZER[0], AUTHORIZER[1], "super.users=Role:admins"]);
+    source.output(
+        "set -e; for t in both copied taken; do \
+           millrace acl add --allow User:u --operation read --topic $t; done; \
+         millrace acl add --allow 'User:*' --operation all --cluster; \
+         millrace role add traders alice bob; millrace role add admins mallory; \
+         millrace quota set --user carol producer_byte_rate=111 consumer_byte_rate=222",
+    );
+    shell.output(
+        "set -e; millrace acl add --allow User:u --operation read --topic both; \
+         millrace quota set --user carol producer_byte_rate=333",
+    );
+    shell.transcript(&[
+        &format!("{} --copy users !> choose among acls", create_from(&source)),
+        &format!("{} --copy roles => created", create_from(&source)),
+    ]);
+    wait_for(&shell, LIST, "alice");
+    assert_lists(&shell, &["bob"], &["copied", "222", "mallory"]);
+    shell.transcript(&["millrace link update l --copy acls,roles,quotas => updated"]);
+    wait_for(&shell, LIST, "222");
+    assert_lists(&shell, &["copied", "taken", "333"], &["111", "mallory", "kafka-cluster"]);
+
+    shell.output(
+        "set -e; millrace acl add --allow User:u --operation read --topic taken; \
+         millrace role add traders bob",
+    );
+    source.output(
+        "set -e; for t in both copied taken; do \
+           millrace acl remove --allow User:u --operation read --topic $t; done; \
+         millrace role remove traders alice bob; \
+         millrace quota set --user carol consumer_byte_rate=444",
+    );
+    // The promotion syncs a last time.
+    shell.transcript(&["millrace link promote l => promoted"]);
+    assert_lists(&shell, &["both", "taken", "bob", "333", "444"], &["copied", "alice", "222"]);
+    shell.transcript(&["millrace link delete l => deleted"]);
+    assert_lists(&shell, &["444"], &[]);
+}
+
+#[test]
+fn a_link_cannot_copy_what_its_creator_or_its_source_user_may_not() {
+    let (source, shell) = (Shell::start(&AUTHORIZER), Shell::start(&AUTHORIZER));
+    let open = Shell::start(&[]);
+    open.transcript(&[&format!("{} --copy acls !> has no authorizer", create_from(&source))]);
+    source.output("millrace acl add --allow 'User:*' --operation alter --cluster");
+    shell.transcript(&[
+        &format!("{} --copy acls !> SECURITY_DISABLED to DescribeAcls", create_from(&open)),
+        &format!("{} --copy quotas !> CLUSTER_AUTHORIZATION_FAILED", create_from(&source)),
+        "millrace acl add --allow 'User:*' --operation alter --cluster => Cluster",
+        "millrace acl add --allow 'User:*' --operation describe-configs --cluster => Cluster",
+        &format!("{} --copy quotas !> authorization failed", create_from(&open)),
+        &format!("{} --copy roles => created", create_from(&open)),
+        "millrace link update l --copy quotas !> authorization failed",
+    ]);
+}
+
+#[test]
+fn schemas_keep_their_ids_and_can_be_changed_after_the_promotion() {
+    let (source, shell) = (Shell::start(&[]), Shell::start(&[]));
+    let register = |subject: &str, kind: &str| {
+        format!("echo '\"{kind}\"' | millrace schema register {subject} -")
+    };
+    // The source has no `_schemas` yet.
+    let create = format!("{} --copy schemas --topic-prefix dc1.", create_from(&source));
+    shell.transcript(&[&format!("{create} => mirrors 0 topic(s)")]);
+    source.transcript(&[
+        &format!("{} => id 1", register("a", "int")),
+        &format!("{} => id 2", register("b", "long")),
+    ]);
+    wait_for(&shell, "millrace schema get --id 2", "long");
+    shell.transcript(&[
+        &format!("{} !> read-only copy", register("c", "string")),
+        "millrace link promote l => promoted 1 topic(s)",
+        &format!("{} => id 3", register("c", "string")),
+    ]);
+    let address = &shell.node.address;
+    source.transcript(&[&format!(
+        "millrace link reverse back --source {address} --copy schemas {FAST} => _schemas continue"
+    )]);
+    wait_for(&source, "millrace schema get --id 3", "string");
+}
+
+#[test]
+fn a_reversal_learns_nothing_about_a_topic_that_its_user_may_not_read() {
+    let (old, new) = (Shell::start(&[]), Shell::start(&AUTHORIZER));
+    old.output("for t in open secret; do millrace topic create $t --partitions 1; done");
+    new.transcript(&[
+        &format!("{} --topics '*' => created", create_from(&old)),
+        "millrace link promote l => promoted 2 topic(s)",
+        "millrace acl add --allow 'User:*' --operation describe --topic secret => secret",
+    ]);
+    let reverse = format!("millrace link reverse back --source {}", new.node.address);
+    old.transcript(&[
+        &format!("{reverse} --topics '*' --dry-run => open continue secret keep"),
+        &format!("{reverse} --topics secret !> a user that may read the topics"),
+    ]);
+}
