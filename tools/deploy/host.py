@@ -57,6 +57,12 @@ def expect(actual: object, expected: object) -> None:
         raise Failure(f"expected {expected!r:.200}, got {actual!r:.200}")
 
 
+def expect_mention(text: str, *phrases: str) -> None:
+    for phrase in phrases:
+        if phrase not in text:
+            raise Failure(f"expected {phrase!r} in: {text}")
+
+
 def expect_failure(words: str, action: Callable[[], object]) -> None:
     try:
         action()

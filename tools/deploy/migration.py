@@ -4,23 +4,11 @@ Only the first block, which holds the reader's own addresses and names, is repla
 """
 
 import json
-import shlex
 from collections.abc import Iterator
 
-from host import (
-    BINARY,
-    REPOSITORY,
-    SMALL_JVM,
-    TARGET,
-    WORK,
-    eventually,
-    expect,
-    expect_records,
-    lines,
-    run,
-    spawn,
-)
-from reader import PROGRAMS, Reader
+from host import BINARY, WORK, eventually, expect, expect_records, lines, run, spawn
+from kafka_tools import install_script, java
+from reader import Reader
 
 KAFKA, MILLRACE = "127.0.0.1:19092", "127.0.0.1:9092"
 RETENTION_MS = "123456789"
@@ -37,16 +25,9 @@ group.initial.rebalance.delay.ms=0
 """
 
 
-def java(main: str) -> list[str]:
-    logging = f"-Dlog4j2.configurationFile={REPOSITORY}/tools/compat/clients/java/log4j2.properties"
-    return ["java", *SMALL_JVM, logging, "-cp", (TARGET / "deploy/kafka.classpath").read_text().strip(), main]
-
-
 def open_guide() -> Reader:
     reader = Reader("docs/operate/migration.md")
-    script = PROGRAMS / "connect-mirror-maker.sh"
-    script.write_text(f'#!/bin/sh\nexec {shlex.join(java("org.apache.kafka.connect.mirror.MirrorMaker"))} "$@"\n')
-    script.chmod(0o755)
+    install_script("connect-mirror-maker.sh", "org.apache.kafka.connect.mirror.MirrorMaker")
     reader.unused.remove("Before you begin with MirrorMaker")
     reader.type(f"KAFKA={KAFKA} MILLRACE={MILLRACE} TOPICS='orders payments' GROUP=billing REPLICAS=1")
     return reader

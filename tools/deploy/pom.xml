@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache Kafka's broker, tools and MirrorMaker, for the migration guide. Nothing is compiled here. -->
+<!-- Apache Kafka's broker, tools and MirrorMaker, for the migration and recovery guides. Nothing is compiled here. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>millrace</groupId>

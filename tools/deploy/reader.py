@@ -11,6 +11,13 @@ from host import BINARY, TIMEOUT_S, WORK, Failure
 PROGRAMS = WORK / "bin"
 
 
+def install_millrace() -> str:
+    """Returns the reader's PATH."""
+    PROGRAMS.mkdir()
+    (PROGRAMS / "millrace").symlink_to(BINARY)
+    return f"{PROGRAMS}:{os.environ['PATH']}"
+
+
 class Reader:
     END = "end of the block:"
 
@@ -21,9 +28,7 @@ class Reader:
         }
         self.blocks = {heading: script for heading, script in scripts.items() if script}
         self.unused = set(self.blocks)
-        PROGRAMS.mkdir()
-        (PROGRAMS / "millrace").symlink_to(BINARY)
-        self.environment = {**os.environ, "PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
+        self.environment = {**os.environ, "PATH": install_millrace()}
         pipe = subprocess.PIPE
         self.shell = subprocess.Popen(
             "bash", stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, env=self.environment, text=True
