@@ -98,6 +98,8 @@ fn messages_and_calls_keep_their_numbers() {
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 30=TransferLeadership \
          31=Quorum 32=ChangeVoters 45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds \
          90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
+         103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \
+         107=AppendMarkers 108=RetireTransactionalIds \
          120=ShareCoordinator 121=ShareHasMembers 122=ShareHighWatermark 123=ShareAppend \
          150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 160=ForwardRequest \
          161=NodeStats 170=PartitionEnds 171=SharePositions 190=FindSchemaIds \

@@ -84,6 +84,18 @@ methods! {
     WriteMarkers = 101,
     /// Like `WriteMarkers`, with the partition of the sending coordinator.
     WriteMarkersFrom = 102,
+    /// The open transactions of replicas, for an unclean election.
+    ListOpenTransactions = 103,
+    /// The last markers of producers in replicas.
+    TraceMarkers = 104,
+    /// The unfinished transactions of coordinators, which abort those of elected partitions.
+    SurveyCoordinators = 105,
+    /// The transactions of producers in the logs of coordinators.
+    ReadHistories = 106,
+    /// Appends markers to elected replicas.
+    AppendMarkers = 107,
+    /// Retires the transactional ids of elected replicas.
+    RetireTransactionalIds = 108,
     /// A request to the share coordinator.
     ShareCoordinator = 120,
     /// Whether a share group has members.

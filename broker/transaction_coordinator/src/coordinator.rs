@@ -100,7 +100,7 @@ impl TransactionCoordinator {
         transaction: Option<Transaction>,
         cause: Option<EndCause>,
     ) {
-        let records = vec![record::write(id, transaction.as_ref())];
+        let records = vec![record::write_record(id, transaction.as_ref())];
         let previous = self.table.get(id).cloned();
         let running_timeout = previous
             .as_ref()

@@ -27,7 +27,7 @@ mod transaction;
 
 pub use call::{Call, CallResult, EndCause, Markers};
 pub use coordinator::TransactionCoordinator;
-pub use record::{read_key, read_value};
+pub use record::{read_key, read_value, write_record};
 pub use request::{
     ListFilter, Listing, Operation, Reply, Request, Response, TopicPartition, TransactionError,
 };

@@ -24,7 +24,7 @@ const NEXT_PRODUCER_ID_TAG: u32 = 1;
 const CLIENT_VERSION_TAG: u32 = 2;
 
 /// The record that stores `transaction`, or the tombstone of the id.
-pub(crate) fn write(id: &str, transaction: Option<&Transaction>) -> Record {
+pub fn write_record(id: &str, transaction: Option<&Transaction>) -> Record {
     let mut buffer = BytesMut::with_capacity(id.len() + 128);
     buffer.put_i16(KEY_TYPE);
     put_string(&mut buffer, id);

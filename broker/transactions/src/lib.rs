@@ -8,6 +8,7 @@ mod marker_sender;
 mod markers;
 mod parts;
 mod service;
+mod settlement;
 mod verification;
 
 pub use markers::{MarkerError, MarkerWriter};

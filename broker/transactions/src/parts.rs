@@ -7,6 +7,7 @@ use groups::GroupShard;
 use replica::ReplicaShard;
 
 use crate::marker_sender::MarkerSender;
+use crate::settlement::Settler;
 use crate::{MarkerWriter, PartitionVerifier, TransactionService, TransactionShard};
 
 /// The transaction parts of one shard.
@@ -18,6 +19,8 @@ pub struct Transactions {
     pub markers: Rc<MarkerWriter>,
     /// Verifies partitions with the coordinator of their transaction.
     pub verifier: Rc<PartitionVerifier>,
+    /// Serves only peer calls, which hold it weakly.
+    _settler: Rc<Settler>,
 }
 
 impl Transactions {
@@ -41,6 +44,7 @@ impl Transactions {
         let markers = MarkerWriter::new(shard, images, transactions, peers, groups);
         let verifier = PartitionVerifier::new(images, peers, &coordinators);
         groups.coordinator.verifier.set(Rc::downgrade(&verifier) as _);
-        Transactions { coordinators, markers, verifier }
+        let _settler = Settler::new(cluster, &coordinators);
+        Transactions { coordinators, markers, verifier, _settler }
     }
 }
