@@ -67,13 +67,15 @@ pub fn restore_replication(image: &Image) -> Change<usize> {
 /// The number of partitions that lack replicas and get more without an operator.
 pub fn regaining_partitions(image: &Image) -> usize {
     let live = image.live_nodes().count();
-    let of_topic = |(topic, factor)| {
-        let regains = |id: &PartitionId| {
-            image.reassignment_of(*id).is_some() || next_factor(image, *id, factor, live).is_some()
-        };
-        Redundancy::lacking(image, topic).filter(regains).count()
-    };
-    image.redundancy.factors().map(of_topic).sum()
+    let (mut moving, mut waiting) = (0, 0);
+    for (topic, factor) in image.redundancy.factors() {
+        for id in Redundancy::lacking(image, topic) {
+            moving += usize::from(image.reassignment_of(id).is_some());
+            waiting += usize::from(next_factor(image, id, factor, live).is_some());
+        }
+    }
+    // Those that wait may find no node with room for them.
+    if moving > 0 || restore_replication(image).response > 0 { moving + waiting } else { 0 }
 }
 
 /// The number of replicas to which a partition that lacks some can be reassigned now, with `live`

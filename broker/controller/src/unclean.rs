@@ -23,6 +23,8 @@ pub struct ReplicaSurvey {
     pub high_watermark: i64,
     /// The end of all its batches.
     pub end: i64,
+    /// The leader epochs of the last batch before `high_watermark` and before `end`; -1 for none.
+    pub epochs: [i32; 2],
     /// It knows of no corrupt or missing segment.
     pub is_whole: bool,
 }
@@ -62,10 +64,12 @@ pub enum RecoveryError {
 
 /// The most complete of several replicas. As in a Raft election the later term wins, because it
 /// has replaced the other's tail. A replica must first have all that any other knows as committed,
-/// since a catch-up takes it past its Raft log.
+/// since a copy takes a replica past its Raft log: a longer log that ends in an earlier leader epoch
+/// has other records.
 pub fn most_complete(replicas: &[(NodeId, ReplicaSurvey)]) -> Option<(NodeId, ReplicaSurvey)> {
-    let committed = replicas.iter().map(|(_, it)| it.high_watermark).max()?;
-    let eligible = replicas.iter().copied().filter(|(_, it)| it.end >= committed);
+    let (end, epoch) = replicas.iter().map(|(_, it)| (it.high_watermark, it.epochs[0])).max()?;
+    let eligible =
+        replicas.iter().copied().filter(|(_, it)| it.end >= end && it.epochs[1] >= epoch);
     eligible.max_by_key(|(node, it)| (it.last_term, it.end, it.is_whole, std::cmp::Reverse(*node)))
 }
 
@@ -107,8 +111,11 @@ pub fn stranded(image: &Image, lost: &BTreeSet<NodeId>) -> Result<Vec<PartitionI
         if 2 * left.len() > view.voters.len() {
             continue;
         }
-        let down = left.iter().find(|node| !image.is_live(**node));
         for id in image.partitions().of(*group) {
+            // A copy in progress matters only if no voter is left.
+            let copying = image.reassignment_of(id).filter(|_| left.is_empty());
+            let holders = copying.map_or(&left[..], |it| image.voters(it.to));
+            let down = holders.iter().find(|node| !is_lost(**node) && !image.is_live(**node));
             match (image.unclean.elected(id).filter(|node| !is_lost(*node)), down) {
                 (Some(_), _) => {}
                 (None, None) => found.push(id),
@@ -153,7 +160,7 @@ pub fn recover(
         .map(|(id, _)| MetadataRecord::CancelReassignment { topic: id.topic, index: id.index })
         .collect();
     let expelled = lost.iter().filter(|node| !image.is_expelled(**node));
-    records.extend(expelled.map(|&node| MetadataRecord::ExpelNode { node }));
+    records.extend(expelled.flat_map(|node| image.expulsion(*node)));
     records.extend(begins);
     let affected = image.groups.keys().filter(|group| names_lost(**group));
     let affected = affected.flat_map(|group| image.partitions().of(*group));

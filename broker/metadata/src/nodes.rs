@@ -116,7 +116,7 @@ impl Image {
     /// Whether the cluster was recovered from lost nodes, so that the metadata may lack topics, and
     /// partitions records, that were never deleted.
     pub fn may_have_lost_topics(&self) -> bool {
-        self.removed.values().any(|removed| removed.expelled)
+        self.unclean.has_expelled_any() || self.removed.values().any(|removed| removed.expelled)
     }
 
     /// Checks whether a data directory may be used with a node id.
@@ -132,17 +132,18 @@ impl Image {
                  or remove that node first"
             ));
         }
-        let Some(removed) = self.removed.get(&id) else { return Ok(()) };
-        let is_same =
-            removed.node.peering.as_ref().is_none_or(|peering| peering.directory == directory);
-        if is_same && removed.expelled {
+        let removed = self.removed.get(&id);
+        let is_same = removed.is_some_and(|removed| {
+            removed.node.peering.as_ref().is_none_or(|peering| peering.directory == directory)
+        });
+        if (is_same && self.is_expelled(id)) || self.unclean.has_expelled(directory) {
             return Err(format!(
                 "node {node} was expelled when the cluster was recovered without it, and its data \
                  directory may contradict the cluster; start it with an empty directory"
             ));
         }
         let replicas = self.replicas_on(id);
-        if !is_same && replicas > 0 {
+        if removed.is_some() && !is_same && replicas > 0 {
             return Err(format!(
                 "node.id={node} is still assigned replicas of {replicas} partitions that were in \
                  another data directory; reassign them to other nodes first, or choose another id"

@@ -86,9 +86,11 @@ impl MetadataRecord {
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },
             ) => FormatVersion::V7,
             Self::DeletedTopics { .. } => FormatVersion::V7,
-            Self::Unclean(UncleanRecord::Begin { .. } | UncleanRecord::Ended { .. }) => {
-                FormatVersion::V9
-            }
+            Self::Unclean(
+                UncleanRecord::Begin { .. }
+                | UncleanRecord::Ended { .. }
+                | UncleanRecord::Expelled { .. },
+            ) => FormatVersion::V9,
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Ownership(_)) => FormatVersion::V7,

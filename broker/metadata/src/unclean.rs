@@ -39,9 +39,14 @@ pub enum UncleanRecord {
         /// The topic.
         topic: TopicId,
     },
+    /// A data directory must never rejoin, even after its node id has been used again.
+    Expelled {
+        /// Its `directory.id`.
+        directory: TopicId,
+    },
 }
 
-/// The unclean elections in progress, and the topics that have had one.
+/// The unclean elections in progress, the topics that have had one, and expelled directories.
 #[derive(Clone, Debug, Default)]
 pub struct UncleanElections {
     /// The old group and the elected node.
@@ -49,6 +54,7 @@ pub struct UncleanElections {
     /// The number of elections of each pair in `running`.
     frozen: OrdMap<(RaftGroupId, NodeId), usize>,
     topics: OrdSet<TopicId>,
+    expelled_directories: OrdSet<TopicId>,
 }
 
 impl UncleanRecord {
@@ -73,6 +79,9 @@ impl UncleanRecord {
             }
             UncleanRecord::Ended { topic } => {
                 image.unclean.topics.insert(topic);
+            }
+            UncleanRecord::Expelled { directory } => {
+                image.unclean.expelled_directories.insert(directory);
             }
         }
         Ok(())
@@ -100,6 +109,15 @@ impl UncleanElections {
         self.topics.contains(&topic)
     }
 
+    /// Whether a node with this data directory was expelled, from format version 9 on.
+    pub(crate) fn has_expelled(&self, directory: TopicId) -> bool {
+        self.expelled_directories.contains(&directory)
+    }
+
+    pub(crate) fn has_expelled_any(&self) -> bool {
+        !self.expelled_directories.is_empty()
+    }
+
     /// Called whenever a reassignment ends.
     pub(crate) fn end(&mut self, id: PartitionId) {
         let Some(pair) = self.running.remove(&id) else { return };
@@ -119,13 +137,16 @@ impl UncleanElections {
     /// The records that follow those of the reassignments in a snapshot of `image`.
     pub(crate) fn to_records(&self, image: &Image) -> Vec<MetadataRecord> {
         // `frozen` is an index.
-        let UncleanElections { running, topics, frozen: _ } = self;
+        let UncleanElections { running, topics, expelled_directories, frozen: _ } = self;
         let begin = |&partition: &PartitionId| {
             let ReassignmentState { to, id, sealed } = image.reassignments[&partition];
             UncleanRecord::Begin { partition, to, id, at: sealed.unwrap_or(id) }
         };
         let ended = topics.iter().map(|&topic| UncleanRecord::Ended { topic });
-        ended.chain(running.keys().map(begin)).map(MetadataRecord::Unclean).collect()
+        let expelled =
+            expelled_directories.iter().map(|&directory| UncleanRecord::Expelled { directory });
+        let all = ended.chain(expelled).chain(running.keys().map(begin));
+        all.map(MetadataRecord::Unclean).collect()
     }
 }
 
@@ -133,6 +154,17 @@ impl Image {
     /// Whether a recovery has given the node up for good.
     pub fn is_expelled(&self, node: NodeId) -> bool {
         self.removed.get(&node).is_some_and(|removed| removed.expelled)
+    }
+
+    /// The records that expel a node.
+    pub fn expulsion(&self, node: NodeId) -> impl Iterator<Item = MetadataRecord> + use<> {
+        let known = self.nodes.get(&node).or(self.removed.get(&node).map(|it| &it.node));
+        let peering = known.and_then(|it| it.peering.as_ref());
+        let peering = peering.filter(|_| self.format_version >= crate::FormatVersion::V9);
+        let directory = peering.map(|it| UncleanRecord::Expelled { directory: it.directory });
+        [MetadataRecord::ExpelNode { node }]
+            .into_iter()
+            .chain(directory.map(MetadataRecord::Unclean))
     }
 
     /// Expels a node. Before format version 9, one that is already unregistered stays as it is.

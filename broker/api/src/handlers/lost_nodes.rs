@@ -83,6 +83,7 @@ fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
                 let heard = image.groups.get(&from).filter(|group| group.term > 0);
                 (row["node"], row["end_offset"]) = (node.0.into(), survey.end.into());
                 row["high_watermark"] = survey.high_watermark.into();
+                row["has_corruption"] = (!survey.is_whole).into();
                 row["was_in_sync"] = heard.map(|group| group.in_sync().contains(&node)).into();
                 "continues"
             }

@@ -226,6 +226,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::UnsealReassignment { .. }
         | MetadataRecord::FinishReassignment { .. }
         | MetadataRecord::Unclean(metadata::UncleanRecord::Ended { .. })
+        | MetadataRecord::Unclean(metadata::UncleanRecord::Expelled { .. })
         | MetadataRecord::ChangeRaftGroup { .. }
         | MetadataRecord::FinalizeFormat { .. }
         | MetadataRecord::RegisterController(_)

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
-use metadata::{BrokerRecord, PartitionRecord, Redundancy};
+use metadata::{BrokerRecord, CapacityRecord, PartitionRecord, Redundancy};
 
 use super::*;
-use crate::{restore_replication, unregister};
+use crate::{regaining_partitions, restore_replication, unregister};
 
 const TOPIC: TopicId = TopicId([7; 16]);
 /// The replicas of the topic's partitions; partitions 0 and 1 share a group.
@@ -33,24 +33,25 @@ fn commit(image: &mut Image, records: &[MetadataRecord]) {
     image.apply_all(records).unwrap();
 }
 
+fn broker(node: i32) -> BrokerRecord {
+    BrokerRecord {
+        node: NodeId(node),
+        rack: None,
+        endpoints: Vec::new(),
+        directory: TopicId([node as u8; 16]),
+        peer: ("h".to_owned(), 1),
+        shards: 2,
+        epoch: 1,
+        fenced: node > 3,
+    }
+}
+
 /// Five nodes, of which 4 and 5 are fenced.
 fn image() -> Image {
     let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
     let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
-    let register = |node: i32| {
-        MetadataRecord::RegisterBroker(BrokerRecord {
-            node: NodeId(node),
-            rack: None,
-            endpoints: Vec::new(),
-            directory: TopicId([node as u8; 16]),
-            peer: ("h".to_owned(), 1),
-            shards: 2,
-            epoch: 1,
-            fenced: node > 3,
-        })
-    };
     let mut records = vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V9 }];
-    records.extend((1..=5).map(register));
+    records.extend((1..=5).map(broker).map(MetadataRecord::RegisterBroker));
     records.extend(REPLICAS.map(|(group, voters)| MetadataRecord::CreateRaftGroup {
         group: RaftGroupId(group),
         voters: voters.iter().copied().map(NodeId).collect(),
@@ -69,6 +70,7 @@ fn the_later_term_wins_unless_it_lacks_committed_records() {
             last_term,
             high_watermark,
             end,
+            epochs: [1; 2],
             is_whole: true,
         };
         let replicas = Vec::from_iter((1..).map(NodeId).zip(replicas.iter().map(survey)));
@@ -78,6 +80,52 @@ fn the_later_term_wins_unless_it_lacks_committed_records() {
     assert_eq!(choose(&[(4, 10, 12), (3, 10, 25)]), Some(1), "that tail was replaced");
     assert_eq!(choose(&[(4, 10, 12), (0, 30, 30)]), Some(2), "a copy has only committed records");
     assert_eq!(choose(&[]), None);
+}
+
+#[test]
+fn committed_records_of_a_copy_beat_the_longer_tail_of_a_deposed_leader() {
+    let deposed = ReplicaSurvey {
+        last_term: 3,
+        high_watermark: 100,
+        end: 200,
+        epochs: [1; 2],
+        is_whole: true,
+    };
+    let copy =
+        ReplicaSurvey { last_term: 0, high_watermark: 150, end: 150, epochs: [2; 2], ..deposed };
+    let replicas = [(NodeId(1), deposed), (NodeId(2), copy)];
+    assert_eq!(most_complete(&replicas), Some(replicas[1]));
+}
+
+#[test]
+fn an_expelled_directory_stays_out_after_its_node_id_was_used_again() {
+    let mut image = image();
+    let (node, old) = (NodeId(4), image.nodes[&NodeId(4)].peering.clone().unwrap().directory);
+    apply(&mut image, |it| recover(it, &nodes(&[4]), &[])).unwrap();
+    let new = BrokerRecord { directory: TopicId([9; 16]), ..broker(4) };
+    commit(&mut image, &[MetadataRecord::RegisterBroker(new), MetadataRecord::RemoveNode { node }]);
+    assert!(image.check_directory(node, old).is_err_and(|it| it.contains("expelled")));
+}
+
+#[test]
+fn a_node_that_is_down_with_the_only_copy_stops_a_recovery() {
+    let mut image = image();
+    let begin =
+        MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to: RaftGroupId(3), id: 0 };
+    let fence = [1, 2].map(|node| MetadataRecord::Fence { node: NodeId(node) });
+    commit(&mut image, &[&[begin][..], &fence].concat());
+    let down = RecoveryError::SurvivorDown { node: 2, partition: "t-0".to_owned() };
+    assert_eq!(stranded(&image, &nodes(&[1, 4, 5])), Err(down));
+}
+
+#[test]
+fn partitions_that_no_node_has_room_for_are_not_counted_as_regaining() {
+    let mut image = image();
+    apply(&mut image, |it| recover(it, &nodes(&[4, 5]), &[])).unwrap();
+    assert_eq!(regaining_partitions(&image), 1);
+    let full = |node| CapacityRecord::Partitions { node: NodeId(node), partitions_max: 1 };
+    commit(&mut image, &[1, 2, 3].map(full).map(MetadataRecord::Capacity));
+    assert_eq!(regaining_partitions(&image), 0);
 }
 
 #[test]

@@ -19,8 +19,8 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(redundancy().into_iter().map(owned));
     history.extend(deleted_topics().into_iter().map(owned));
     history.extend(token_roles());
-    history.extend(super::link_history::link_history());
     history.extend(maintenance().into_iter().map(owned));
+    history.extend(super::link_history::link_history());
     history.extend(unclean_elections().into_iter().map(owned));
     history
 }
@@ -181,6 +181,7 @@ fn unclean_elections() -> Vec<Golden> {
         (CreateRaftGroup { group: to, voters: vec![NODE] }, b"\x01\x01\x01\x63\x01\x06"),
         create_topic(),
         (Unclean(UncleanRecord::Ended { topic }), b"\x09\x01\x1e\x01TTTTTTTTTTTTTTTT"),
+        (Unclean(UncleanRecord::Expelled { directory: topic }), b"\x09\x01\x1e\x02TTTTTTTTTTTTTTTT"),
         begin(),
         (CancelReassignment { topic, index: 0 }, b"\x01\x01\x10TTTTTTTTTTTTTTTT\x00"),
         begin(),

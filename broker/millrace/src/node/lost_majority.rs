@@ -321,7 +321,7 @@ fn records(image: &Image, copied: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRe
     let gone = unused.into_iter().filter(is_elsewhere);
     let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
     records.extend(gone.map(end));
-    records.extend(others.into_iter().map(|node| MetadataRecord::ExpelNode { node }));
+    records.extend(others.into_iter().flat_map(|node| image.expulsion(node)));
     // The lost nodes may have allocated producer ids that this node does not know about.
     let next = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     records.push(MetadataRecord::ProducerIds { next });

@@ -66,11 +66,11 @@ impl UncleanResponder {
     }
 
     async fn survey(&self, ids: Vec<PartitionId>) -> Vec<Surveyed> {
-        // For each group, where its uncommitted batches end. A Raft log is read once.
-        let mut ends = BTreeMap::new();
+        // The last uncommitted batches, by group: a Raft log is read once.
+        let mut last_batches = BTreeMap::new();
         let mut surveyed = Vec::with_capacity(ids.len());
         for id in ids {
-            surveyed.push(self.survey_one(id, &mut ends));
+            surveyed.push(self.survey_one(id, &mut last_batches));
             yield_if_slice_used().await;
         }
         surveyed
@@ -79,7 +79,7 @@ impl UncleanResponder {
     fn survey_one(
         &self,
         id: PartitionId,
-        ends: &mut BTreeMap<RaftGroupId, BTreeMap<PartitionId, i64>>,
+        last_batches: &mut BTreeMap<RaftGroupId, BTreeMap<PartitionId, BatchHeader>>,
     ) -> Surveyed {
         let image = self.images.current();
         if !self.checkpointer.is_settled() || self.handovers.is_in_progress(id) {
@@ -95,9 +95,16 @@ impl UncleanResponder {
         let is_whole = self.repairer.first_hole(&partition).is_none();
         let state = partition.state.borrow();
         let (group, high_watermark) = (state.group(), state.high_watermark());
+        let epoch = state.epochs().epoch_of(high_watermark - 1).unwrap_or(-1);
+        let committed = ReplicaSurvey {
+            last_term: 0,
+            high_watermark,
+            end: high_watermark,
+            epochs: [epoch; 2],
+            is_whole,
+        };
         if is_adding {
-            let end = high_watermark;
-            return Surveyed::Online(ReplicaSurvey { last_term: 0, high_watermark, end, is_whole });
+            return Surveyed::Online(committed);
         }
         // Nodes that the metadata leader has fenced may still reach this one and lead its group.
         let status = self.raft.status(group).filter(|status| {
@@ -106,17 +113,18 @@ impl UncleanResponder {
         });
         let Some(status) = status else { return Surveyed::Unknown };
         let last_term = self.raft.entry_term(group, status.last_index).map_or(0, |term| term.0);
-        let ends = ends.entry(group).or_insert_with(|| self.uncommitted_ends(group));
-        let end = ends.get(&id).map_or(high_watermark, |end| high_watermark.max(*end));
-        Surveyed::Online(ReplicaSurvey { last_term, high_watermark, end, is_whole })
+        let last = last_batches.entry(group).or_insert_with(|| self.last_uncommitted(group));
+        let last = last.get(&id).filter(|last| last.next_offset() > high_watermark);
+        let (end, last_epoch) = last
+            .map_or((high_watermark, epoch), |it| (it.next_offset(), it.partition_leader_epoch));
+        Surveyed::Online(ReplicaSurvey { last_term, end, epochs: [epoch, last_epoch], ..committed })
     }
 
-    fn uncommitted_ends(&self, group: RaftGroupId) -> BTreeMap<PartitionId, i64> {
+    fn last_uncommitted(&self, group: RaftGroupId) -> BTreeMap<PartitionId, BatchHeader> {
         let tails = self.salvager.uncommitted(group).into_iter();
-        let ends = tails.filter_map(|(id, batches)| {
-            Some((id, BatchHeader::parse(batches.last()?).ok()?.next_offset()))
-        });
-        ends.collect()
+        tails
+            .filter_map(|(id, batches)| Some((id, BatchHeader::parse(batches.last()?).ok()?)))
+            .collect()
     }
 
     /// The ends of those replicas that are complete and durable.

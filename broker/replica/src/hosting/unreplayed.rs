@@ -7,13 +7,16 @@
 //! Only a node that is the sole metadata voter does this: any other has caught up with the leader.
 //! Before format version 7 the metadata does not remember deleted topics, whose batches every crash
 //! may leave in the WAL.
+//!
+//! Any node keeps those of a partition that has left their group, if its topic has had an unclean
+//! election: the partition may have continued without them.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use context::{Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{LogStore, keep_batches};
+use local_store::log::{LogStore, keep_batches, keep_unconfirmed_batches};
 use metadata::{FormatVersion, Image, METADATA_GROUP, PartitionId, RaftGroupId};
 use record::BatchHeader;
 
@@ -35,11 +38,6 @@ impl UnreplayedBatches {
     /// # Errors
     /// If a stray cannot be written. The start must fail then, which keeps the WAL.
     pub async fn keep(self: &Rc<Self>, image: &Arc<Image>) -> Result<(), CheckpointFailure> {
-        if *image.voters(METADATA_GROUP) != [image.node]
-            || image.format_version() < FormatVersion::V7
-        {
-            return Ok(());
-        }
         let kept = self.shards().map(|to| {
             let image = image.clone();
             self.on(to, move |there: Rc<Self>| async move { there.keep_here(&image).await })
@@ -49,13 +47,24 @@ impl UnreplayedBatches {
 
     async fn keep_here(&self, image: &Image) -> Result<(), CheckpointFailure> {
         let wal = &self.recovered.wal_ends;
-        for (id, group) in wal.partitions() {
-            runtime::task::yield_if_slice_used().await;
-            let Some(from) = self.unreplayed_from(image, id, group) else { continue };
+        let dir = |id| self.shard.node.drives.home().join(log_name(id));
+        let batches = |id, group, from| {
             let mut batches = wal.batches(id, group);
             batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.base_offset >= from));
-            let dir = self.shard.node.drives.home().join(log_name(id));
-            keep_batches(&self.log_store, &dir, id.topic.0, &batches).await?;
+            batches
+        };
+        let may_be_older = *image.voters(METADATA_GROUP) == [image.node]
+            && image.format_version() >= FormatVersion::V7;
+        for (id, group) in wal.partitions().into_iter().filter(|_| may_be_older) {
+            runtime::task::yield_if_slice_used().await;
+            let Some(from) = self.unreplayed_from(image, id, group) else { continue };
+            keep_batches(&self.log_store, &dir(id), id.topic.0, &batches(id, group, from)).await?;
+        }
+        for (id, group) in wal.all_partitions() {
+            if image.unclean.has_affected(id.topic) && image.group_of(id) != Some(group) {
+                let batches = batches(id, group, self.recovered.checkpointed_end(id));
+                keep_unconfirmed_batches(&self.log_store, &dir(id), id.topic.0, &batches).await?;
+            }
         }
         Ok(())
     }

@@ -58,6 +58,11 @@ impl WalEnds {
         self.batches.borrow().keys().copied().filter(|(_, group)| groups.contains(group)).collect()
     }
 
+    /// Like [`WalEnds::partitions`], for all groups.
+    pub fn all_partitions(&self) -> Vec<(PartitionId, RaftGroupId)> {
+        self.batches.borrow().keys().copied().collect()
+    }
+
     pub fn clear(&self) {
         self.ends.take();
         self.batches.take();

@@ -164,6 +164,7 @@ impl UnconfirmedStrays {
         // A replica that has lost its sources fills their offsets as compaction would.
         let may_compact = topic.config.cleanup_policy.compact
             && self.membership.has_other_replicas(id)
+            && !image.unclean.has_affected(id.topic)
             && !image.may_have_lost_topics();
         if placement.replicas.contains(&image.node) {
             let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
