@@ -10,7 +10,8 @@ use runtime::load::named;
 use runtime::shards::ShardId;
 use security::{Identity, Principal};
 use server::{
-    ConnectionInfo, MovingConnection, Pipelining, Reply, Request, RunningServer, Server, Service,
+    ConnectionInfo, Entrance, MovingConnection, Pipelining, Reply, Request, RunningServer, Server,
+    Service,
 };
 
 use crate::request_context::{RequestContext, is_token_expired};
@@ -88,6 +89,10 @@ impl Service for KafkaService {
             }
             return self.reject(&connection, &header);
         };
+        if connection.entrance == Entrance::PeerPort && !table::is_for_controllers(header.api_key) {
+            let api = table::APIS[row].name;
+            return Reply::close(format!("the controller listener does not serve {api}"));
+        }
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
         if is_token_expired(&ctx) {

@@ -156,6 +156,21 @@ pub fn is_advertised(api_key: i16) -> bool {
     row_of(api_key).is_some() || login.iter().any(|key| *key as i16 == api_key)
 }
 
+/// Whether the peer port serves an API: those of Kafka's controller listener that tools use.
+pub fn is_for_controllers(api_key: i16) -> bool {
+    use ApiKey::*;
+    #[rustfmt::skip]
+    const KEYS: [ApiKey; 28] = [
+        SaslHandshake, SaslAuthenticate, ApiVersions, DescribeCluster, DescribeQuorum, AddRaftVoter,
+        RemoveRaftVoter, UnregisterBroker, UpdateFeatures, CreateTopics, DeleteTopics,
+        CreatePartitions, ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments,
+        DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, DescribeAcls, CreateAcls, DeleteAcls,
+        AlterClientQuotas, DescribeUserScramCredentials, AlterUserScramCredentials,
+        CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken, DescribeDelegationToken,
+    ];
+    KEYS.iter().any(|key| *key as i16 == api_key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

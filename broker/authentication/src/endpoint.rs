@@ -214,19 +214,18 @@ impl Port {
         match self.role {
             Role::Clients if self.protocol.sasl => {
                 snapshot.verifiers = Verifier::load_all(scope, caches)?;
-                for (mechanism, _) in &snapshot.verifiers {
-                    let ms =
-                        Scope::number(scope.of_mechanism(*mechanism, "connections.max.reauth.ms"));
-                    snapshot
-                        .limits
-                        .sessions_max
-                        .extend((ms > 0).then(|| (*mechanism, Duration::from_millis(ms))));
-                }
             }
             Role::Peers { mechanism_key, is_alone } if self.protocol.sasl => {
                 snapshot.peer_login = Some(PeerLogin::load(scope, mechanism_key, is_alone)?);
+                snapshot.verifiers =
+                    vec![Verifier::load_for_peer_port(scope, mechanism_key, caches)];
             }
             _ => {}
+        }
+        for (mechanism, _) in &snapshot.verifiers {
+            let ms = Scope::number(scope.of_mechanism(*mechanism, "connections.max.reauth.ms"));
+            let session_max = (ms > 0).then(|| (*mechanism, Duration::from_millis(ms)));
+            snapshot.limits.sessions_max.extend(session_max);
         }
         Ok(snapshot)
     }

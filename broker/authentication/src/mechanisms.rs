@@ -45,6 +45,22 @@ impl Verifier {
         enabled.value.split(',').map(load).collect()
     }
 
+    /// The one mechanism for Kafka clients on the peer port: that of the nodes, else SCRAM-SHA-512.
+    /// It cannot fail, because those clients must not keep a node from starting, and a port without
+    /// a mechanism would ask for no login.
+    pub fn load_for_peer_port(
+        scope: Scope<'_>,
+        mechanism_key: &str,
+        caches: &Caches,
+    ) -> (Mechanism, Verifier) {
+        use Mechanism::{Plain, ScramSha256};
+        let configured = scope.get(mechanism_key).and_then(|it| Mechanism::from_name(&it.value));
+        let loaded = configured
+            .filter(|mechanism| matches!(mechanism, Plain | ScramSha256))
+            .and_then(|it| Some((it, Verifier::load(scope, it, caches).ok()?)));
+        loaded.unwrap_or((Mechanism::ScramSha512, Verifier::Scram(Hash::Sha512)))
+    }
+
     fn load(scope: Scope<'_>, mechanism: Mechanism, caches: &Caches) -> Result<Self, SettingError> {
         for key in ["sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"] {
             Scope::reject_custom_class(scope.of_mechanism(mechanism, key))?;

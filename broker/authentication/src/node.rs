@@ -142,6 +142,13 @@ impl NodeAuthentication {
         Some(Rc::new(ListenerAuthenticator { endpoint, accounts }))
     }
 
+    /// One shard's authenticator for Kafka clients on the peer port; `None` if that is plaintext.
+    /// They pass the same layers as nodes, even while those are optional for nodes.
+    pub fn peer_port_clients(&self, accounts: Rc<dyn Accounts>) -> Option<Rc<dyn Authenticator>> {
+        let endpoint = Arc::clone(self.peer_endpoint()?);
+        Some(Rc::new(ListenerAuthenticator { endpoint, accounts }))
+    }
+
     /// One shard's security for peer connections; `None` if they are plaintext.
     pub fn peers(&self, accounts: Rc<dyn Accounts>) -> Option<Rc<dyn rpc::Security>> {
         let endpoint = Arc::clone(self.peer_endpoint()?);

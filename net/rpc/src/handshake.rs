@@ -51,9 +51,12 @@ pub(crate) async fn initiate_handshake(
     one_call: bool,
 ) -> Result<Connected, CloseReason> {
     let (mut stream, mut leftover) = (Stream::plain(stream), BytesMut::new());
+    // The start of the upgrade or the hello, whichever comes first; see `guests.rs`.
+    stream.write_all(&mut vec![Bytes::from_static(&MAGIC)]).await?;
     let greeting = read_block::<GREETING_BYTES>(&stream, &mut leftover).await?;
     let greeting = Greeting::decode(&greeting).map_err(CloseReason::Rejected)?;
-    Box::pin(shared.policy().upgrade(&mut stream, &mut leftover, host, greeting.layers)).await?;
+    let upgrade = shared.policy().upgrade(&mut stream, &mut leftover, host, greeting.layers);
+    let sent_bytes = if Box::pin(upgrade).await? { 0 } else { MAGIC.len() };
     let hello = Hello {
         versions: VERSIONS,
         nonce: greeting.nonce,
@@ -62,7 +65,7 @@ pub(crate) async fn initiate_handshake(
         wanted_shard,
         one_call,
     };
-    stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode())]).await?;
+    stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode()[sent_bytes..])]).await?;
     let reply = read_block::<HELLO_BYTES>(&stream, &mut leftover).await?;
     let reply = Reply::decode(&reply).map_err(CloseReason::Rejected)?;
     reply.validate(&hello, shared.directory(wanted_node)).map_err(CloseReason::Rejected)?;

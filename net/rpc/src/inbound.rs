@@ -69,6 +69,13 @@ async fn greet_and_route(
     let mut leftover = BytesMut::new();
     // A failure means that the peer has disconnected, which the greeting reports.
     let _ = stream.set_nodelay(true);
+    if let Some(doorway) = shared.doorway.get().filter(|it| it.guests.are_served()) {
+        match doorway.is_guest(&stream, &mut leftover).await {
+            Ok(true) => return doorway.guests.admit(stream, address, leftover),
+            Ok(false) => {}
+            Err(ended) => return log_end(shared, address, &ended),
+        }
+    }
     let mut stream = Stream::plain(stream);
     let greeted = greet(shared, &mut stream, &mut leftover, address);
     let hello = match timeout(shared.options.hello_timeout, greeted).await {

@@ -31,11 +31,13 @@
 //! - A peer that violates the protocol is disconnected, is logged at most once a minute per address
 //!   ([`Rejection`]), and costs no more memory than it sent.
 //!
-//! With [`Peers::set_security`], connections use TLS, SCRAM or both (`security.rs`).
+//! With [`Peers::set_security`], connections use TLS, SCRAM or both (`security.rs`). With
+//! [`Peers::set_guests`], Kafka clients share the port (`guests.rs`).
 
 mod error;
 mod frame;
 mod fuzzing;
+mod guests;
 mod handler;
 mod handshake;
 mod hello;
@@ -52,6 +54,7 @@ mod shared;
 pub use error::{BadMessage, CallError, CallFailure, CloseReason, FrameError, SendError};
 pub use frame::Body;
 pub use fuzzing::decode_arbitrary;
+pub use guests::Guests;
 pub use handler::{Handler, HandlerFuture, PeerId};
 pub use inbound::TransferredConnection;
 pub use options::{

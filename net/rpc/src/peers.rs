@@ -13,6 +13,7 @@ use runtime::task::{Class, Task, spawn};
 use runtime::time::{Instant, sleep, timeout};
 
 use crate::frame::{Body, FrameKind, FrameReader, OutFrame, body_bytes};
+use crate::guests::Doorway;
 use crate::handshake::{dial, initiate_handshake};
 use crate::hello::{ANY_NODE, Identity, NO_CLUSTER};
 use crate::inbound::{TransferredConnection, adopt_transferred, start_handshake};
@@ -91,6 +92,11 @@ impl Peers {
     /// Secures all connections. Call it at most once, before the first connection.
     pub fn set_security(&self, security: Rc<dyn crate::Security>) {
         assert!(self.shared.security.set(security).is_ok(), "security is set once");
+    }
+
+    /// Passes the connections of Kafka clients on. Call it at most once.
+    pub fn set_guests(&self, guests: Rc<dyn crate::Guests>) {
+        assert!(self.shared.doorway.set(Doorway::new(guests)).is_ok(), "guests are set once");
     }
 
     /// Sets the cluster id once it is known, and closes connections to other clusters.

@@ -65,32 +65,35 @@ impl Policy {
         (u8::from(self.tls.is_some()) * TLS) | (u8::from(self.credentials.is_some()) * SCRAM)
     }
 
-    /// The initiator's side: applies the layers that the acceptor has `offered`.
+    /// The initiator's side: applies the layers that the acceptor has `offered`. The magic is
+    /// already sent. Returns whether there was an upgrade, which has used it.
     pub(crate) async fn upgrade(
         self,
         stream: &mut Stream,
         buffer: &mut BytesMut,
         host: &str,
         offered: u8,
-    ) -> Result<(), CloseReason> {
+    ) -> Result<bool, CloseReason> {
         let layers = self.layers() & offered;
         if layers != self.layers() && !self.is_optional {
             return Err(CloseReason::Rejected(Rejection::Unsecured));
         }
         if layers == 0 {
-            return Ok(());
+            return Ok(false);
         }
         // Bytes that arrived in plaintext must not pass as if TLS had protected them.
         if !buffer.is_empty() {
             return Err(CloseReason::Rejected(Rejection::BadHello));
         }
-        stream.write_all(&mut vec![[&UPGRADE[..], &[layers, 0]].concat().into()]).await?;
+        stream
+            .write_all(&mut vec![[&UPGRADE[MAGIC.len()..], &[layers, 0]].concat().into()])
+            .await?;
         if let Some((_, config)) = self.tls.filter(|_| layers & TLS != 0) {
             stream.connect_tls(config, host)?;
             stream.handshake().await?;
         }
         let Some(credentials) = self.credentials.filter(|_| layers & SCRAM != 0) else {
-            return Ok(());
+            return Ok(true);
         };
         let (mut client, mut message) = credentials.start();
         loop {
@@ -103,7 +106,7 @@ impl Policy {
             (next, client) = compute_login(move || (client.respond(&challenge), client)).await;
             match next.map_err(|error| CloseReason::Security(error.to_string()))? {
                 Some(next) => message = next,
-                None => return Ok(()),
+                None => return Ok(true),
             }
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use runtime::task::Task;
 use runtime::time::Instant;
 
+use crate::guests::Doorway;
 use crate::hello::{Identity, NO_CLUSTER};
 use crate::peers::NodeAddress;
 use crate::rejection_log::RejectionLog;
@@ -17,6 +18,7 @@ pub(crate) struct Shared {
     pub options: Options,
     pub handler: Rc<dyn Handler>,
     pub security: OnceCell<Rc<dyn Security>>,
+    pub doorway: OnceCell<Doorway>,
     pub cluster: Cell<[u8; 16]>,
     pub nodes: RefCell<BTreeMap<i32, Rc<Node>>>,
     /// Addresses that are dialled before those of `nodes`.
@@ -54,6 +56,7 @@ impl Shared {
             options,
             handler,
             security: OnceCell::new(),
+            doorway: OnceCell::new(),
             cluster: Cell::new(NO_CLUSTER),
             nodes: RefCell::default(),
             preferred: RefCell::default(),

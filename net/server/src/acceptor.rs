@@ -3,7 +3,7 @@
 
 use std::{future::Future, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use runtime::{
     net::{TcpListener, TcpStream},
     task::{Class, spawn},
@@ -57,7 +57,7 @@ where
                 sleep(pause).await;
             }
             match listener.accept().await {
-                Ok((stream, peer)) => self.admit(stream, peer),
+                Ok((stream, peer)) => self.admit(stream, peer, BytesMut::new()),
                 Err(error) => {
                     self.shard.counters.accept_errors.add(1);
                     if self.shard.may_log() {
@@ -69,7 +69,8 @@ where
         }
     }
 
-    fn admit(&self, stream: TcpStream, peer: SocketAddr) {
+    /// Serves a new connection, of which `received` has already been read.
+    pub fn admit(&self, stream: TcpStream, peer: SocketAddr, mut received: BytesMut) {
         // A dual-stack socket reports an IPv4 client as a mapped IPv6 address; use the IPv4 form.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let admission = match self.limits.admit(peer.ip()) {
@@ -83,7 +84,7 @@ where
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
         let mut transport = Stream::plain(stream);
         if let Some(config) = self.authenticator.as_ref().and_then(|it| it.tls())
-            && let Err(error) = transport.accept_tls(config, Bytes::new())
+            && let Err(error) = transport.accept_tls(config, received.split().freeze())
         {
             return error!(listener = %self.name, "cannot start a TLS session: {error}");
         }
@@ -91,7 +92,7 @@ where
         let info = ConnectionInfo::new(admission.id(), Rc::clone(&self.name), peer, self.entrance);
         let connection = self.register(info, transport, admission);
         // Boxed, because a task stores the future that it is given twice.
-        spawn(Class::Latency, Box::pin(connection.serve(BytesMut::new(), None))).detach();
+        spawn(Class::Latency, Box::pin(connection.serve(received, None))).detach();
     }
 
     /// Serves a connection that another shard has served so far.

@@ -33,6 +33,8 @@ pub enum Entrance {
     ShardPort,
     /// A side thread sent the request without a socket.
     InProcess,
+    /// The port for other nodes, which is Kafka's controller listener.
+    PeerPort,
 }
 
 /// The properties of one connection.

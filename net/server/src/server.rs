@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
+use bytes::BytesMut;
 use runtime::{
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     task::{Class, Task, spawn},
     time::{sleep, timeout},
 };
@@ -38,6 +39,12 @@ pub struct BindError {
     pub source: io::Error,
 }
 
+/// The listener that the clients on the peer port belong to.
+struct PeerPort {
+    name: Rc<str>,
+    authenticator: Option<Rc<dyn Authenticator>>,
+}
+
 /// Bound sockets that do not accept yet: clients wait in the kernel's backlog.
 pub struct Server {
     shard: Rc<ShardState>,
@@ -45,6 +52,7 @@ pub struct Server {
     sockets: Vec<(Rc<str>, TcpListener, SocketAddr)>,
     authenticators: BTreeMap<String, Rc<dyn Authenticator>>,
     shard_ports: BTreeSet<String>,
+    peer_port: Option<PeerPort>,
 }
 
 impl Server {
@@ -74,6 +82,7 @@ impl Server {
             sockets,
             authenticators: BTreeMap::new(),
             shard_ports: BTreeSet::new(),
+            peer_port: None,
         })
     }
 
@@ -85,6 +94,15 @@ impl Server {
     /// Declares that no other shard listens on this shard's port of `listener`.
     pub fn mark_shard_port(&mut self, listener: &str) {
         self.shard_ports.insert(listener.to_owned());
+    }
+
+    /// Serves what [`RunningServer::admit_from_peer_port`] is given, as clients of `listener`.
+    pub fn share_peer_port(
+        &mut self,
+        listener: &str,
+        authenticator: Option<Rc<dyn Authenticator>>,
+    ) {
+        self.peer_port = Some(PeerPort { name: listener.into(), authenticator });
     }
 
     /// The bound listeners, in their original order, with the actual ports.
@@ -111,26 +129,47 @@ impl Server {
         F: Future<Output = Reply> + 'static,
     {
         let (start, slots) = (Rc::new(start), RequestSlots::new());
-        let mut acceptors = Vec::new();
-        let accepting = self.sockets.into_iter().map(|(name, socket, _)| {
-            let acceptor = Rc::new(Acceptor {
-                entrance: match self.shard_ports.contains(&*name) {
-                    true => Entrance::ShardPort,
-                    false => Entrance::SharedPort,
-                },
+        let new_acceptor = |name, entrance, authenticator| {
+            Rc::new(Acceptor {
+                entrance,
                 shard: Rc::clone(&self.shard),
                 limits: Arc::clone(&self.limits),
-                authenticator: self.authenticators.get(&*name).cloned(),
+                authenticator,
                 name,
                 service: Rc::clone(&service),
                 start: Rc::clone(&start),
                 slots: Rc::clone(&slots),
-            });
+            })
+        };
+        let mut acceptors = Vec::new();
+        let accepting = self.sockets.into_iter().map(|(name, socket, _)| {
+            let entrance = match self.shard_ports.contains(&*name) {
+                true => Entrance::ShardPort,
+                false => Entrance::SharedPort,
+            };
+            let authenticator = self.authenticators.get(&*name).cloned();
+            let acceptor = new_acceptor(name, entrance, authenticator);
             // Weak, because the service may own the running server.
             acceptors.push(Rc::downgrade(&acceptor));
             spawn(Class::Latency, acceptor.run(socket))
         });
-        let accepting = accepting.collect();
+        let mut accepting: Vec<Task<()>> = accepting.collect();
+        let peer_port = self.peer_port.map(|PeerPort { name, authenticator }| {
+            let acceptor = new_acceptor(name, Entrance::PeerPort, authenticator);
+            let weak = Rc::downgrade(&acceptor);
+            // It has no socket, but a task owns it like the others.
+            let own = async move {
+                let _acceptor = acceptor;
+                std::future::pending().await
+            };
+            accepting.push(spawn(Class::Latency, own));
+            weak
+        });
+        let admit = move |stream, peer, received| {
+            if let Some(acceptor) = peer_port.as_ref().and_then(|it| it.upgrade()) {
+                acceptor.admit(stream, peer, received);
+            }
+        };
         let adopt = move |moving: MovingConnection| {
             let mut running = acceptors.iter().filter_map(|acceptor| acceptor.upgrade());
             let acceptor = running.find(|acceptor| *acceptor.name == *moving.info.listener);
@@ -139,6 +178,7 @@ impl Server {
         RunningServer {
             accepting,
             adopt: Box::new(adopt),
+            admit: Box::new(admit),
             sweeping: spawn(Class::Latency, sweep(Rc::clone(&self.shard))),
             shard: self.shard,
         }
@@ -151,6 +191,7 @@ pub struct RunningServer {
     shard: Rc<ShardState>,
     accepting: Vec<Task<()>>,
     adopt: Box<dyn Fn(MovingConnection) -> bool>,
+    admit: Box<dyn Fn(TcpStream, SocketAddr, BytesMut)>,
     sweeping: Task<()>,
 }
 
@@ -163,6 +204,12 @@ impl RunningServer {
     /// does not have its listener.
     pub fn adopt(&self, connection: MovingConnection) -> bool {
         (self.adopt)(connection)
+    }
+
+    /// Serves a new connection to the peer port, of which `received` has been read. Closes it unless
+    /// the server [shares that port](Server::share_peer_port).
+    pub fn admit_from_peer_port(&self, stream: TcpStream, peer: SocketAddr, received: BytesMut) {
+        (self.admit)(stream, peer, received);
     }
 
     /// How many more bytes of responses may be unsent before this shard stops serving slow readers.

@@ -4,6 +4,7 @@ use metadata::FormatVersion;
 use protocol::api_versions::{Feature, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
+use server::Entrance;
 
 use crate::request_context::RequestContext;
 use crate::table;
@@ -49,6 +50,9 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
     let format = ctx.metadata().format_version();
     let mut response = response(ctx.version(), &features(format), i64::from(format.0) - 1);
     response.api_keys.retain(|api| table::is_advertised(api.api_key));
+    if ctx.connection.entrance == Entrance::PeerPort {
+        response.api_keys.retain(|api| table::is_for_controllers(api.api_key));
+    }
     // As in Kafka without a receiver. librdkafka logs a line for every client that sees these APIs.
     if !ctx.has_telemetry_subscriptions() {
         let telemetry = [ApiKey::GetTelemetrySubscriptions as i16, ApiKey::PushTelemetry as i16];

@@ -2,12 +2,13 @@
 //! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`].
 
 use context::Sharded;
-use metadata::{Broker, METADATA_SHARD};
+use metadata::{Broker, METADATA_GROUP, METADATA_SHARD, NodeId, node_of};
 use protocol::health::{Query, set_result};
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::compute;
+use server::Entrance;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
@@ -15,20 +16,18 @@ use crate::request_context::{Operation, RequestContext};
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Handles a DescribeCluster request. Client listeners are always broker endpoints, never
-/// controller endpoints.
+/// Handles a DescribeCluster request. Client listeners are broker endpoints, and the peer port is
+/// the controller endpoint.
 pub async fn handle(
     ctx: RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    match request.endpoint_type {
-        BROKERS => {}
-        CONTROLLERS => {
-            let message = "The request was sent to an endpoint of type BROKER, but we wanted an \
-                           endpoint of type CONTROLLER";
-            return reject(ErrorCode::MismatchedEndpointType, message.into());
-        }
-        other => {
+    match (request.endpoint_type, ctx.connection.entrance == Entrance::PeerPort) {
+        (BROKERS, false) => {}
+        (CONTROLLERS, true) => return describe_controllers(&ctx, &request).await,
+        (BROKERS, true) => return mismatch("CONTROLLER", "BROKER"),
+        (CONTROLLERS, false) => return mismatch("BROKER", "CONTROLLER"),
+        (other, _) => {
             let message = format!("Unsupported endpoint type {other}");
             return reject(ErrorCode::UnsupportedEndpointType, message);
         }
@@ -69,6 +68,54 @@ pub async fn handle(
         set_result(&mut response, view.freshness(), &result);
     }
     response
+}
+
+/// The voters that this node knows, so that it responds without a majority too. As in Kafka, that
+/// needs ALTER on the cluster.
+async fn describe_controllers(
+    ctx: &RequestContext,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => return reject(denied.code(), denied.message().to_owned()),
+    };
+    let voters: Vec<NodeId> = cluster
+        .shard()
+        .on(METADATA_SHARD, |there| async move {
+            let status = there.replicas.raft.status(METADATA_GROUP);
+            status
+                .iter()
+                .flat_map(|it| &it.membership.voters)
+                .filter_map(|it| node_of(*it))
+                .collect()
+        })
+        .await;
+    let image = cluster.image();
+    let describe = |id: &NodeId| {
+        let (host, port) = &image.nodes.get(id)?.peering.as_ref()?.peer;
+        let controller = DescribeClusterBroker::default().with_broker_id(BrokerId(id.0));
+        Some(
+            controller.with_host(StrBytes::from_string(host.to_string())).with_port((*port).into()),
+        )
+    };
+    let mut response = DescribeClusterResponse::default()
+        .with_endpoint_type(CONTROLLERS)
+        .with_cluster_id(StrBytes::from_string(image.cluster_id.to_string()))
+        .with_controller_id(BrokerId(image.controller.map_or(-1, |leader| leader.0)))
+        .with_brokers(voters.iter().filter_map(describe).collect());
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = ctx.cluster_operations();
+    }
+    response
+}
+
+fn mismatch(found: &str, wanted: &str) -> DescribeClusterResponse {
+    let message = format!(
+        "The request was sent to an endpoint of type {found}, but we wanted an endpoint of type \
+         {wanted}"
+    );
+    reject(ErrorCode::MismatchedEndpointType, message)
 }
 
 fn reject(error: ErrorCode, message: String) -> DescribeClusterResponse {

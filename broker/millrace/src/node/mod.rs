@@ -5,6 +5,7 @@
 
 mod boot;
 mod connection_limits;
+mod controller_listener;
 mod credentials;
 mod data_dir_checks;
 mod drives;

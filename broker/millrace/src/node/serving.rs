@@ -110,6 +110,7 @@ impl Shard {
                     server.secure(name, authenticator);
                 }
             }
+            super::controller_listener::open(&self, &mut server);
             let running = KafkaService::start(self.api.clone(), server);
             let _ = self.metrics.network.set(running.counters());
             self.api.server.replace(Some(running));
