@@ -107,6 +107,15 @@ pub enum Command {
     /// everything to one new node, use `cluster replace`.
     #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
+    /// Give up lost nodes, and continue their partitions from the surviving replicas
+    ///
+    /// For partitions that have lost most of their replicas while the metadata quorum works. The
+    /// command shows what may be lost and asks first. It can be interrupted and repeated.
+    #[command(after_help = examples!(
+        "millrace cluster recover --lost-nodes 4,5 --dry-run",
+        "millrace cluster recover --lost-nodes 4,5 --allow-data-loss",
+    ))]
+    Recover(crate::recover::Args),
     /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be
     /// replicated
     #[command(after_help = examples!(
@@ -170,6 +179,7 @@ pub fn run(command: Command) -> Result<()> {
             Ok(())
         }
         Command::Remove(args) => remove::run(&args),
+        Command::Recover(args) => crate::recover::run(&args),
         Command::Wait { timeout, connect } => {
             let target = connect.target()?;
             let addresses: Vec<String> = target.bootstrap.split(',').map(str::to_owned).collect();

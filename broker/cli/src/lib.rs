@@ -43,6 +43,7 @@ mod profile;
 mod progress;
 mod quota;
 mod record_json;
+mod recover;
 mod remove;
 mod replace;
 mod role;

@@ -161,7 +161,7 @@ impl Removal {
 
 /// Makes other controllers voters until the quorum has its intended size. Returns the voters, and
 /// that size.
-fn replace_voters(client: &mut Client, removed: i32) -> Result<(Vec<i32>, usize)> {
+pub fn replace_voters(client: &mut Client, removed: i32) -> Result<(Vec<i32>, usize)> {
     let report = HealthReport::fetch(client)?;
     let mut voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     let mut candidates = client.observers()?;

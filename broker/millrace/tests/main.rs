@@ -43,6 +43,7 @@ mod last_copies;
 mod limits;
 mod listeners;
 mod log_start;
+mod lost_nodes;
 mod many_connections;
 mod many_partitions;
 mod memory;

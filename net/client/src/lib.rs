@@ -37,6 +37,7 @@ mod modern_groups;
 mod partitions;
 mod placement;
 mod reading;
+mod recovery;
 #[cfg(test)]
 mod released_api;
 mod remote_store;
@@ -76,6 +77,7 @@ pub use protocol::ErrorCode;
 pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
+pub use recovery::Recovery;
 pub use remote_store::RemoteStore;
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;

@@ -1,0 +1,190 @@
+//! Partitions that have lost most of their replicas: `millrace cluster recover`, and Kafka's
+//! unclean election.
+
+use std::collections::BTreeSet;
+use std::process::{Command, Output};
+
+use client::{Assigned, Client};
+use protocol::messages::elect_leaders_request::TopicPartitions;
+use protocol::messages::{ElectLeadersRequest, TopicName};
+use protocol::{ErrorCode, StrBytes};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::node::place::{
+    Place, brokers, command_json, connect, create, members, places, read, sentence, start_all,
+    voters, wait_fenced, wait_for_problems, wait_in_sync, write,
+};
+use crate::node::{Node, eventually};
+
+/// Five nodes, of which the first `voter_count` are metadata voters.
+struct Site {
+    nodes: Vec<Node>,
+    all: Vec<Place>,
+    quorum: String,
+    _dir: TempDir,
+}
+
+impl Site {
+    fn start(voter_count: usize) -> Site {
+        let dir = TempDir::new().expect("a directory");
+        let all = places(dir.path(), &[1, 2, 3, 4, 5]);
+        let quorum = voters(&all[..voter_count]);
+        let nodes = start_all(&all, &quorum);
+        eventually("five live nodes", || {
+            (brokers(&all[0]).iter().filter(|(_, fenced)| !fenced).count() == 5).then_some(())
+        });
+        Site { nodes, all, quorum, _dir: dir }
+    }
+
+    /// Creates a topic with one partition on these nodes, and writes the numbers 0 to 9 to it.
+    fn create_on(&self, topic: &str, replicas: &[i32]) {
+        create(&self.all[0], topic, 1, replicas.len() as i16);
+        let wanted = Assigned { topic: topic.into(), partition: 0, replicas: replicas.to_vec() };
+        self.client().reassign(&[wanted]).expect("the reassignment is accepted");
+        eventually("the partition is in place", || {
+            (self.replicas(topic) == replicas).then_some(())
+        });
+        write(&self.all[0], topic, 0..10);
+        wait_in_sync(&self.all[0], topic, replicas.len());
+    }
+
+    fn client(&self) -> Client {
+        Client::connect(&self.all[0].address()).expect("the node accepts")
+    }
+
+    fn replicas(&self, topic: &str) -> Vec<i32> {
+        self.client().describe_topic(topic).expect("it exists").partitions.remove(0).replicas
+    }
+
+    fn kill_4_and_5(&mut self) {
+        self.nodes.drain(3..).for_each(Node::kill);
+        [4, 5].into_iter().for_each(|id| wait_fenced(&self.all[0], id));
+    }
+
+    fn recover(&self, nodes: &str, more: &[&str]) -> Output {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        command.args(["cluster", "recover", "--lost-nodes", nodes, "-b", &self.all[0].address()]);
+        command.args(more).output().expect("the binary runs")
+    }
+
+    fn plan(&self) -> Value {
+        command_json(&self.all[1], &["cluster", "recover", "--lost-nodes", "4,5", "--dry-run"])
+    }
+
+    fn elect_uncleanly(&self, topic: &'static str) -> ErrorCode {
+        let topic = TopicPartitions::default()
+            .with_topic(TopicName(StrBytes::from_static_str(topic)))
+            .with_partitions(vec![0]);
+        let request = ElectLeadersRequest::default()
+            .with_election_type(1)
+            .with_timeout_ms(30_000)
+            .with_topic_partitions(Some(vec![topic]));
+        let response = connect(&self.all[1]).call(&request).expect("a response");
+        let code = response.replica_election_results[0].partition_result[0].error_code;
+        ErrorCode::from_code(code).expect("a known code")
+    }
+}
+
+fn succeeds(output: &Output) {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn partitions_continue_from_their_survivors_and_the_lost_voters_never_return() {
+    let mut site = Site::start(5);
+    site.create_on("stranded", &[4, 5, 1]);
+    site.create_on("degraded", &[4, 2, 3]);
+    let message = sentence(site.recover("4,5", &["--allow-data-loss"]));
+    assert!(message.contains("node 4 is alive"), "{message}");
+    assert_eq!(members(&site.all[0]).0.len(), 5);
+    site.kill_4_and_5();
+    let message = sentence(site.recover("4,7", &["--allow-data-loss"]));
+    assert!(message.contains("node 7 has never been part"), "{message}");
+
+    let expected = json!([{
+        "topic": "stranded", "partition": 0, "replicas": [4, 5, 1], "outcome": "continues",
+        "node": 1, "end_offset": 10, "high_watermark": 10, "was_in_sync": true,
+        "has_corruption": false,
+    }]);
+    assert_eq!(site.plan()["partitions"], expected);
+    let unconfirmed = site.recover("4,5", &[]);
+    let shown = String::from_utf8_lossy(&unconfirmed.stdout).into_owned();
+    assert!(shown.contains("any records from offset 10 on"), "{shown}");
+    assert!(sentence(unconfirmed).contains("--allow-data-loss"));
+    assert_eq!(site.plan()["partitions"], expected, "nothing has changed");
+
+    succeeds(&site.recover("4,5", &["--allow-data-loss"]));
+    assert_eq!(members(&site.all[0]).0, BTreeSet::from([1, 2, 3]));
+    for topic in ["stranded", "degraded"] {
+        assert_eq!(BTreeSet::from_iter(site.replicas(topic)), BTreeSet::from([1, 2, 3]));
+        write(&site.all[2], topic, 10..12);
+        assert_eq!(read(&site.all[2], topic), (0..12).collect());
+    }
+    succeeds(&site.recover("4,5", &["--allow-data-loss"]));
+    let message = site.all[3].rejected(&site.quorum);
+    assert!(message.contains("expelled"), "{message}");
+}
+
+#[test]
+fn a_partition_without_a_survivor_begins_again_only_on_request() {
+    let mut site = Site::start(3);
+    site.create_on("gone", &[4, 5]);
+    site.kill_4_and_5();
+    assert_eq!(site.elect_uncleanly("gone"), ErrorCode::EligibleLeadersNotAvailable);
+    let message = sentence(site.recover("4,5", &["--allow-data-loss"]));
+    assert!(message.contains("1 partitions stay offline"), "{message}");
+    assert_eq!(site.plan()["partitions"][0]["outcome"], "lost");
+
+    succeeds(&site.recover("4,5", &["--allow-data-loss", "--recreate-empty"]));
+    assert_eq!(site.replicas("gone").len(), 2);
+    write(&site.all[0], "gone", 20..22);
+    assert_eq!(read(&site.all[0], "gone"), (20..22).collect());
+    wait_for_problems(&site.all[0], &[]);
+}
+
+#[test]
+fn an_unclean_election_takes_one_partition_and_its_neighbour_waits_for_the_nodes() {
+    let mut site = Site::start(3);
+    site.create_on("elected", &[4, 5, 1]);
+    site.create_on("neighbour", &[4, 5, 1]);
+    assert_eq!(site.elect_uncleanly("elected"), ErrorCode::ElectionNotNeeded);
+    site.kill_4_and_5();
+    assert_eq!(site.elect_uncleanly("elected"), ErrorCode::None);
+    write(&site.all[0], "elected", 10..20);
+    assert_eq!(site.replicas("neighbour"), [4, 5, 1]);
+
+    let returned = [3, 4].map(|index| site.all[index].start(&site.quorum));
+    write(&site.all[3], "neighbour", 10..12);
+    assert_eq!(read(&site.all[3], "neighbour"), (0..12).collect());
+    wait_in_sync(&site.all[0], "elected", 3);
+    assert_eq!(read(&site.all[4], "elected"), (0..20).collect());
+    drop(returned);
+}
+
+#[test]
+fn a_returning_node_keeps_the_records_in_its_wal_that_an_election_went_on_without() {
+    let mut site = Site::start(3);
+    site.create_on("elected", &[4, 5, 3]);
+    let no_flush = ["--set", "millrace.checkpoint.interval.ms=3600000"];
+    assert!(site.nodes.remove(3).stop().success());
+    site.nodes.insert(3, Node::run(site.all[3].command(&site.quorum, &no_flush)));
+    wait_in_sync(&site.all[0], "elected", 3);
+    site.nodes.remove(2).kill();
+    write(&site.all[0], "elected", 10..20);
+    site.nodes.drain(2..).for_each(Node::kill);
+    site.nodes.push(site.all[2].start(&site.quorum));
+    [4, 5].into_iter().for_each(|id| wait_fenced(&site.all[1], id));
+    eventually("the election", || {
+        (site.elect_uncleanly("elected") == ErrorCode::None).then_some(())
+    });
+    assert_eq!(read(&site.all[0], "elected"), (0..10).collect());
+
+    site.nodes.push(site.all[3].start(&site.quorum));
+    let strays = std::fs::read_dir(site.all[3].home.join("data")).expect("its directory");
+    let holds_the_rest = |stray: std::fs::DirEntry| {
+        stray.file_name().to_string_lossy().ends_with("-stray")
+            && stray.path().join("00000000000000000010.log").exists()
+    };
+    assert!(strays.flatten().any(holds_the_rest));
+}
