@@ -242,6 +242,8 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::WalRollback]),
     in_cluster(Mutant::EarlierAssignmentContinued, "a returning replica continues its old files")
         .with(&[Feature::ReturningReplica]),
+    in_cluster(Mutant::UncommittedNotSalvaged, "an unclean election keeps only committed entries")
+        .with(&[Feature::LostReplicas]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")
         .with(&[Feature::Transactions, Feature::Compaction]),
     in_cluster(Mutant::TombstonesIgnoreReplicas, "tombstones expire while a replica lacks them")

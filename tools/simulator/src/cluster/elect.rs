@@ -1,4 +1,5 @@
-//! A client that requests preferred and unclean leader elections.
+//! A client that requests preferred leader elections. Unclean ones may lose acknowledged records,
+//! which the history does not allow; `lost_replicas` runs those.
 
 use super::Cluster;
 use super::client::Client;
@@ -12,7 +13,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
 
 /// Requests elections for one partition or for all.
 pub async fn elect(cluster: Rc<Cluster>) {
@@ -25,9 +25,8 @@ pub async fn elect(cluster: Rc<Cluster>) {
             let topic = TopicPartitions::default().with_topic(topic_name(name));
             vec![topic.with_partitions(vec![*index])]
         });
-        let kind = if cluster.below(4) == 0 { UNCLEAN } else { PREFERRED };
         let request = ElectLeadersRequest::default()
-            .with_election_type(kind)
+            .with_election_type(PREFERRED)
             .with_topic_partitions(requested)
             .with_timeout_ms(2_000);
         let response = client.send_to_any(&request).await;
@@ -40,9 +39,6 @@ pub async fn elect(cluster: Rc<Cluster>) {
                 Some(ErrorCode::ElectionNotNeeded) => {}
                 Some(ErrorCode::PreferredLeaderNotAvailable) => {
                     cluster.mark("a preferred leader was not available");
-                }
-                Some(ErrorCode::EligibleLeadersNotAvailable) => {
-                    cluster.mark("no leader was eligible");
                 }
                 // The node does not know the topic yet.
                 Some(ErrorCode::UnknownTopicOrPartition) => {}

@@ -81,6 +81,8 @@ pub enum Feature {
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
     Recovery,
+    /// At the end, two nodes are lost, and their partitions continue from the survivors
+    LostReplicas,
     /// At the end, the WALs of all nodes are put back to a snapshot
     WalRollback,
     /// Keys of a compacted topic are deleted, also while a replica is absent
@@ -123,7 +125,7 @@ impl Feature {
             Feature::FetchSessions => 30,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
-            Feature::WalRollback => 40,
+            Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,
             Feature::SmallVolume => 5,

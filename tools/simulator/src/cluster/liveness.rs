@@ -218,7 +218,7 @@ pub fn partition_of(path: &std::path::Path) -> Option<(&str, i32)> {
 pub struct PartitionInfo {
     pub index: i32,
     leader: i32,
-    epoch: i32,
+    pub epoch: i32,
     pub replicas: Vec<i32>,
 }
 

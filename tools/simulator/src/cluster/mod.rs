@@ -34,6 +34,7 @@ mod link;
 mod liveness;
 mod lost_indexes;
 mod lost_marker;
+mod lost_replicas;
 mod member;
 mod modern;
 mod partition_view;

@@ -246,6 +246,9 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
     super::wal_rollback::run(&cluster).await?;
+    if super::lost_replicas::run(&cluster).await? {
+        return Ok(());
+    }
     super::recovery::run(&cluster).await?;
     super::tiered::go_back_in_time(&cluster).await
 }
