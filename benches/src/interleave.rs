@@ -200,6 +200,8 @@ pub fn print(sample: &Sample) {
         "CPU per topic deletion",
         "leaders settled",
         "surviving leaders deposed",
+        "in maintenance after",
+        "recovered after",
         "ready, empty directory",
         "first ack, empty directory",
         "first ack after stop",

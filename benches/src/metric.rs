@@ -84,6 +84,8 @@ pub const METRICS: &[Metric] = &[
     lower("obsolete records left", ""),
     lower("leaders settled", "ms"),
     lower("surviving leaders deposed", ""),
+    lower("in maintenance after", "ms"),
+    lower("recovered after", "ms"),
     lower("scrape p50", "ms"),
     lower("scrape max", "ms"),
     lower("CPU per scrape", "ms"),

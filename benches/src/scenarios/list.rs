@@ -16,8 +16,8 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32]
 pub const REMOTE: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 23, 24];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
-    10, 14, 15, 20, 22, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65,
-    66, 70, 71, 72, 75, 77, 78, 79,
+    10, 14, 15, 20, 22, 30, 31, 33, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62,
+    65, 66, 70, 71, 72, 75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -47,6 +47,7 @@ pub fn title(number: u8) -> &'static str {
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         32 => "large assignment: 1 000 members, 10 000 partitions; the longest hold of the shard",
+        33 => "lost nodes: maintenance mode, then the recovery from the loss of two of five nodes",
         35 => "metrics: scrapes of 10 000 topics and groups, and what they add to a request",
         36 => "schema registry: 10 000 schemas; registration, loading and lookup latency",
         38 => "console search: produce latency with and without a search of a backlog",
@@ -115,6 +116,7 @@ pub fn run_own(
         22 if system == System::Millrace => super::shard_routing::run(place, settings),
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
+        33 if system == System::Millrace => super::lost_nodes::run(place, settings),
         35 if system == System::Millrace => super::scrape::run(place, settings),
         36 if system == System::Millrace => super::registry::run(place, settings),
         38 if system == System::Millrace => super::console_search::run(place, settings),

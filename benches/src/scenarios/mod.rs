@@ -21,6 +21,7 @@ mod large_batches;
 mod large_requests;
 mod link;
 mod list;
+mod lost_nodes;
 mod many_groups;
 mod many_partitions;
 mod many_producers;
