@@ -64,6 +64,8 @@ pub(super) struct Network {
     pub faults: NetworkFaults,
     /// The blocked directions, as (from, to).
     pub cuts: BTreeSet<(usize, usize)>,
+    /// The time that a segment takes on top of the latency, by (from, to).
+    pub distances: BTreeMap<(usize, usize), Duration>,
     /// Sockets that listen on a port of a node; several share one.
     pub listeners: BTreeMap<(usize, u16), Vec<Weak<RefCell<Backlog>>>>,
     pub connections: Vec<Weak<RefCell<Connection>>>,
@@ -174,6 +176,7 @@ pub(super) fn delay(kernel: &Kernel, from: usize, to: usize) -> u64 {
     if from == to {
         return time / 10;
     }
+    time += kernel.network.borrow().distances.get(&(from, to)).map_or(0, |it| it.as_nanos() as u64);
     let mut pause = RETRANSMIT_NS;
     while kernel.chance(faults.loss) && pause < RETRANSMIT_NS_MAX {
         time += pause;

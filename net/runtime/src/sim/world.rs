@@ -149,6 +149,12 @@ impl World {
         self.kernel.network.borrow_mut().faults = faults;
     }
 
+    /// Adds `one_way` to the latency between two nodes, in both directions. Healing keeps it.
+    pub fn set_distance(&self, a: &NodeHandle, b: &NodeHandle, one_way: Duration) {
+        let directions = [((a.index, b.index), one_way), ((b.index, a.index), one_way)];
+        self.kernel.network.borrow_mut().distances.extend(directions);
+    }
+
     /// Blocks traffic from `from` to `to`.
     pub fn cut_one_way(&self, from: &NodeHandle, to: &NodeHandle) {
         self.kernel.network.borrow_mut().cuts.insert((from.index, to.index));

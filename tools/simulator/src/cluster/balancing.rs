@@ -48,7 +48,9 @@ pub async fn run(cluster: Rc<Cluster>) {
 /// Whether a node reports any move, including those that Kafka's API does not list.
 pub async fn is_moving(client: &mut Client, node: usize) -> bool {
     let request = Query::Progress.request();
-    client.cluster.has(super::Feature::Balancing)
+    [super::Feature::Balancing, super::Feature::PlannedWork]
+        .iter()
+        .any(|it| client.cluster.has(*it))
         && client.send_request(node, &request).await.is_ok_and(|it| shard_moves::is_moving(&it))
 }
 

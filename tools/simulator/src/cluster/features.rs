@@ -87,6 +87,8 @@ pub enum Feature {
     WalRollback,
     /// Keys of a compacted topic are deleted, also while a replica is absent
     Tombstones,
+    /// Two operators put nodes into maintenance; with reassignments, leaders are pinned and moved
+    PlannedWork,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -117,6 +119,7 @@ impl Feature {
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,
+            Feature::PlannedWork => 25,
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
             Feature::Reversal => 15,

@@ -39,6 +39,7 @@ mod member;
 mod modern;
 mod partition_view;
 mod plan;
+mod planned_work;
 mod processor;
 mod produce;
 mod progress;

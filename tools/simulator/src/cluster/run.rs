@@ -412,4 +412,6 @@ impl Cluster {
 }
 
 #[cfg(test)]
+mod planned_work_tests;
+#[cfg(test)]
 mod tests;

@@ -30,6 +30,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::Balancing) {
         tasks.push(spawn(Class::Latency, super::balancing::run(cluster.clone())));
     }
+    if cluster.has(Feature::PlannedWork) {
+        tasks.push(spawn(Class::Latency, super::planned_work::run(cluster.clone())));
+    }
     if super::drives::has_several(cluster) {
         tasks.push(spawn(Class::Latency, super::drives::request_moves(cluster.clone())));
     }
