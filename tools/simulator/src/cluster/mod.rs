@@ -35,6 +35,8 @@ mod liveness;
 mod lost_indexes;
 mod lost_marker;
 mod lost_replicas;
+#[cfg(test)]
+mod lost_transactions;
 mod member;
 mod modern;
 mod partition_view;

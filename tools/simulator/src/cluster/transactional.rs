@@ -69,6 +69,17 @@ impl TransactionalProducer {
         id: &str,
         bumps_epoch: bool,
     ) -> Result<TransactionalProducer, Stopped> {
+        let timeout_ms = 1_000 + cluster.below(9_000) as i32;
+        TransactionalProducer::init_with_timeout(cluster, id, bumps_epoch, timeout_ms).await
+    }
+
+    /// Like [`TransactionalProducer::init_with`], with this transaction timeout.
+    pub async fn init_with_timeout(
+        cluster: &Rc<Cluster>,
+        id: &str,
+        bumps_epoch: bool,
+        timeout_ms: i32,
+    ) -> Result<TransactionalProducer, Stopped> {
         let version_max = if bumps_epoch { i16::MAX } else { OLD_VERSION };
         let mut producer = TransactionalProducer {
             cluster: cluster.clone(),
@@ -87,7 +98,7 @@ impl TransactionalProducer {
             .with_transactional_id(Some(producer.id.clone()))
             .with_producer_id((-1).into())
             .with_producer_epoch(-1)
-            .with_transaction_timeout_ms(1_000 + cluster.below(9_000) as i32);
+            .with_transaction_timeout_ms(timeout_ms);
         let response = producer.call(&request, |it| it.error_code).await?;
         producer.begin_session(response.producer_id, response.producer_epoch);
         producer.has_retried = false;

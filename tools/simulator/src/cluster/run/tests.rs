@@ -3,8 +3,9 @@
 use super::form;
 use crate::cluster::client::Client;
 use crate::cluster::extent_faults::{self, Scenario};
+use crate::cluster::lost_transactions::{self, Case};
 use crate::cluster::partition_view::PartitionView;
-use crate::cluster::plan::Topic;
+use crate::cluster::plan::{Plan, Topic};
 use crate::cluster::produce::{Producer, repeat_last};
 use crate::cluster::{Cluster, Feature, Features, reassign, voters};
 use protocol::messages::{BrokerId, MetadataRequest};
@@ -216,4 +217,56 @@ fn the_extents_of_a_deleted_topic_do_not_hold_up_their_groups() {
 #[test]
 fn followers_commit_large_batches_while_the_disk_of_their_leader_stalls() {
     (1..=3).for_each(|seed| _ = survives(seed, Scenario::Stalled));
+}
+
+/// Runs each case with both protocols, on several seeds whose plans have the nodes for it.
+fn assert_settles(cases: &[Case]) {
+    const SEEDS_PER_CASE: usize = 3;
+    let wanted = (lost_transactions::NODES, lost_transactions::VOTERS);
+    let mut seeds = (1..).filter(|seed| {
+        let plan = Plan::draw(&World::with_seed(*seed), Features::default());
+        (plan.nodes, plan.voters) == wanted
+    });
+    for (case, bumps_epoch) in cases.iter().flat_map(|case| [(*case, false), (*case, true)]) {
+        for seed in seeds.by_ref().take(SEEDS_PER_CASE) {
+            let world = World::with_seed(seed);
+            let (cluster, _) = form(&world, Features::default());
+            let result =
+                cluster.world.run(lost_transactions::run(cluster.clone(), case, bumps_epoch));
+            raft_group::observer::observe(None);
+            (0..cluster.nodes.len()).for_each(|index| cluster.check_last_exit(index));
+            let found = (result, cluster.violations.take());
+            assert_eq!(found, (Ok(()), Vec::new()), "{seed}: {case:?}, bumps epoch: {bumps_epoch}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_in_doubt_follows_its_coordinator_where_the_marker_is_lost() {
+    assert_settles(&[Case::CommitMarker, Case::AbortMarker, Case::RetriedMarker]);
+}
+
+#[test]
+fn a_transaction_in_doubt_that_may_have_lost_records_cannot_commit() {
+    assert_settles(&[Case::SomeRecords, Case::AllRecords]);
+}
+
+#[test]
+fn a_transaction_in_doubt_follows_its_markers_where_the_coordinator_is_stale() {
+    assert_settles(&[Case::Decision, Case::LaterTransaction]);
+}
+
+#[test]
+fn a_transaction_in_doubt_that_its_coordinator_has_forgotten_is_aborted() {
+    assert_settles(&[Case::Epochs, Case::Coordinator]);
+}
+
+#[test]
+fn a_transaction_in_doubt_is_settled_while_its_other_partitions_are_offline() {
+    assert_settles(&[Case::DecisionWhileOffline, Case::ReturningPartition]);
+}
+
+#[test]
+fn a_transaction_in_doubt_stays_open_for_a_coordinator_that_returns() {
+    assert_settles(&[Case::ReturningCoordinator]);
 }
