@@ -103,7 +103,8 @@ fn messages_and_calls_keep_their_numbers() {
          120=ShareCoordinator 121=ShareHasMembers 122=ShareHighWatermark 123=ShareAppend \
          150=AbortedTransactions 151=CleanedOffset 158=CopyBatches 160=ForwardRequest \
          161=NodeStats 170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
-         191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 220=LinkProgress 221=LinkCommit \
+         191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 212=WriteMarkersAt \
+         220=LinkProgress 221=LinkCommit \
          222=LinkDrain 223=LinkNotices 224=LinkListing \
          240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \
          281=NodeHealth"

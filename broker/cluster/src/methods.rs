@@ -126,6 +126,8 @@ methods! {
     RemoteSegments = 210,
     /// The offset up to which a partition's uploads have begun.
     BegunEnd = 211,
+    /// Writes a transaction's markers with the time of its decision.
+    WriteMarkersAt = 212,
     /// The progress of mirrors.
     LinkProgress = 220,
     /// Commits the group offsets that a link copies.

@@ -37,6 +37,8 @@ pub struct Markers {
     pub is_commit: bool,
     pub protocol: Protocol,
     pub partitions: Partitions,
+    /// When the outcome was decided. A later coordinator finds the same time in the log.
+    pub decided_ms: i64,
     /// `None` if the markers may have been written before.
     pub cause: Option<EndCause>,
 }

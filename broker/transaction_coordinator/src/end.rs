@@ -90,6 +90,7 @@ impl TransactionCoordinator {
             is_commit: current.state == TransactionState::PrepareCommit,
             protocol: current.protocol,
             partitions: current.partitions.clone(),
+            decided_ms: current.update_ms,
             cause,
         };
         if self.writing_markers.insert(id.clone()) {

@@ -16,7 +16,7 @@ use rpc::PeerId;
 use runtime::time::{Instant, sleep};
 use transaction_coordinator::{Partitions, TopicPartition};
 
-use crate::markers::{MarkerError, WriteMarkers, WriteMarkersFrom};
+use crate::markers::{MarkerError, WriteMarkers, WriteMarkersAt, WriteMarkersFrom};
 
 /// Longer than a leader waits for its markers to commit.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
@@ -39,6 +39,7 @@ impl MarkerSender {
         &self,
         coordinator: PartitionId,
         marker: Marker,
+        decided_ms: i64,
         partitions: &Partitions,
     ) {
         let mut pending: Vec<TopicPartition> = partitions
@@ -47,7 +48,7 @@ impl MarkerSender {
             .collect();
         let (mut backoff, mut warn_at) = (BACKOFF_MIN, Some(Instant::now() + WARN_AFTER));
         loop {
-            pending = self.attempt_delivery(coordinator, marker, pending).await;
+            pending = self.attempt_delivery(coordinator, marker, decided_ms, pending).await;
             let Some((topic, partition)) = pending.first() else { return };
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(
@@ -66,6 +67,7 @@ impl MarkerSender {
         &self,
         coordinator: PartitionId,
         marker: Marker,
+        decided_ms: i64,
         partitions: Vec<TopicPartition>,
     ) -> Vec<TopicPartition> {
         let (mut pending, mut unknown) = (Vec::new(), Vec::new());
@@ -89,10 +91,15 @@ impl MarkerSender {
                 bumps_epoch: marker.bumps_epoch,
                 partitions: partitions.iter().map(|((_, index), topic)| (*topic, *index)).collect(),
             };
-            let results = if self.images.current().format_version() >= FormatVersion::V7 {
+            let format = self.images.current().format_version();
+            let results = if format >= FormatVersion::V7 {
                 let coordinator = (coordinator.topic, coordinator.index);
                 let call = WriteMarkersFrom { coordinator, markers: call };
-                self.peers.call(to, call, CALL_TIMEOUT).await
+                if format >= FormatVersion::V9 {
+                    self.peers.call(to, WriteMarkersAt { decided_ms, call }, CALL_TIMEOUT).await
+                } else {
+                    self.peers.call(to, call, CALL_TIMEOUT).await
+                }
             } else {
                 self.peers.call(to, call, CALL_TIMEOUT).await
             };

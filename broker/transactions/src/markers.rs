@@ -16,6 +16,7 @@ use groups::{GroupShard, OFFSETS_TOPIC};
 use metadata::{Image, PartitionId, TopicId};
 use replica::{AppendError, SequenceError, TransactionWriter};
 use runtime::Mutant;
+use runtime::time::wall_clock_ms;
 use serde::{Deserialize, Serialize};
 
 /// How long a leader waits for its markers to commit.
@@ -53,6 +54,10 @@ impl PeerCall for WriteMarkers {
 
 impl WriteMarkers {
     async fn serve(self, part: Rc<MarkerWriter>) -> Vec<Result<(), MarkerError>> {
+        self.write_at(part, wall_clock_ms()).await
+    }
+
+    async fn write_at(self, part: Rc<MarkerWriter>, at_ms: i64) -> Vec<Result<(), MarkerError>> {
         let WriteMarkers { is_commit, coordinator_epoch, bumps_epoch, .. } = self;
         let producer = Producer { id: self.producer_id, epoch: self.producer_epoch };
         let marker = Marker { producer, is_commit, coordinator_epoch, bumps_epoch };
@@ -60,7 +65,7 @@ impl WriteMarkers {
             .partitions
             .into_iter()
             .map(|(topic, index)| (PartitionId { topic, index }, marker));
-        part.write(markers.collect()).await
+        part.write_at(markers.collect(), at_ms).await
     }
 }
 
@@ -87,6 +92,10 @@ impl PeerCall for WriteMarkersFrom {
 
 impl WriteMarkersFrom {
     async fn serve(self, part: Rc<MarkerWriter>) -> Vec<Result<(), MarkerError>> {
+        self.write_at(part, wall_clock_ms()).await
+    }
+
+    async fn write_at(self, part: Rc<MarkerWriter>, at_ms: i64) -> Vec<Result<(), MarkerError>> {
         let (writer, partitions) = (&part.transactions, &self.markers.partitions);
         // The epoch of the next coordinator may have been dropped with a fence.
         if self.is_from_replaced_coordinator(&part.images.current())
@@ -96,7 +105,27 @@ impl WriteMarkersFrom {
         {
             return vec![Err(MarkerError::CoordinatorFenced); partitions.len()];
         }
-        self.markers.serve(part).await
+        self.markers.write_at(part, at_ms).await
+    }
+}
+
+/// [`WriteMarkersFrom`] with the markers' timestamp, from format version 9 on. Nothing else in a
+/// partition tells which markers of other partitions end the same transaction, and a restore to a
+/// point in time has to know that.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WriteMarkersAt {
+    pub(crate) decided_ms: i64,
+    pub(crate) call: WriteMarkersFrom,
+}
+
+impl PeerCall for WriteMarkersAt {
+    const METHOD: Method = Method::WriteMarkersAt;
+    type Response = Vec<Result<(), MarkerError>>;
+}
+
+impl WriteMarkersAt {
+    async fn serve(self, part: Rc<MarkerWriter>) -> Vec<Result<(), MarkerError>> {
+        self.call.write_at(part, self.decided_ms).await
     }
 }
 
@@ -124,6 +153,7 @@ impl MarkerWriter {
         });
         peers.register(&writer, WriteMarkers::serve);
         peers.register(&writer, WriteMarkersFrom::serve);
+        peers.register(&writer, WriteMarkersAt::serve);
         writer
     }
 
@@ -132,6 +162,14 @@ impl MarkerWriter {
         self: Rc<Self>,
         markers: Vec<(PartitionId, Marker)>,
     ) -> LocalBoxFuture<'static, Vec<Result<(), MarkerError>>> {
+        self.write_at(markers, wall_clock_ms())
+    }
+
+    fn write_at(
+        self: Rc<Self>,
+        markers: Vec<(PartitionId, Marker)>,
+        at_ms: i64,
+    ) -> LocalBoxFuture<'static, Vec<Result<(), MarkerError>>> {
         Box::pin(async move {
             let offsets_topic = self.images.current().topic(OFFSETS_TOPIC).map(|topic| topic.id);
             let is_offsets = |id: &PartitionId| Some(id.topic) == offsets_topic;
@@ -139,7 +177,7 @@ impl MarkerWriter {
             let data = data.map(|(id, marker)| (*id, to_txn_marker(*marker))).collect();
             let offsets = markers.iter().filter(|(id, _)| is_offsets(id));
             let offsets = offsets.map(|(id, marker)| self.write_offsets_marker(id.index, *marker));
-            let written = self.transactions.write_markers(data, WRITE_TIMEOUT);
+            let written = self.transactions.write_markers_at(data, at_ms, WRITE_TIMEOUT);
             let (data, offsets) = join(written, join_all(offsets)).await;
             let mut data =
                 data.into_iter().map(|it| it.map(drop).map_err(|it| marker_error(&it.error)));
@@ -250,6 +288,8 @@ mod tests {
         let call = WriteMarkersFrom { coordinator: (TopicId([5; 16]), 6), markers: call };
         let expected = [&[5; 16][..], &[12], &expected[..]].concat();
         assert_eq!(Extensions::default().encode_after(&call), expected);
+        let call = WriteMarkersAt { decided_ms: 7, call };
+        assert_eq!(Extensions::default().encode_after(&call), [&[14][..], &expected].concat());
         use MarkerError::*;
         let response = vec![
             Ok(()),

@@ -95,8 +95,9 @@ impl Coordinator for TransactionService {
                     bumps_epoch: markers.protocol == Protocol::EpochBump,
                 };
                 let (sender, partitions) = (self.sender.clone(), markers.partitions);
-                let from = context.partition;
-                let delivery = async move { sender.deliver(from, marker, &partitions).await };
+                let (from, at_ms) = (context.partition, markers.decided_ms);
+                let delivery =
+                    async move { sender.deliver(from, marker, at_ms, &partitions).await };
                 if Mutant::CompleteBeforeMarkers.is_on() {
                     task::spawn(Class::Background, delivery).detach();
                 } else if !(Mutant::MarkersNotResumed.is_on() && markers.cause.is_none()) {

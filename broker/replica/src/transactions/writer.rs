@@ -124,13 +124,22 @@ impl TransactionWriter {
         markers: Vec<(PartitionId, TxnMarker)>,
         time_limit: Duration,
     ) -> Vec<Result<Appended, Rejected>> {
-        let now_ms = wall_clock_ms();
+        self.write_markers_at(markers, wall_clock_ms(), time_limit).await
+    }
+
+    /// [`TransactionWriter::write_markers`] with the markers' timestamp.
+    pub async fn write_markers_at(
+        &self,
+        markers: Vec<(PartitionId, TxnMarker)>,
+        timestamp_ms: i64,
+        time_limit: Duration,
+    ) -> Vec<Result<Appended, Rejected>> {
         let part = |(slot, (partition, marker)): (u32, &(PartitionId, TxnMarker))| {
             let TxnMarker { producer_id, producer_epoch, commit, coordinator_epoch, .. } = *marker;
             let batch = EndTxnMarker { commit, coordinator_epoch }.batch(
                 producer_id,
                 producer_epoch,
-                now_ms,
+                timestamp_ms,
             );
             let records = batch.expect("a marker is small and uncompressed").into();
             AppendPart { slot, partition: *partition, records, missing: None }
