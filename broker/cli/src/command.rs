@@ -86,6 +86,10 @@ pub enum Command {
     #[command(subcommand)]
     #[command(after_help = examples!("millrace store confirm", "millrace store clean --dry-run"))]
     Store(store::Command),
+    /// Upload what a restore needs, and show what it would lack
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace backup now", "millrace backup status"))]
+    Backup(crate::backup::Command),
     /// Allow and deny operations
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -142,6 +146,7 @@ pub fn run(command: Command) -> i32 {
         Command::Link(command) => crate::link::run(command),
         Command::Drive(command) => drive::run(command),
         Command::Store(command) => store::run(command),
+        Command::Backup(command) => crate::backup::run(command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),

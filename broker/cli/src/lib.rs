@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod acl;
+mod backup;
 mod balance;
 mod balancer;
 mod bundle;
@@ -65,4 +66,5 @@ pub use command::{Command, run};
 pub use import::{LoadArgs, load};
 pub use output::{note, print_line};
 pub use plan::{NoPlan, Step, drain as plan_drain};
+pub use position::instant as parse_instant;
 pub use wait::wait_for_nodes;

@@ -86,6 +86,14 @@ fn time(text: &str, now: Timestamp) -> Option<Timestamp> {
     TimeZone::UTC.to_timestamp(civil.ok()?).ok()
 }
 
+/// A time in milliseconds. An age is not accepted, because a repeated command must mean the same.
+pub fn instant(text: &str) -> Result<i64, String> {
+    let time = time(text, Timestamp::UNIX_EPOCH).filter(|_| text.parse::<Span>().is_err());
+    let forms = "write a time such as 2026-01-31T12:00:00+01:00 (UTC without an offset), or \
+                 @MILLISECONDS";
+    time.map(Timestamp::as_millisecond).ok_or(forms.into())
+}
+
 /// A positive duration such as `500ms` or `1m30s`; a number alone is seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let seconds =

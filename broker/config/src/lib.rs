@@ -77,7 +77,7 @@ pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
 };
 pub use throttled_replicas::ThrottledReplicas;
-pub use tiering::{RemoteConfig, TIERING_KEY, TopicTiering};
+pub use tiering::{BACKUP_KEY, RemoteConfig, SECRETS_KEY, TIERING_KEY, TopicTiering};
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use topic_list::TopicList;

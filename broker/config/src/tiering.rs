@@ -12,6 +12,10 @@ use crate::value::Value;
 
 /// The topic key that turns tiering on. Nodes before format version 5 cannot honour it.
 pub const TIERING_KEY: &str = "remote.storage.enable";
+/// The topic key that turns backups on, and the broker key that gives its default.
+pub const BACKUP_KEY: &str = "millrace.backup.interval.ms";
+/// The broker key with which a backup's secrets are encrypted.
+pub const SECRETS_KEY: &str = "millrace.backup.secrets.key";
 const SYSTEM_KEY: &str = "remote.log.storage.system.enable";
 const URL_KEY: &str = "millrace.remote.url";
 /// The value of a local limit that stands for the topic's overall limit.
@@ -27,6 +31,8 @@ pub struct TopicTiering {
     pub local_retention_ms: i64,
     /// Below zero: no limit.
     pub local_retention_bytes: i64,
+    /// The age at which records are uploaded for a restore; `None` without a backup.
+    pub backup_interval_ms: Option<i64>,
 }
 
 impl TopicTiering {
@@ -44,7 +50,15 @@ impl TopicTiering {
             deletes_on_disable: is_set("remote.log.delete.on.disable"),
             local_retention_ms: limit("local.retention.ms", "retention.ms"),
             local_retention_bytes: limit("local.retention.bytes", "retention.bytes"),
+            backup_interval_ms: backup_interval_ms(value(BACKUP_KEY)),
         }
+    }
+}
+
+fn backup_interval_ms(value: Option<Value>) -> Option<i64> {
+    match value {
+        Some(Value::Integer(ms @ 0..)) => Some(ms),
+        _ => None,
     }
 }
 
@@ -94,6 +108,11 @@ impl TopicOverrides {
         self.value(TIERING_KEY) == Some(Value::Boolean(true))
     }
 
+    /// Whether these overrides turn backups on or off; `None` if the brokers' default applies.
+    pub fn is_backed_up(&self) -> Option<bool> {
+        self.value(BACKUP_KEY).map(|value| backup_interval_ms(Some(value)).is_some())
+    }
+
     /// Tiering is turned off only together with the consent to delete the remote segments.
     pub fn check_tiering_change(&self, before: &TopicOverrides) -> Result<(), InvalidConfig> {
         let deletes = self.value("remote.log.delete.on.disable") == Some(Value::Boolean(true));
@@ -108,6 +127,12 @@ impl TopicOverrides {
     }
 
     pub(crate) fn check_tiering(&self, broker: &BrokerValues) -> Result<(), InvalidConfig> {
+        let has_url = broker.get(URL_KEY).is_some_and(|url| !url.is_empty());
+        if self.is_backed_up() == Some(true) && !(has_url && broker.boolean(SYSTEM_KEY)) {
+            return rule(format!(
+                "A backup needs an object store: set {SYSTEM_KEY}=true and {URL_KEY} on all nodes."
+            ));
+        }
         if !self.is_tiered() {
             return Ok(());
         }
@@ -117,7 +142,7 @@ impl TopicOverrides {
                  Topic cannot be configured with remote log storage.",
             );
         }
-        if broker.get(URL_KEY).is_none_or(str::is_empty) {
+        if !has_url {
             return rule(format!(
                 "Tiered storage needs an object store: set {URL_KEY} on all nodes."
             ));
@@ -193,6 +218,14 @@ mod tests {
         }
         assert!(verdict("", "").starts_with("Tiered Storage functionality is disabled"));
         assert!(verdict(&format!("{SYSTEM_KEY}=true"), "").contains(URL_KEY));
+    }
+
+    #[test]
+    fn a_backup_needs_a_store_and_takes_any_cleanup_policy() {
+        let backed_up = "remote.storage.enable=false millrace.backup.interval.ms=0";
+        assert_eq!(verdict(TIERED, &format!("{backed_up} cleanup.policy=compact")), "");
+        assert!(verdict("", backed_up).starts_with("A backup needs an object store"));
+        assert_eq!(verdict("", "remote.storage.enable=false millrace.backup.interval.ms=-1"), "");
     }
 
     #[test]

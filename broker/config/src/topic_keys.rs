@@ -83,6 +83,8 @@ const KEYS: &[Key] = &[
         .applied("Stops uploads; the remote segments stay readable until they expire."),
     boolean("remote.log.delete.on.disable", V1).default("false")
         .applied("Allows turning remote.storage.enable off, which deletes the remote segments."),
+    long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).internal()
+        .applied("Age at which records are uploaded to the object store for millrace restore, whether or not the topic is tiered; -1 for no backup."),
     int("internal.segment.bytes", V1).internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
     boolean("errors.deadletterqueue.group.enable", V2).default("false").since_kafka_4_4()
@@ -140,6 +142,7 @@ const INHERITED: &[(&str, &str)] = &[
     ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
     ("local.retention.ms", "log.local.retention.ms"),
     ("local.retention.bytes", "log.local.retention.bytes"),
+    ("millrace.backup.interval.ms", "millrace.backup.interval.ms"),
     ("remote.copy.lag.ms", "log.remote.copy.lag.ms"),
     ("remote.copy.lag.bytes", "log.remote.copy.lag.bytes"),
     ("max.decompressed.message.bytes", "max.decompressed.message.bytes"),

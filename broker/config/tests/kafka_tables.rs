@@ -83,7 +83,7 @@ fn every_broker_key_has_kafkas_type_default_validator_and_importance() {
 fn every_topic_and_group_key_is_kafkas() {
     let ours = topic_keys()
         .filter(|k| k.name != "millrace.durability" && !k.since_kafka_4_4)
-        .filter(|k| !k.name.starts_with("confluent."))
+        .filter(|k| !k.name.starts_with("confluent.") && k.name != config::BACKUP_KEY)
         .filter(|k| k.name != "millrace.leader.racks")
         .map(|k| row("topic", k));
     assert_eq!(ours.collect::<BTreeSet<_>>(), kafka_rows("topic"));

@@ -331,6 +331,10 @@ shard_metrics! {
         remote_unknown_topics,
         /// Remote segments of the partitions led here that the object store lacks.
         remote_missing_segments,
+        /// Age of the oldest record that a restore would lack, among the tiered and backed-up partitions led here.
+        backup_age_ms_max,
+        /// How far that age exceeds millrace.backup.interval.ms, among the partitions that have one.
+        backup_overdue_ms_max,
         /// Fetch sessions open.
         fetch_sessions,
         /// Producer states and fences held, one per producer and partition.

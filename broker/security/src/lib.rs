@@ -14,6 +14,7 @@ mod principal;
 mod quota;
 mod roles;
 mod scram;
+mod seal;
 mod token;
 
 pub use acl::{Acl, AclFilter, Acls, InvalidAcl, PatternFilter, PatternType, Permission};
@@ -26,4 +27,5 @@ pub use quota::{
 };
 pub use roles::Roles;
 pub use scram::{BootstrapUser, InvalidBootstrapUser, ScramCredential, ScramMechanism};
+pub use seal::{InvalidSealKey, SealKey};
 pub use token::{DelegationToken, TokenLogin, Tokens};

@@ -112,6 +112,30 @@ impl ScramCredential {
             iterations,
         }
     }
+
+    /// The form in which a restore sends a user's credential: RFC 5803's, then a blank and the name.
+    pub fn to_text(&self, mechanism: ScramMechanism, user: &str) -> String {
+        let [salt, stored, server] =
+            [&self.salt, &self.stored_key, &self.server_key].map(|it| BASE64_STANDARD.encode(it));
+        format!("{}${}:{salt}${stored}:{server} {user}", mechanism.name(), self.iterations)
+    }
+
+    /// The inverse of [`ScramCredential::to_text`]; `None` for what no client could have set.
+    pub fn from_text(text: &str) -> Option<(ScramCredential, ScramMechanism, &str)> {
+        let (credential, user) = text.split_once(' ')?;
+        let fields: Vec<_> = credential.splitn(5, ['$', ':']).collect();
+        let [mechanism, iterations, salt, stored, server] = fields[..] else { return None };
+        let mechanism = ScramMechanism::from_name(mechanism)?;
+        let key_bytes = mechanism.hmac().digest_algorithm().output_len();
+        let key = |text| BASE64_STANDARD.decode(text).ok().filter(|it| it.len() == key_bytes);
+        let credential = ScramCredential {
+            salt: BASE64_STANDARD.decode(salt).ok().filter(|it| it.len() <= NAME_BYTES_MAX)?,
+            stored_key: key(stored)?,
+            server_key: key(server)?,
+            iterations: iterations.parse().ok().filter(|it| Self::ITERATIONS.contains(it))?,
+        };
+        (1..=NAME_BYTES_MAX).contains(&user.len()).then_some((credential, mechanism, user))
+    }
 }
 
 impl fmt::Debug for ScramCredential {
@@ -220,4 +244,26 @@ fn split_unquoted(text: &str, separator: char) -> Vec<&str> {
         c == separator && !quoted
     });
     parts.map(str::trim).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_survives_its_text_form_and_an_invalid_one_is_rejected() {
+        let (mechanism, user) = (ScramMechanism::Sha256, "a $:b");
+        let valid = ScramCredential::from_salted_password(mechanism, b"p", vec![1], 4096);
+        let text = valid.to_text(mechanism, user);
+        assert!(text.starts_with("SCRAM-SHA-256$4096:AQ==$"), "{text}");
+        assert_eq!(ScramCredential::from_text(&text), Some((valid.clone(), mechanism, user)));
+        for invalid in [
+            valid.to_text(ScramMechanism::Sha512, user),
+            valid.to_text(mechanism, ""),
+            text.replace("4096", "1"),
+            "SCRAM-SHA-256$4096 a".to_owned(),
+        ] {
+            assert_eq!(ScramCredential::from_text(&invalid), None, "{invalid}");
+        }
+    }
 }

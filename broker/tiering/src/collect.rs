@@ -22,7 +22,7 @@ use std::rc::Rc;
 use context::{Images, ShardContext};
 use metadata::FormatVersion;
 use partition::PartitionState;
-use remote_log::{Layout, SegmentName, StoreError};
+use remote_log::{GenerationName, Layout, SegmentName, StoreError};
 use replica::{Partition, PartitionReader, Partitions, Raft};
 use runtime::{Mutant, task};
 
@@ -149,9 +149,21 @@ impl Collector {
             are_others_marked &= handled.is_ok() || !matches!(kind, Kind::Later | Kind::Foreign);
             outcome = outcome.and(handled);
         }
+        let (own_backups, mut unknown_backups) = GenerationName::split_by_marker(&names);
+        let number_max = own_backups.iter().chain(&unknown_backups).map(|it| it.number).max();
+        for name in own_backups.iter().filter(|_| is_taken_over) {
+            outcome = outcome.and(bucket.keep(&name.dir(dir)).await);
+            unknown_backups.push(*name);
+        }
         if !self.changes.leads_in(partition, leader_epoch) {
             return Ok(false);
         }
+        self.schedule.backup(partition.id, leader_epoch, |backup| {
+            backup.number_max = backup.number_max.max(number_max.unwrap_or(0));
+            // Until the takeover's marker is gone, a new generation would be marked too.
+            backup.listed = (!is_taken_over).then_some(own_backups);
+            backup.surveyed.take_if(|_| is_taken_over);
+        });
         if are_others_marked {
             self.schedule.note_others_marked(partition.id, leader_epoch);
             if partition.state.borrow().remote_version() > 0 {
@@ -160,7 +172,7 @@ impl Collector {
             }
         }
         let missing = self.rewind_absent(partition, leader_epoch, &present).await;
-        let finding = Finding { name: partition.name(), unknown, missing };
+        let finding = Finding { name: partition.name(), unknown, unknown_backups, missing };
         self.findings.set(partition.id, finding, &self.shard.node.problems);
         let is_deferred = !garbage.is_empty() && bucket.defers_deletions();
         if is_deferred {
@@ -213,7 +225,7 @@ impl Collector {
     }
 
     /// Whether no later leader of the partition existed when the call began.
-    async fn is_sole_leader(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
+    pub async fn is_sole_leader(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
         let group = partition.state.borrow().group();
         self.raft.confirm_leadership(group).await
             && self.images.current().reassignment_of(partition.id).is_none()
@@ -223,7 +235,9 @@ impl Collector {
     /// The directories of the unknown segments of the partitions that this shard leads.
     pub fn unknown_segments(&self) -> Vec<String> {
         let unknown = self.findings.unknown().into_iter();
-        unknown.filter_map(|(id, name)| Some(name.dir(&self.store.locate(id)?.1))).collect()
+        unknown
+            .filter_map(|(id, name)| Some(format!("{}/{name}", self.store.locate(id)?.1)))
+            .collect()
     }
 
     /// Deletes those of [`Collector::unknown_segments`] that are in `dirs`, at an operator's request.
@@ -239,12 +253,17 @@ impl Collector {
             else {
                 continue;
             };
-            let dir = name.dir(&dir);
-            let is_listed = partition.state.borrow().remote().is_some_and(|it| it.contains(name));
+            let (dir, segment) = (format!("{dir}/{name}"), SegmentName::parse(&name));
+            let is_listed = segment.is_some_and(|name| {
+                partition.state.borrow().remote().is_some_and(|it| it.contains(name))
+            });
             if dirs.contains(&dir) && !is_listed {
                 bucket.delete_kept(&dir).await?;
                 self.shard.metrics.remote_deleted_segments.add(1);
-                let forget = |it: &mut Finding| it.unknown.retain(|other| *other != name);
+                let forget = |it: &mut Finding| {
+                    it.unknown.retain(|other| Some(*other) != segment);
+                    it.unknown_backups.retain(|other| other.to_string() != name);
+                };
                 findings.change(id, partition.name(), &self.shard.node.problems, forget);
             }
         }

@@ -33,9 +33,11 @@
 //! | `store.rs`, `bucket.rs` | requests to the store, with their metrics and log lines |
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
 //! | `read.rs`, `lookup.rs` | Fetch and ListOffsets |
+//! | `backup/` | uploads of partitions that are not tiered, and of open segments |
 //! | `catalog/` | owns the cluster's directory, and writes the catalogs for a restore |
 #![forbid(unsafe_code)]
 
+mod backup;
 mod bucket;
 mod cache;
 mod catalog;
@@ -61,8 +63,10 @@ mod store;
 mod upload;
 mod window;
 
+pub use backup::{BackupStatus, Destination, backup_statuses, request_uploads};
 pub use catalog::{
-    CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, unknown_objects,
+    CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, secrets_key,
+    unknown_objects, write_catalogs,
 };
 pub use shard::TieringShard;
 pub use state::decode_remote_log;

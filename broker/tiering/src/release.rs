@@ -203,7 +203,11 @@ async fn may_release(
 
 /// Whether the store has every part of a segment at its full length, and a valid last block.
 /// Reading all blocks doubles the traffic, so that is done only if the store has no checksums.
-async fn is_intact(bucket: &Bucket, dir: &str, index: &SegmentIndex) -> Result<bool, StoreError> {
+pub(crate) async fn is_intact(
+    bucket: &Bucket,
+    dir: &str,
+    index: &SegmentIndex,
+) -> Result<bool, StoreError> {
     let name = index.name;
     if !bucket.guards_objects() {
         for block in index.blocks.iter().filter(|block| !block.is_lost()) {

@@ -1,4 +1,4 @@
-//! What a shard remembers of its tiered partitions between their checks and jobs.
+//! What a shard remembers of its tiered and backed-up partitions between their checks and jobs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,8 +7,9 @@ use std::time::Duration;
 use metadata::{FormatVersion, Image, PartitionId};
 use remote_log::{RemoteLog, SegmentName};
 use replica::Partition;
-use runtime::time::Instant;
+use runtime::time::{Instant, wall_clock_ms};
 
+use crate::backup::BackupProgress;
 use crate::state::{RemoteState, upload_start};
 
 /// The delay after a failed job doubles from the first value to the second.
@@ -29,6 +30,28 @@ impl Schedule {
     /// Changes a partition's progress, unless the partition has left the shard.
     pub fn update<T>(&self, id: PartitionId, change: impl FnOnce(&mut Progress) -> T) -> Option<T> {
         self.partitions.borrow_mut().get_mut(&id).map(change)
+    }
+
+    /// Changes what the leader of this epoch knows of a partition's backup, unless the epoch is over.
+    pub fn backup<T>(
+        &self,
+        id: PartitionId,
+        leader_epoch: i32,
+        change: impl FnOnce(&mut BackupProgress) -> T,
+    ) -> Option<T> {
+        self.update(id, |progress| {
+            progress.backup.take_if(|it| it.leader_epoch < leader_epoch);
+            let new = || Box::new(BackupProgress::new(leader_epoch, wall_clock_ms()));
+            let backup = progress.backup.get_or_insert_with(new);
+            (backup.leader_epoch == leader_epoch).then(|| change(backup))
+        })?
+    }
+
+    /// Has the partition's directory listed in its next job.
+    pub fn collect_soon(&self, id: PartitionId) {
+        self.update(id, |progress| {
+            (progress.collect_at, progress.expects_late_objects) = (Instant::now(), true);
+        });
     }
 
     /// Permits uploads in this leader epoch.
@@ -71,6 +94,7 @@ pub(crate) struct Progress {
     pub rewound: BTreeSet<SegmentName>,
     /// The high watermark, and when it was first seen.
     pub idle: (i64, Instant),
+    backup: Option<Box<BackupProgress>>,
 }
 
 impl Progress {
@@ -87,6 +111,7 @@ impl Progress {
             expects_late_objects: false,
             rewound: BTreeSet::new(),
             idle: (-1, now),
+            backup: None,
         }
     }
 

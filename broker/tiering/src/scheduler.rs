@@ -1,4 +1,4 @@
-//! Checks a shard's tiered partitions, and runs the jobs that need the store.
+//! Checks a shard's tiered and backed-up partitions, and runs the jobs that need the store.
 //!
 //! A check never waits for the store, so the overall retention goes on while it is down. A partition
 //! has at most one job at a time: its orphans are never collected during one of its uploads.
@@ -17,8 +17,9 @@ use replica::{
     Partitions, ReplicaObserver, pause_between_passes,
 };
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, sleep, wall_clock_ms};
 
+use crate::backup::{BackupWriter, Cleanup, Destination, Job, Policy, Surveyor};
 use crate::changes::Changes;
 use crate::collect::Collector;
 use crate::findings::Findings;
@@ -45,7 +46,12 @@ fn is_clear_due(partition: &Partition) -> bool {
     !tiering.is_enabled && tiering.deletes_on_disable && state.cold_end().is_some()
 }
 
-/// Runs nothing until the shard has a tiered partition.
+fn is_or_was_tiered(partition: &Partition) -> bool {
+    let state = partition.state.borrow();
+    state.config().tiering.is_enabled || state.remote().is_some()
+}
+
+/// Runs nothing until the shard has a tiered or backed-up partition.
 pub(crate) struct Scheduler {
     pub shard: ShardContext,
     pub images: Images,
@@ -61,13 +67,16 @@ pub(crate) struct Scheduler {
     pub releaser: Rc<Releaser>,
     pub schedule: Rc<Schedule>,
     pub findings: Rc<Findings>,
-    pub uploader: Uploader,
+    pub uploader: Rc<Uploader>,
+    pub surveyor: Surveyor,
+    pub backups: BackupWriter,
+    pub cleanup: Cleanup,
 }
 
 impl Scheduler {
-    /// Includes a partition in the checks if it is or was tiered.
+    /// Includes a partition in the checks if it uses the store.
     pub fn track(self: &Rc<Self>, state: &PartitionState) {
-        if !state.config().tiering.is_enabled && state.remote().is_none() {
+        if !Policy::of(state, &self.images.current()).uses_store {
             return;
         }
         let schedule = &self.schedule;
@@ -77,6 +86,11 @@ impl Scheduler {
             task::spawn(Class::Background, async move { scheduler.run_check_loop().await })
                 .detach();
         }
+    }
+
+    /// Includes the partitions that use the store only once the cluster has a directory there.
+    pub fn track_all(self: &Rc<Self>) {
+        self.partitions.owned().iter().for_each(|it| self.track(&it.state.borrow()));
     }
 
     fn check_interval(&self) -> Duration {
@@ -92,6 +106,7 @@ impl Scheduler {
             self.loader.expire_cached();
             let ids: Vec<_> = schedule.partitions.borrow().keys().copied().collect();
             let (mut segments, mut bytes, mut lag_bytes) = (0, 0, 0);
+            let (mut age_ms_max, mut overdue_ms_max) = (0, 0);
             for id in ids {
                 task::yield_if_needed().await;
                 let Some(partition) = self.partitions.get(id) else {
@@ -101,7 +116,14 @@ impl Scheduler {
                     continue;
                 };
                 if partition.state.borrow().leads() && self.checkpointer.is_settled() {
-                    lag_bytes += self.check(&partition).await.unwrap_or(0);
+                    let policy = Policy::of(&partition.state.borrow(), &self.images.current());
+                    let age_ms = self.check_backup(&partition, policy).unwrap_or(0);
+                    age_ms_max = age_ms.max(age_ms_max);
+                    overdue_ms_max =
+                        policy.interval_ms.map_or(0, |it| age_ms - it).max(overdue_ms_max);
+                    if is_or_was_tiered(&partition) {
+                        lag_bytes += self.check(&partition).await.unwrap_or(0);
+                    }
                     if let Some(remote) = partition.state.borrow().remote() {
                         segments += remote.segments().len() as u64;
                         bytes += remote.bytes();
@@ -111,51 +133,76 @@ impl Scheduler {
             metrics.remote_segments.set(segments);
             metrics.remote_bytes.set(bytes);
             metrics.remote_upload_lag_bytes.set(lag_bytes);
+            metrics.backup_age_ms_max.set(age_ms_max as u64);
+            metrics.backup_overdue_ms_max.set(overdue_ms_max as u64);
             let leads = |id| self.partitions.get(id).is_some_and(|it| it.state.borrow().leads());
             self.findings.publish(leads, &self.shard.node.problems, metrics);
         }
     }
 
-    /// Checks a partition that this shard leads. Returns the bytes that await their upload.
+    /// Checks the backup of a partition that this shard leads. Returns the age of the oldest record
+    /// that a restore would lack, if the partition is uploaded at all.
+    fn check_backup(self: &Rc<Self>, partition: &Partition, policy: Policy) -> Option<i64> {
+        if !policy.uses_store {
+            return None;
+        }
+        let (state, mark) = (partition.state.borrow(), Mark::of(partition, &self.images.current()));
+        let may_delete = self.store.bucket().is_some_and(|bucket| !bucket.defers_deletions());
+        let (age_ms, is_due) = self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
+            let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
+            backup.apply_interval(&state, policy, mark, age_ms);
+            let is_due = backup.is_upload_due(&state, policy, mark)
+                || may_delete && backup.is_cleanup_due(&state, policy, mark);
+            (age_ms, is_due)
+        })?;
+        self.request_job(partition, is_due);
+        (policy.destination != Destination::None).then_some(age_ms)
+    }
+
+    /// Queues a job if one `is_due` or a collection is, and the partition may have one now.
+    fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
+        let mark = Mark::of(partition, &self.images.current());
+        let may_run = !self.store.is_on_probation() && partition.files.are_usable();
+        let needs_job = self.schedule.update(partition.id, |progress| {
+            let needs_job = (is_due || progress.is_collection_due(partition, mark))
+                && may_run
+                && !progress.has_job
+                && progress.retry_at <= Instant::now();
+            progress.has_job |= needs_job;
+            needs_job
+        });
+        if needs_job == Some(true) {
+            self.enqueue(partition.id);
+        }
+    }
+
+    /// Checks a tiered partition that this shard leads. Returns the bytes that await their upload.
     async fn check(self: &Rc<Self>, partition: &Rc<Partition>) -> Option<u64> {
         let backlog = self.backlog(partition).await?;
         let release_to = apply_retention(&self.log_start, &self.store, partition, &backlog);
-        let mark = Mark::of(partition, &self.images.current());
-        let may_run = !self.store.is_on_probation();
         let uploads = is_uploaded(partition, &self.images.current());
         let (config, end) = {
             let state = partition.state.borrow();
             (state.config().clone(), state.high_watermark())
         };
-        let (idle, needs_job) = self.schedule.update(partition.id, |progress| {
+        let idle = self.schedule.update(partition.id, |progress| {
             progress.release_to = release_to;
-            let is_due = (uploads && backlog.segment_end.is_some())
-                || release_to.is_some()
-                || is_clear_due(partition)
-                || progress.is_collection_due(partition, mark);
-            let needs_job =
-                is_due && may_run && !progress.has_job && progress.retry_at <= Instant::now();
-            progress.has_job |= needs_job;
             if progress.idle.0 == end {
-                return (progress.idle.1.elapsed(), needs_job);
+                return progress.idle.1.elapsed();
             }
             progress.idle = (end, Instant::now());
-            (Duration::ZERO, needs_job)
+            Duration::ZERO
         })?;
-        if needs_job {
-            self.enqueue(partition.id);
-        }
+        let is_upload_due = uploads && backlog.segment_end.is_some();
+        self.request_job(
+            partition,
+            is_upload_due || release_to.is_some() || is_clear_due(partition),
+        );
         let check_interval = self.shard.node.config.retention_check_interval;
         if uploads
             && partition.log.end_offset() == end
             && upload_start(partition) < end
-            && is_roll_due(
-                &config,
-                &backlog.active,
-                idle,
-                check_interval,
-                runtime::time::wall_clock_ms(),
-            )
+            && is_roll_due(&config, &backlog.active, idle, check_interval, wall_clock_ms())
         {
             match partition.log.roll().await {
                 Ok(()) => self.flush_backlog.schedule_checkpoint(),
@@ -241,26 +288,68 @@ impl Scheduler {
                 Err(_) => outcome = Outcome::Failed,
             }
         }
-        let Some(backlog) = self.backlog(partition).await else { return outcome };
-        let is_stable = |end: &i64| *end <= partition.state.borrow().last_stable_offset();
-        let Some(end) = backlog
-            .segment_end
-            .filter(|end| is_stable(end) && is_uploaded(partition, &self.images.current()))
-        else {
-            return outcome;
-        };
-        let is_lagging = backlog.closed_segments > 1;
-        let offsets = upload_start(partition)..end;
-        if self.schedule.update(id, |progress| progress.others_marked_in) == Some(Some(epoch))
-            && self.changes.commit_begin(partition, epoch, end).await
-            && self.uploader.upload(partition, epoch, offsets, is_lagging).await
-        {
-            return Outcome::Advanced;
+        let job = Job { partition, leader_epoch: epoch, bucket: &bucket, dir: &dir };
+        if !self.maintain_backup(job, mark).await {
+            outcome = Outcome::Failed;
         }
-        self.schedule.update(id, |progress| {
-            (progress.collect_at, progress.expects_late_objects) = (Instant::now(), true);
+        let policy = Policy::of(&partition.state.borrow(), &self.images.current());
+        let wanted_end = self.schedule.backup(id, epoch, |backup| {
+            let is_due = backup.is_upload_due(&partition.state.borrow(), policy, mark);
+            is_due.then_some(backup.wanted_end)
         });
-        Outcome::Failed
+        let is_uploaded = match (policy.destination, wanted_end.flatten()) {
+            (Destination::Tier, wanted_end) => self.upload_to_tier(job, wanted_end).await,
+            (Destination::Backup, Some(_)) => Some(self.backups.extend(job).await.is_some()),
+            (Destination::Backup | Destination::None, _) => None,
+        };
+        match is_uploaded {
+            None => outcome,
+            Some(true) => Outcome::Advanced,
+            Some(false) => {
+                self.schedule.collect_soon(id);
+                Outcome::Failed
+            }
+        }
+    }
+
+    /// Reads the generations of a backup after a collection, and deletes what is obsolete. Returns
+    /// false after a failure.
+    async fn maintain_backup(&self, job: Job<'_>, mark: Mark) -> bool {
+        let (id, state) = (job.partition.id, &job.partition.state);
+        let is_surveyed = self.surveyor.survey(job, mark).await;
+        let policy = Policy::of(&state.borrow(), &self.images.current());
+        let is_needed = policy.destination == Destination::Backup && !state.borrow().is_untouched();
+        if is_surveyed.is_err() || is_surveyed == Ok(false) && is_needed {
+            self.schedule.collect_soon(id);
+            return false;
+        }
+        let is_due = self.schedule.backup(id, job.leader_epoch, |backup| {
+            !job.bucket.defers_deletions() && backup.is_cleanup_due(&state.borrow(), policy, mark)
+        });
+        is_due != Some(true) || self.cleanup.run(job).await.is_ok()
+    }
+
+    /// Uploads the next closed segment or, for a backup up to `wanted_end`, as much as is stable.
+    /// Returns whether that was committed, unless there is nothing to upload.
+    async fn upload_to_tier(&self, job: Job<'_>, wanted_end: Option<i64>) -> Option<bool> {
+        let Job { partition, leader_epoch: epoch, .. } = job;
+        let (backlog, start) = (self.backlog(partition).await?, upload_start(partition));
+        let end = match wanted_end {
+            _ if !is_uploaded(partition, &self.images.current()) => return None,
+            Some(wanted_end) => self.backups.early_end(partition, start, wanted_end).await,
+            None => backlog.segment_end,
+        };
+        let end = end.filter(|end| *end <= partition.state.borrow().last_stable_offset())?;
+        let offsets = Some(upload_start(partition)..end).filter(|offsets| !offsets.is_empty())?;
+        let marked_in = self.schedule.update(partition.id, |progress| progress.others_marked_in);
+        Some(
+            marked_in == Some(Some(epoch))
+                && self.changes.commit_begin(partition, epoch, end).await
+                && self
+                    .uploader
+                    .upload(partition, epoch, offsets, backlog.closed_segments > 1)
+                    .await,
+        )
     }
 
     fn collected(&self, id: PartitionId, mark: Mark, is_deferred: bool) {

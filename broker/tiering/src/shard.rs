@@ -9,6 +9,7 @@ use recovery::RemoteLogSource;
 use replica::{Hook, ReplicaShard};
 use runtime::sync::Semaphore;
 
+use crate::backup::{BackupWriter, Cleanup, Surveyor};
 use crate::catalog::CatalogWriter;
 use crate::changes::Changes;
 use crate::collect::Collector;
@@ -45,7 +46,7 @@ impl TieringShard {
         let replicas = &*cluster.replicas;
         let ReplicaShard { shard, images, partitions, observers, checkpointer, .. } = replicas;
         let scheduler = scheduler(replicas);
-        let Scheduler { store, loader, collector, .. } = &*scheduler;
+        let Scheduler { store, loader, .. } = &*scheduler;
         let search = part!(TimestampSearch: images, store, loader);
         let reader = Rc::new(part!(RemoteReader: shard, partitions, loader; search: search));
         let peers = &cluster.peers;
@@ -55,7 +56,8 @@ impl TieringShard {
         replicas.cold_logs.set(Rc::downgrade(&scheduler) as _);
         replicas.cold_reader.set(Rc::downgrade(&reader) as _);
         remote_logs.set(Rc::downgrade(&copier) as _);
-        let catalog = CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, collector);
+        let catalog =
+            CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, &scheduler);
         TieringShard { catalog, _reader: reader, _copier: copier }
     }
 }
@@ -63,7 +65,8 @@ impl TieringShard {
 /// The scheduler and the parts below it, lowest first.
 fn scheduler(replicas: &ReplicaShard) -> Rc<Scheduler> {
     let ReplicaShard { shard, images, partitions, raft, observers, log_start, .. } = replicas;
-    let ReplicaShard { reader, aborts, read_fallback, checkpointer, backlog, .. } = replicas;
+    let ReplicaShard { reader, aborts, read_fallback, checkpointer, backlog, flusher, .. } =
+        replicas;
     let MemoryPlan { parts, part_bytes, cache_bytes } = MemoryPlan::of(&shard.node);
     let timeout = shard.node.config.remote.request_timeout;
     let store = Store::new(shard, images);
@@ -75,14 +78,17 @@ fn scheduler(replicas: &ReplicaShard) -> Rc<Scheduler> {
         part_bytes: part_bytes, rebuilding: Semaphore::new(1)));
     let loader = Rc::new(part!(Loader: shard, images, partitions, store, reindexer, read_throttle;
         downloads: Window::new(timeout), caches: Caches::new(cache_bytes)));
-    let uploader = part!(Uploader: shard, images, aborts, read_fallback, store, changes, salvage;
+    let uploader =
+        Rc::new(part!(Uploader: shard, images, aborts, read_fallback, store, changes, salvage;
         window: Window::new(timeout), throttle: Throttle::default(), parts: Semaphore::new(parts),
-        part_bytes: part_bytes, failure_log: LogRateLimiter::default());
+        part_bytes: part_bytes, failure_log: LogRateLimiter::default()));
     let releaser =
         Rc::new(part!(Releaser: shard, images, changes, salvage, reindexer, schedule, findings));
     let collector = Rc::new(part!(Collector: shard, images, partitions, raft, reader, store,
         changes, reindexer, releaser, schedule, findings));
     Rc::new(part!(Scheduler: shard, images, partitions, observers, checkpointer, log_start, store,
-        changes, loader, collector, releaser, schedule, findings;
-        flush_backlog: backlog.clone(), uploader: uploader))
+        changes, loader, collector, releaser, schedule, findings, uploader;
+        flush_backlog: backlog.clone(), surveyor: part!(Surveyor: reader, collector, schedule),
+        backups: part!(BackupWriter: images, flusher, uploader, collector, schedule),
+        cleanup: part!(Cleanup: shard, images, collector, schedule)))
 }

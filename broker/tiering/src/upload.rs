@@ -17,8 +17,8 @@ use context::{Images, LogRateLimiter, MemoryShare, ShardContext};
 use local_store::log::AbortedTransaction;
 use metadata::FormatVersion;
 use remote_log::{
-    Aborted, Block, Outcomes, RemoteChange, RemoteSegment, SegmentIndex, SegmentName, StoreError,
-    encode_object,
+    Aborted, BackupNote, Block, GenerationName, Outcomes, RemoteChange, RemoteSegment,
+    SegmentIndex, SegmentName, StoreError, encode_object,
 };
 use replica::{AbortLookup, AbortQuery, OtherSources, Partition, ReadError};
 use runtime::Mutant;
@@ -26,6 +26,7 @@ use runtime::sync::Semaphore;
 use runtime::task::{self, Class, Task};
 use runtime::time::{Instant, sleep};
 
+use crate::backup::Job;
 use crate::changes::Changes;
 use crate::limits::{BLOCK_BYTES, Throttle};
 use crate::object_writer::ObjectWriter;
@@ -47,6 +48,16 @@ enum UploadError {
     Read(#[from] ReadError),
 }
 
+/// What an upload has read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Uploaded {
+    pub bytes: u64,
+    /// Some offsets have no record.
+    pub has_gaps: bool,
+    /// See [`BackupNote::last_batch`].
+    pub last_batch: Option<(i32, u32)>,
+}
+
 /// One attempt.
 struct Upload<'a> {
     uploader: &'a Uploader,
@@ -60,6 +71,7 @@ struct Upload<'a> {
     /// The number of the next part.
     part: u32,
     has_transactions: bool,
+    uploaded: Uploaded,
     /// [`LOSS_DELAY`] has passed.
     accepts_loss: bool,
     /// The parts on their way to the store, oldest first.
@@ -105,54 +117,92 @@ impl Uploader {
                 && !tiering.is_copy_disabled
                 && state.earliest_offset() < end_offset
         };
-        let mut upload = Upload {
-            uploader: self,
-            partition,
-            writer: ObjectWriter::new(bucket, self.window.clone(), is_wanted),
-            dir,
-            is_lagging,
-            index: SegmentIndex::new(name),
-            offset: base_offset,
-            part: 0,
-            has_transactions: false,
-            accepts_loss: false,
-            writes: VecDeque::new(),
-        };
+        let writer = ObjectWriter::new(bucket, self.window.clone(), is_wanted);
+        let mut upload = Upload { is_lagging, ..self.begin(partition, writer, dir, name) };
         let written = upload.write_objects().await;
-        upload.writer.abandon();
-        // The collection that follows a failure must see these parts.
-        while let Some(write) = upload.writes.pop_front() {
-            let _ = write.await;
-        }
+        let written = upload.end(written).await;
         if Mutant::DeleteBeforeUploadCommits.is_on() {
             self.changes.release_local(partition, end_offset);
         }
-        let segment = match written {
-            Ok(segment) => segment,
-            Err(UploadError::Read(error @ (ReadError::Corrupt | ReadError::Storage))) => {
-                if self.failure_log.is_due(LOG_INTERVAL) {
-                    let partition = partition.name();
-                    tracing::warn!(partition, ?offsets, %error, "failed to upload a segment; will retry");
-                }
-                return false;
-            }
-            // The bucket has reported it, or the records or the leadership are gone.
-            Err(_) => return false,
-        };
+        let Some(segment) = written else { return false };
         let add = |version, log_start| RemoteChange::Add { version, log_start, segment };
         let is_committed = self.changes.commit(partition, leader_epoch, add).await;
         if is_committed {
-            self.shard.metrics.remote_uploaded_segments.add(1);
-            self.shard.metrics.remote_uploaded_bytes.add(segment.bytes.into());
-            tracing::debug!(partition = partition.name(), %name, "uploaded a segment");
-            upload.report_losses();
+            upload.report();
         }
         is_committed
+    }
+
+    /// Uploads a segment of a backup, which no entry commits. `finish` runs between the parts and the
+    /// index, and gives the index its note or cancels the upload.
+    pub async fn back_up(
+        &self,
+        job: Job<'_>,
+        generation: GenerationName,
+        name: SegmentName,
+        finish: impl AsyncFnOnce(Uploaded) -> Option<BackupNote>,
+    ) -> Option<BackupNote> {
+        let (changes, partition) = (self.changes.clone(), job.partition.clone());
+        let is_wanted = move || changes.leads_in(&partition, name.leader_epoch);
+        let writer = ObjectWriter::new(job.bucket.clone(), self.window.clone(), is_wanted);
+        let mut upload = self.begin(job.partition, writer, generation.dir(job.dir), name);
+        let write = async {
+            upload.write_parts().await?;
+            let Some(note) = finish(upload.uploaded).await else { return Ok(None) };
+            let index = encode_object(&(&upload.index, note));
+            upload.writer.put_index(&upload.dir, &upload.index, index).await?;
+            upload.report();
+            Ok(Some(note))
+        };
+        let written = write.await;
+        upload.end(written).await?
+    }
+
+    fn begin<'a>(
+        &'a self,
+        partition: &'a Rc<Partition>,
+        writer: Rc<ObjectWriter>,
+        dir: String,
+        name: SegmentName,
+    ) -> Upload<'a> {
+        Upload {
+            uploader: self,
+            partition,
+            writer,
+            dir,
+            is_lagging: false,
+            index: SegmentIndex::new(name),
+            offset: name.base_offset,
+            part: 0,
+            has_transactions: false,
+            uploaded: Uploaded::default(),
+            accepts_loss: false,
+            writes: VecDeque::new(),
+        }
     }
 }
 
 impl Upload<'_> {
-    async fn write_objects(&mut self) -> Result<RemoteSegment, UploadError> {
+    /// Waits for the writes in progress, and logs a failure.
+    async fn end<T>(&mut self, written: Result<T, UploadError>) -> Option<T> {
+        self.writer.abandon();
+        // The collection that follows a failure must see these parts.
+        while let Some(write) = self.writes.pop_front() {
+            let _ = write.await;
+        }
+        // The bucket has reported any other error, or the records or the leadership are gone.
+        if let Err(UploadError::Read(error @ (ReadError::Corrupt | ReadError::Storage))) = &written
+            && self.uploader.failure_log.is_due(LOG_INTERVAL)
+        {
+            let (partition, name) = (self.partition.name(), self.index.name);
+            let offsets = name.base_offset..name.end_offset;
+            tracing::warn!(partition, ?offsets, %error, "failed to upload a segment; will retry");
+        }
+        written.ok()
+    }
+
+    /// Writes all parts, and completes the index in memory.
+    async fn write_parts(&mut self) -> Result<(), UploadError> {
         let name = self.index.name;
         while self.offset < name.end_offset {
             if let Some(lost_until) = self.start_part().await?
@@ -173,7 +223,12 @@ impl Upload<'_> {
                 return Err(ReadError::Storage.into());
             }
         }
-        let index = encode_object(&self.index);
+        Ok(())
+    }
+
+    async fn write_objects(&mut self) -> Result<RemoteSegment, UploadError> {
+        self.write_parts().await?;
+        let (name, index) = (self.index.name, encode_object(&self.index));
         let index_bytes = u32::try_from(index.len()).unwrap_or(u32::MAX);
         self.writer.put_index(&self.dir, &self.index, index).await?;
         let blocks = self.index.blocks.iter();
@@ -256,13 +311,20 @@ impl Upload<'_> {
                 Salvaged::Batches(read) => read,
                 Salvaged::LostUntil(lost_until) => return Ok(Some(lost_until)),
             };
+            let mut expected = self.offset;
             for header in record::batches(&read.bytes).map_while(Result::ok).map(|it| it.header) {
+                let first = header.base_offset.min(expected);
+                expected = header.next_offset();
+                self.uploaded.has_gaps |= i64::from(header.records_count) < expected - first;
+                self.uploaded.last_batch = (expected == end && header.records_count > 0)
+                    .then_some((header.partition_leader_epoch, header.crc));
                 block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
                 self.has_transactions |= header.is_transactional();
                 self.index.note_epoch(&header, self.offset);
             }
             block.crc = record::crc32c_append(block.crc, &read.bytes);
             block.bytes += read.bytes.len() as u32;
+            self.uploaded.bytes += read.bytes.len() as u64;
             self.offset = read.next_offset.min(end);
             block.end_offset = self.offset;
             chunks.push(read.bytes);
@@ -318,9 +380,13 @@ impl Upload<'_> {
         Ok(found.into_iter().map(convert).collect())
     }
 
-    fn report_losses(&self) {
+    fn report(&self) {
+        let (metrics, name) = (&self.uploader.shard.metrics, self.index.name);
+        metrics.remote_uploaded_segments.add(1);
+        metrics.remote_uploaded_bytes.add(self.uploaded.bytes);
+        tracing::debug!(partition = self.partition.name(), %name, "uploaded a segment");
         for lost in self.index.lost() {
-            self.uploader.shard.metrics.remote_lost_offsets.add((lost.end - lost.start) as u64);
+            metrics.remote_lost_offsets.add((lost.end - lost.start) as u64);
             tracing::error!(
                 partition = self.partition.name(),
                 first_offset = lost.start,

@@ -6,7 +6,11 @@ use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use protocol::store::{CLEAN, CONFIRM, FORCE, OBJECT, OPERATION, RESOURCE_TYPE};
+use protocol::store::{
+    BACKUP, CATALOG, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT, OBJECTS_MAX,
+    OPERATION, PARTITION, RESOURCE_TYPE, STEWARD, USERS,
+};
+pub use protocol::store::{BackupMode, PartitionBackup};
 
 use crate::client::{Client, retry};
 use crate::connection::Connection;
@@ -14,6 +18,16 @@ use crate::error::ClientError;
 
 /// Objects that one request deletes, so that it ends within the request timeout.
 const DELETIONS_MAX: usize = 16;
+
+/// What one node reports about backups.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NodeBackups {
+    /// The partitions that it leads, except those of internal topics.
+    pub partitions: Vec<PartitionBackup>,
+    /// Identifies the key with which it encrypts secrets; without one, it uploads none.
+    pub key_fingerprint: Option<String>,
+}
 
 /// The calls that manage a cluster's directory in its object store.
 pub struct RemoteStore<'a>(&'a mut Client);
@@ -33,17 +47,68 @@ impl<'a> RemoteStore<'a> {
 
     /// The directories of the segments and topics that a node reports as unknown.
     pub fn unknown_objects(&mut self, node: i32) -> Result<Vec<String>, ClientError> {
-        let resource = DescribeConfigsResource::default().with_resource_type(RESOURCE_TYPE);
+        let entries = self.describe(node, "", "unknown objects")?;
+        Ok(entries.into_iter().map(|(_, dir)| dir).collect())
+    }
+
+    /// How much of the partitions that a node leads is in the store.
+    pub fn backups(&mut self, node: i32) -> Result<NodeBackups, ClientError> {
+        let mut backups = NodeBackups::default();
+        for (key, value) in self.describe(node, BACKUP, "backups")? {
+            match key.as_str() {
+                PARTITION => backups.partitions.extend(PartitionBackup::parse(&value)),
+                KEY_FINGERPRINT => backups.key_fingerprint = Some(value),
+                _ => {}
+            }
+        }
+        Ok(backups)
+    }
+
+    /// Asks a node to upload those of these partitions that it leads, each up to an offset.
+    pub fn request_uploads(
+        &mut self,
+        node: i32,
+        ends: &[(&str, i32, i64)],
+    ) -> Result<(), ClientError> {
+        ends.chunks(OBJECTS_MAX - 1).try_for_each(|ends| {
+            let text = |(topic, index, end): &(&str, i32, i64)| format!("{topic} {index} {end}");
+            let texts = Vec::from_iter(ends.iter().map(text));
+            perform(self.0.node(node)?, BACKUP, texts.iter().map(|it| (PARTITION, &**it)))
+        })
+    }
+
+    /// Has a node write the catalogs of its partitions and groups or, `as_steward`, those of the
+    /// topics and settings. Every node but one rejects the latter with `NotController`.
+    pub fn write_catalogs(&mut self, node: i32, as_steward: bool) -> Result<(), ClientError> {
+        perform(self.0.node(node)?, CATALOG, as_steward.then_some((STEWARD, "true")).into_iter())
+    }
+
+    /// Creates users from their stored credentials, in the form of `ScramCredential::to_text`. A user
+    /// that exists is left as it is, so all its credentials belong in one call.
+    pub fn restore_users(&mut self, credentials: &[String]) -> Result<(), ClientError> {
+        retry(|| perform(self.0.any()?, USERS, credentials.iter().map(|it| (CREDENTIAL, &**it))))
+    }
+
+    fn describe(
+        &mut self,
+        node: i32,
+        name: &'static str,
+        subject: &str,
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(RESOURCE_TYPE)
+            .with_resource_name(StrBytes::from_static_str(name));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let mut dirs = Vec::new();
+        let mut entries = Vec::new();
         for result in retry(|| self.0.node(node)?.call(&request))?.results {
-            let what = || format!("list the unknown objects of node {node}");
+            let what = || format!("list the {subject} of node {node}");
             ClientError::check(what, result.error_code, result.error_message.as_deref())?;
-            dirs.extend(
-                result.configs.iter().filter_map(|it| it.value.as_deref().map(str::to_owned)),
+            let configs = result.configs.into_iter();
+            entries.extend(
+                configs.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))),
             );
         }
-        Ok(dirs)
+        Ok(entries)
     }
 
     /// Deletes directories that the node has reported, and still does.
@@ -66,7 +131,12 @@ fn perform<'a>(
     let resource = AlterConfigsResource::default().with_resource_type(RESOURCE_TYPE);
     let resources = vec![resource.with_configs(configs.collect())];
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
-    let what = || format!("{operation} the object store");
+    let what = || match operation {
+        BACKUP => "request uploads".to_owned(),
+        CATALOG => "write the catalogs".to_owned(),
+        USERS => "restore users".to_owned(),
+        _ => format!("{operation} the object store"),
+    };
     let results = connection.call(&request)?.responses;
     results
         .iter()

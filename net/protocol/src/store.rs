@@ -2,21 +2,117 @@
 //!
 //! IncrementalAlterConfigs performs the operation that [`OPERATION`] names; its other keys are the
 //! arguments. DescribeConfigs lists the unknown objects that the receiving node has found. Such a
-//! request has exactly one resource.
+//! request has exactly one resource. With the name [`BACKUP`], it describes the backups of the
+//! partitions that the node leads instead.
+
+use std::fmt;
 
 /// The config resource type, far from Kafka's own.
 pub const RESOURCE_TYPE: i8 = 79;
 
-/// [`CONFIRM`] or [`CLEAN`].
+/// [`CONFIRM`], [`CLEAN`], [`BACKUP`], [`CATALOG`] or [`USERS`].
 pub const OPERATION: &str = "operation";
 /// Accepts the store as the cluster's own, although it lacks objects.
 pub const CONFIRM: &str = "confirm";
 /// Deletes those of the given objects that the receiving node reports as unknown.
 pub const CLEAN: &str = "clean";
+/// Requests uploads up to the given offsets from the receiving node, and does not wait for them.
+pub const BACKUP: &str = "backup";
+/// Writes the catalogs that the receiving node is responsible for.
+pub const CATALOG: &str = "catalog";
+/// Creates the users of the given credentials, except those that exist.
+pub const USERS: &str = "users";
 
 /// If `true`, a confirmation also takes the directory from another history.
 pub const FORCE: &str = "force";
 /// The directory of an unknown segment or topic in the store; it may repeat.
 pub const OBJECT: &str = "object";
-/// The most objects in one request or response.
+/// An argument `TOPIC INDEX OFFSET`, or a [`PartitionBackup`] in a description; it may repeat.
+pub const PARTITION: &str = "partition";
+/// If `true`, the catalogs are those of the topics and settings, which only one node writes.
+pub const STEWARD: &str = "steward";
+/// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
+pub const CREDENTIAL: &str = "credential";
+/// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
+pub const KEY_FINGERPRINT: &str = "key.fingerprint";
+/// The most arguments of a request, and the most objects in a response.
 pub const OBJECTS_MAX: usize = 10_000;
+
+/// How a partition's records reach the object store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum BackupMode {
+    /// They do not.
+    None,
+    /// As the segments of tiered storage.
+    Tiered,
+    /// As a backup, which only a restore reads.
+    Backup,
+}
+
+impl BackupMode {
+    /// Its name on the wire and in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            BackupMode::None => "none",
+            BackupMode::Tiered => "tiered",
+            BackupMode::Backup => "backup",
+        }
+    }
+}
+
+/// What a restore would get of a partition, according to its leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionBackup {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub index: i32,
+    /// How its records are uploaded.
+    pub mode: BackupMode,
+    /// The first offset that a restore would lack; `None` until the leader has read the store.
+    pub uploaded_end: Option<i64>,
+    /// The last stable offset, at which uploads stop.
+    pub stable_end: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// The age of the oldest record that a restore would lack, or 0; `None` without uploads.
+    pub age_ms: Option<i64>,
+}
+
+impl PartitionBackup {
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<PartitionBackup> {
+        let mut fields = text.split(' ');
+        let (topic, index) = (fields.next()?.to_owned(), fields.next()?.parse().ok()?);
+        let (name, modes) =
+            (fields.next()?, [BackupMode::None, BackupMode::Tiered, BackupMode::Backup]);
+        let mode = modes.into_iter().find(|it| it.name() == name)?;
+        let mut number = || fields.next()?.parse::<i64>().ok();
+        let known = |value: i64| (value >= 0).then_some(value);
+        let (uploaded_end, stable_end, end, age_ms) =
+            (known(number()?), number()?, number()?, known(number()?));
+        Some(PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms })
+    }
+}
+
+impl fmt::Display for PartitionBackup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms } = self;
+        let (uploaded_end, age_ms) = (uploaded_end.unwrap_or(-1), age_ms.unwrap_or(-1));
+        write!(f, "{topic} {index} {} {uploaded_end} {stable_end} {end} {age_ms}", mode.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backup_of_a_partition_keeps_its_text() {
+        let backup = PartitionBackup::parse("t 1 backup -1 3 4 5 later").unwrap();
+        assert_eq!((backup.uploaded_end, backup.stable_end, backup.age_ms), (None, 3, Some(5)));
+        assert_eq!(backup.to_string(), "t 1 backup -1 3 4 5");
+        assert_eq!(PartitionBackup::parse("t 1 backup 2 3 4"), None);
+    }
+}

@@ -25,6 +25,19 @@ pub struct TopicCatalog {
     pub written_ms: i64,
 }
 
+/// The settings of a cluster besides those of topics and groups. From format version 9 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterCatalog {
+    /// ACLs, roles, quotas and dynamic broker configs, encoded as an entry of the metadata log.
+    pub records: Vec<u8>,
+    /// The number of the cluster's SCRAM credentials and secret configs.
+    pub secrets: u64,
+    /// Those, encoded likewise and sealed together with `records`; `None` without a key.
+    pub sealed: Option<Vec<u8>>,
+    /// When it was written.
+    pub written_ms: i64,
+}
+
 /// A topic, tiered or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatalogTopic {

@@ -118,3 +118,37 @@ fn the_saved_entry_of_a_topic_has_the_form_of_version_7() {
     let topic = CatalogTopic { id: TOPIC, name, partitions: 1, replication_factor: 3, configs };
     assert_eq!(body(&topic), b"TTTTTTTTTTTTTTTT\x01t\x02\x06\0");
 }
+
+#[test]
+fn a_backup_has_the_names_and_bytes_of_version_9() {
+    let generation = GenerationName { number: 10, leader_epoch: 2, id: 255 };
+    assert_eq!(generation.dir("p"), "p/backup-10-2-00000000000000ff");
+    let earlier = GenerationName { number: 9, ..generation };
+    let names = [generation.to_string(), earlier.to_string(), NAME.to_string()];
+    assert_eq!(GenerationName::split_by_marker(&names), (vec![earlier, generation], vec![]));
+    let names = [&names[..], &["backup-9-2-00000000000000ff.kept".to_owned()]].concat();
+    assert_eq!(GenerationName::split_by_marker(&names), (vec![generation], vec![earlier]));
+    assert_eq!(SegmentName::parse(&generation.to_string()), None, "earlier releases ignore it");
+
+    let note = BackupNote {
+        is_usable: true,
+        compacted_end: 2,
+        complete_ms: Some(3),
+        bytes: 4,
+        last_batch: Some((5, 6)),
+    };
+    assert_eq!(body(&note), [1, 4, 1, 6, 4, 1, 10, 6]);
+    let mut index = SegmentIndex::new(NAME);
+    index.push_lost(2);
+    let object = encode_object(&(&index, note));
+    assert_eq!(BackupNote::decode(&object, NAME), Ok(note));
+    assert_eq!(SegmentIndex::decode(&object, NAME), Ok(index));
+}
+
+#[test]
+fn the_catalog_of_the_cluster_has_the_form_of_version_9() {
+    assert_eq!(Layout("c").cluster_catalog(), "c/catalog/cluster");
+    let catalog =
+        ClusterCatalog { records: vec![7], secrets: 2, sealed: Some(vec![8, 9]), written_ms: 1 };
+    assert_eq!(body(&catalog), [1, 7, 2, 1, 2, 8, 9, 2]);
+}

@@ -73,6 +73,11 @@ impl Layout<'_> {
         format!("{}/catalog/topics", self.0)
     }
 
+    /// The key of the [`ClusterCatalog`](crate::ClusterCatalog).
+    pub fn cluster_catalog(self) -> String {
+        format!("{}/catalog/cluster", self.0)
+    }
+
     /// The directory with one [`GroupCatalog`](crate::GroupCatalog) per partition of
     /// `__consumer_offsets`.
     pub fn group_catalogs(self) -> String {

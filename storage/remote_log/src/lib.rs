@@ -4,6 +4,7 @@
 //! `docs/internals/formats.md` specifies the objects.
 #![forbid(unsafe_code)]
 
+mod backup;
 mod catalog;
 mod envelope;
 #[cfg(test)]
@@ -16,9 +17,10 @@ mod segment;
 mod state;
 mod store;
 
+pub use backup::{BackupNote, GenerationName};
 pub use catalog::{
-    CatalogGroup, CatalogOffset, CatalogTopic, GroupCatalog, OffsetCatalog, PartitionOffsets,
-    Settings, TopicCatalog,
+    CatalogGroup, CatalogOffset, CatalogTopic, ClusterCatalog, GroupCatalog, OffsetCatalog,
+    PartitionOffsets, Settings, TopicCatalog,
 };
 pub use envelope::{CorruptObject, decode_object, encode_object};
 pub use index::{Aborted, Block, SegmentIndex};

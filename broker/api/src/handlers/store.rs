@@ -2,19 +2,29 @@
 //!
 //! They can delete records of any topic, so every change needs ALTER on the cluster.
 
+use std::rc::Rc;
+
 use context::Sharded;
 use protocol::ErrorCode;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
 use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
-use protocol::store::{CLEAN, CONFIRM, FORCE, OBJECT, OBJECTS_MAX, OPERATION, RESOURCE_TYPE};
+use protocol::store::{
+    BACKUP, BackupMode, CATALOG, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT,
+    OBJECTS_MAX, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE, STEWARD, USERS,
+};
 use security::Operation;
-use tiering::{CustodyError, confirm_store, remove_unknown_objects, unknown_objects};
+use tiering::{
+    BackupStatus, CatalogWriter, CustodyError, Destination, backup_statuses, confirm_store,
+    remove_unknown_objects, request_uploads, unknown_objects, write_catalogs,
+};
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
+use super::access::scram;
 use crate::error_codes::KafkaCode;
 use crate::request_context::RequestContext;
 
@@ -22,7 +32,8 @@ impl KafkaCode for CustodyError {
     fn code(&self) -> ErrorCode {
         match self {
             CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
-            CustodyError::Metadata => ErrorCode::NotController,
+            CustodyError::Metadata | CustodyError::NotSteward => ErrorCode::NotController,
+            CustodyError::Groups => ErrorCode::CoordinatorNotAvailable,
             CustodyError::Superseded(_)
             | CustodyError::StoreIsOlder(_)
             | CustodyError::NotAdmitted
@@ -38,25 +49,50 @@ impl From<CustodyError> for ApiError {
     }
 }
 
-/// Lists the unknown objects that this node has found.
-pub async fn describe(ctx: &RequestContext) -> DescribeConfigsResponse {
+/// Lists the unknown objects that this node has found, or the backups of the partitions it leads.
+pub async fn describe(
+    ctx: &RequestContext,
+    requested: &DescribeConfigsResource,
+) -> DescribeConfigsResponse {
     let found: Outcome<_> = match ctx.cluster(Operation::DescribeConfigs) {
-        Ok(cluster) => Ok(unknown_objects(&cluster.shard().router().service()).await),
+        Ok(cluster) => {
+            Ok(entries(&cluster.shard().router().service(), &requested.resource_name).await)
+        }
         Err(denied) => Err(denied.into()),
     };
-    let entry = |dir: &String| {
-        DescribeConfigsResourceResult::default().with_name(wire(OBJECT)).with_value(Some(wire(dir)))
+    let entry = |(key, value): &(&str, String)| {
+        DescribeConfigsResourceResult::default().with_name(wire(key)).with_value(Some(wire(value)))
     };
     let (code, message) = fields(&found);
     let result = DescribeConfigsResult::default()
         .with_resource_type(RESOURCE_TYPE)
         .with_error_code(code)
         .with_error_message(message)
-        .with_configs(found.iter().flatten().take(OBJECTS_MAX).map(entry).collect());
+        .with_configs(found.iter().flatten().map(entry).collect());
     DescribeConfigsResponse::default().with_results(vec![result])
 }
 
-/// Confirms the store, or deletes unknown objects.
+async fn entries(catalog: &Rc<CatalogWriter>, name: &str) -> Vec<(&'static str, String)> {
+    if name != BACKUP {
+        let dirs = unknown_objects(catalog).await.into_iter().take(OBJECTS_MAX);
+        return dirs.map(|dir| (OBJECT, dir)).collect();
+    }
+    let partition = |status| {
+        let BackupStatus { topic, index, destination, uploaded_end, stable_end, end, age_ms } =
+            status;
+        let mode = match destination {
+            Destination::None => BackupMode::None,
+            Destination::Tier => BackupMode::Tiered,
+            Destination::Backup => BackupMode::Backup,
+        };
+        let backup = PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms };
+        (PARTITION, backup.to_string())
+    };
+    let key = catalog.key_fingerprint().map(|it| (KEY_FINGERPRINT, it));
+    backup_statuses(catalog).await.into_iter().map(partition).chain(key).collect()
+}
+
+/// Performs one of the operations of `protocol::store`.
 pub async fn alter(
     ctx: &RequestContext,
     requested: &AlterConfigsResource,
@@ -91,6 +127,23 @@ async fn perform(
             Ok(remove_unknown_objects(&catalog, values(OBJECT).map(str::to_owned).collect())
                 .await?)
         }
-        _ => Err(invalid("The operation on the object store is confirm or clean.")),
+        Some(BACKUP) => {
+            let ends: Option<Vec<_>> = values(PARTITION).map(parse_end).collect();
+            let ends = ends.ok_or_else(|| invalid("A partition is TOPIC INDEX OFFSET."))?;
+            Ok(request_uploads(&catalog, ends).await?)
+        }
+        Some(CATALOG) => {
+            Ok(write_catalogs(&catalog, values(STEWARD).any(|it| it == "true")).await?)
+        }
+        Some(USERS) => scram::restore(ctx, values(CREDENTIAL).map(str::to_owned).collect()).await,
+        _ => Err(invalid(
+            "The operation on the object store is confirm, clean, backup, catalog or users.",
+        )),
     }
+}
+
+fn parse_end(text: &str) -> Option<(String, i32, i64)> {
+    let (topic, numbers) = text.split_once(' ')?;
+    let (index, end) = numbers.split_once(' ')?;
+    Some((topic.to_owned(), index.parse().ok()?, end.parse().ok()?))
 }

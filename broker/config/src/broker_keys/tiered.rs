@@ -3,7 +3,7 @@
 
 use super::reasons::TIERED;
 use crate::key::{Key, boolean, double, int, long, password, string};
-use crate::key_format::KeyFormat::V1;
+use crate::key_format::KeyFormat::{V1, V9};
 use crate::validator::Validator::{AtLeast, Between, BetweenDouble, NonEmpty};
 
 #[rustfmt::skip]
@@ -90,4 +90,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Maximum memory per shard for remote segments that are being read. A small memory budget lowers the default."),
     long("millrace.remote.catalog.interval.ms", V1).default("5000").valid(AtLeast(100))
         .applied("How often changed topics, configs, end offsets and group offsets are written to the object store for millrace restore; at most remote.log.manager.task.interval.ms."),
+    long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).high().dynamic()
+        .applied("The millrace.backup.interval.ms of topics that do not set their own."),
+    password("millrace.backup.secrets.key", V1)
+        .applied("64 hexadecimal digits, the same on all nodes. If set, SCRAM credentials and secret configs are encrypted with it and written to the object store for millrace restore."),
 ];

@@ -22,6 +22,20 @@ pub async fn confirm_store(shard: &Rc<CatalogWriter>, force: bool) -> Result<(),
     shard.on(METADATA_SHARD, confirm).await
 }
 
+/// Writes the catalogs of this node's partitions and groups now or, `as_steward`, those of the topics
+/// and settings.
+///
+/// # Errors
+/// [`CustodyError`]; a retry is safe.
+pub async fn write_catalogs(
+    shard: &Rc<CatalogWriter>,
+    as_steward: bool,
+) -> Result<(), CustodyError> {
+    let write = move |there: Rc<CatalogWriter>| async move { there.write_now(as_steward).await };
+    let shards = shard.shards().filter(|to| !as_steward || *to == METADATA_SHARD);
+    join_all(shards.map(|to| shard.on(to, write))).await.into_iter().collect()
+}
+
 /// The directories of the segments and topics that this node reports as unknown.
 pub async fn unknown_objects(shard: &Rc<CatalogWriter>) -> Vec<String> {
     let list = |there: Rc<CatalogWriter>| async move {

@@ -13,6 +13,9 @@ use remote_log::{
 use replica::Partitions;
 use runtime::task::yield_if_needed;
 
+use crate::backup::Policy;
+use crate::schedule::{Mark, Schedule};
+
 fn settings(values: &BTreeMap<String, String>) -> Settings {
     values.clone().into_iter().collect()
 }
@@ -49,6 +52,7 @@ pub(crate) async fn topics(image: &Image) -> TopicCatalog {
 pub(crate) async fn offsets(
     image: &Image,
     partitions: &Partitions,
+    schedule: &Schedule,
 ) -> BTreeMap<RaftGroupId, (OffsetCatalog, Vec<i64>)> {
     let mut catalogs = BTreeMap::<_, (OffsetCatalog, Vec<i64>)>::new();
     for partition in partitions.owned() {
@@ -58,7 +62,13 @@ pub(crate) async fn offsets(
         if state.leads() && !state.is_untouched() && !is_internal {
             let empty = || (OffsetCatalog { partitions: Vec::new(), written_ms: 0 }, Vec::new());
             let (catalog, uploaded_ends) = catalogs.entry(state.group()).or_insert_with(empty);
-            uploaded_ends.push(state.cold_end().unwrap_or(0));
+            let backed_up = || {
+                let (policy, mark) = (Policy::of(&state, image), Mark::of(&partition, image));
+                schedule
+                    .backup(id, mark.leader_epoch, |it| it.uploaded_end(&state, policy, mark))?
+            };
+            let backed_up = || backed_up().filter(|end| *end > state.earliest_offset());
+            uploaded_ends.push(state.cold_end().or_else(backed_up).unwrap_or(0));
             catalog.partitions.push(PartitionOffsets {
                 topic: id.topic.0,
                 index: id.index,

@@ -42,6 +42,14 @@ pub enum CustodyError {
     #[error("the object store was written with format version 7; finalize that version first")]
     Format,
     /// There is no directory to work on.
-    #[error("this node has no object store, or the cluster has never had a tiered topic")]
+    #[error(
+        "this node has no object store, or the cluster has never had a tiered or backed-up topic"
+    )]
     Unused,
+    /// Another node writes the catalog of topics.
+    #[error("this node does not write the catalog of topics")]
+    NotSteward,
+    /// The offsets of some groups cannot be read.
+    #[error("a group coordinator is loading or has no leader; try again")]
+    Groups,
 }

@@ -2,7 +2,7 @@
 //! cluster, keeps there what `millrace restore` needs besides the records, and removes the objects of
 //! deleted topics.
 //!
-//! Nothing is written until a cluster has its first tiered topic.
+//! Nothing is written until a cluster has its first tiered or backed-up topic.
 
 mod commands;
 mod contents;
@@ -10,9 +10,11 @@ mod custody;
 mod deleted_topics;
 mod error;
 mod other_history;
+mod settings;
 mod steward;
 mod writer;
 
-pub use commands::{confirm_store, remove_unknown_objects, unknown_objects};
+pub use commands::{confirm_store, remove_unknown_objects, unknown_objects, write_catalogs};
 pub use error::CustodyError;
+pub use settings::secrets_key;
 pub use writer::CatalogWriter;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cluster::{Change, MetadataWriter};
 use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
 use futures_util::future::{LocalBoxFuture, join_all};
-use groups::GroupShard;
+use groups::{GroupShard, OFFSETS_TOPIC};
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
 use remote_log::{Layout, encode_object};
 use replica::{Checkpointer, Partitions};
@@ -24,11 +24,14 @@ use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 use super::contents;
 use super::custody::Custody;
 use super::deleted_topics::DeletedTopics;
+use super::error::CustodyError;
 use super::other_history::OtherHistory;
+use super::settings::SettingsCatalog;
 use super::steward::Steward;
 use crate::bucket::Bucket;
 use crate::collect::Collector;
 use crate::schedule::Schedule;
+use crate::scheduler::Scheduler;
 use crate::store::Store;
 
 /// An unchanged object is written again after this long.
@@ -55,6 +58,8 @@ pub struct CatalogWriter {
     writer: Rc<MetadataWriter>,
     store: Rc<Store>,
     schedule: Rc<Schedule>,
+    pub(crate) scheduler: Rc<Scheduler>,
+    settings: SettingsCatalog,
     pub(super) collector: Rc<Collector>,
     pub(super) steward: Rc<Steward>,
     /// The digest of each object that this shard wrote last, and when it did.
@@ -80,8 +85,9 @@ impl CatalogWriter {
         groups: &Rc<GroupShard>,
         checkpointer: &Rc<Checkpointer>,
         writer: &Rc<MetadataWriter>,
-        collector: &Rc<Collector>,
+        scheduler: &Rc<Scheduler>,
     ) -> Rc<CatalogWriter> {
+        let collector = &scheduler.collector;
         let Collector { shard, images, partitions, raft, store, schedule, .. } = &**collector;
         let steward =
             Rc::new(Steward { shard: shard.clone(), raft: raft.clone(), writer: writer.clone() });
@@ -101,6 +107,8 @@ impl CatalogWriter {
             writer: writer.clone(),
             store: store.clone(),
             schedule: schedule.clone(),
+            scheduler: scheduler.clone(),
+            settings: SettingsCatalog::new(&shard.node.config),
             collector: collector.clone(),
             written: RefCell::default(),
             one_round: Semaphore::new(1),
@@ -125,6 +133,37 @@ impl CatalogWriter {
         self.store.client.as_ref().and(self.store.bucket())
     }
 
+    /// Identifies the key with which this node encrypts secrets, if it has one.
+    pub fn key_fingerprint(&self) -> Option<String> {
+        self.settings.key.as_ref().map(|key| key.fingerprint())
+    }
+
+    /// Writes all objects of this shard, changed or not.
+    pub(super) async fn write_now(&self, as_steward: bool) -> Result<(), CustodyError> {
+        let bucket = self.bucket().ok_or(CustodyError::Unused)?;
+        if self.store.is_on_probation() {
+            return Err(CustodyError::NotAdmitted);
+        }
+        if !self.checkpointer.is_settled() {
+            return Err(CustodyError::Metadata);
+        }
+        if as_steward {
+            if !(self.steward.is_here() && self.steward.catch_up().await) {
+                return Err(CustodyError::NotSteward);
+            }
+            let image = self.writer.latest();
+            if image.topic(OFFSETS_TOPIC).is_some_and(|topic| !image.has_leaders(topic.id)) {
+                return Err(CustodyError::Groups);
+            }
+        }
+        self.written.borrow_mut().clear();
+        self.write_round(&bucket).await.1?;
+        match as_steward && !self.written.borrow().contains_key(&bucket.layout().topic_catalog()) {
+            true => Err(CustodyError::NotSteward),
+            false => Ok(()),
+        }
+    }
+
     /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
     pub fn flush_all_shards(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
@@ -139,7 +178,7 @@ impl CatalogWriter {
         let is_admitted = !self.store.is_on_probation();
         if let Some(bucket) = self.bucket().filter(|_| is_admitted) {
             let finish = async {
-                self.write_round(&bucket).await;
+                let _ = self.write_round(&bucket).await;
                 if self.steward.is_here() {
                     // A backup that was taken since the last renewal lacks the latest uploads.
                     let _ = self.custody.supersede_backups(&bucket).await;
@@ -151,6 +190,7 @@ impl CatalogWriter {
 
     async fn run_write_loop(self: Rc<Self>) {
         let bucket = self.wait_for_directory().await;
+        self.scheduler.track_all();
         if self.shard.id == METADATA_SHARD {
             let (one, other) = (bucket.clone(), bucket.clone());
             self.spawn(
@@ -169,14 +209,14 @@ impl CatalogWriter {
         let interval = config.catalog_interval.min(config.task_interval).max(POLL_INTERVAL / 5);
         loop {
             let took = match self.checkpointer.is_settled() {
-                true => self.write_round(&bucket).await,
+                true => self.write_round(&bucket).await.0,
                 false => Duration::ZERO,
             };
             sleep(interval.max(took * PAUSE_FACTOR)).await;
         }
     }
 
-    /// The first shard that has a tiered partition names the cluster's directory. It writes the
+    /// The first shard that has a partition to upload names the cluster's directory. It writes the
     /// identity object first, so only an operator ever has to write it again.
     async fn wait_for_directory(&self) -> Bucket {
         let mut candidate: Option<String> = None;
@@ -215,8 +255,8 @@ impl CatalogWriter {
         }
     }
 
-    /// Returns how long it took to build the objects.
-    async fn write_round(&self, bucket: &Bucket) -> Duration {
+    /// Returns how long it took to build the objects, and whether the store has them all.
+    async fn write_round(&self, bucket: &Bucket) -> (Duration, Result<(), CustodyError>) {
         let _lock = self.one_round.acquire(1).await;
         let (began, layout) = (Instant::now(), bucket.layout());
         let image = self.images.current();
@@ -241,9 +281,16 @@ impl CatalogWriter {
                 topics.written_ms = now_ms;
                 encode_object(&topics)
             });
+            if image.format_version() >= FormatVersion::V9 {
+                let mut settings = self.settings.of(&self.writer.latest()).await;
+                offer(layout.cluster_catalog(), &mut |now_ms| {
+                    settings.written_ms = now_ms;
+                    encode_object(&settings)
+                });
+            }
         }
         for (group, (mut offsets, uploaded_ends)) in
-            contents::offsets(&self.images.current(), &self.partitions).await
+            contents::offsets(&self.images.current(), &self.partitions, &self.schedule).await
         {
             offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
                 offsets.written_ms = now_ms;
@@ -254,10 +301,12 @@ impl CatalogWriter {
             });
             task::yield_if_needed().await;
         }
+        let mut outcome = Ok(());
         for coordinator in self.groups.partitions() {
             let current = self.images.current();
             let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await
             else {
+                outcome = Err(CustodyError::Groups);
                 continue;
             };
             offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
@@ -269,29 +318,28 @@ impl CatalogWriter {
         self.written.borrow_mut().retain(|key, _| keys.contains(key));
         let took = began.elapsed();
         for updates in updates.chunks(WRITES_MAX) {
-            if join_all(updates.iter().map(|it| self.write(bucket, it))).await.contains(&false) {
-                break;
+            let written = join_all(updates.iter().map(|it| self.write(bucket, it))).await;
+            if let Some(error) = written.into_iter().find_map(Result::err) {
+                return (took, Err(error));
             }
         }
-        took
+        (took, outcome)
     }
 
-    async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
+    async fn write(&self, bucket: &Bucket, update: &Update) -> Result<(), CustodyError> {
         // A backup that lacks a topic of the catalog must not own the directory.
-        let is_of_topics = update.key == bucket.layout().topic_catalog();
-        if is_of_topics
-            && (self.custody.supersede_backups(bucket).await.is_err()
-                || self.custody.other.save_entries(bucket).await.is_err())
-        {
-            return false;
+        if update.key == bucket.layout().topic_catalog() {
+            self.custody.supersede_backups(bucket).await?;
+            self.custody.other.save_entries(bucket).await?;
+        } else if update.key == bucket.layout().cluster_catalog() {
+            // Nor may one that would bring back a deleted ACL or an old password.
+            self.custody.supersede_backups(bucket).await?;
         }
         // A failed write may have replaced the object.
         self.written.borrow_mut().remove(&update.key);
-        let is_written = bucket.put(&update.key, vec![update.bytes.clone()]).await.is_ok();
-        if is_written {
-            self.written.borrow_mut().insert(update.key.clone(), (update.digest, Instant::now()));
-        }
-        is_written
+        bucket.put(&update.key, vec![update.bytes.clone()]).await?;
+        self.written.borrow_mut().insert(update.key.clone(), (update.digest, Instant::now()));
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 //! Source: Kafka's `ScramImage` and `ScramControlManager`. A user has one result however often the
 //! request names it, and naming it twice is an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
@@ -137,6 +137,34 @@ pub async fn alter(
             .with_error_message(message)
     });
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
+}
+
+/// Creates users from the credentials of a backup, which has no salted passwords. Users that exist
+/// keep all their credentials, so that a restore cannot lock out its operator.
+pub async fn restore(ctx: &RequestContext, credentials: Vec<String>) -> Outcome {
+    let decide = move |image: &SecurityImage| match restored(image, &credentials) {
+        Ok(records) => (records, Ok(())),
+        Err(error) => (Vec::new(), Err(error)),
+    };
+    ctx.cluster(Operation::Alter)?.change_security(decide).await?
+}
+
+fn restored(image: &SecurityImage, texts: &[String]) -> Outcome<Vec<SecurityRecord>> {
+    let (mut records, mut users) = (Vec::new(), BTreeSet::new());
+    for text in texts {
+        let (credential, mechanism, user) = ScramCredential::from_text(text).ok_or_else(|| {
+            ApiError::new(ErrorCode::UnacceptableCredential, "A stored credential is malformed")
+        })?;
+        if credentials(image, user).is_err() {
+            users.insert(user);
+            let (user, credential) = (user.to_owned(), Some(credential));
+            records.push(SecurityRecord::SetScramCredential { user, mechanism, credential });
+        }
+    }
+    match image.scram_users().len() + users.len() > USERS_MAX {
+        true => Err(too_many("SCRAM users", USERS_MAX)),
+        false => Ok(records),
+    }
 }
 
 fn decide(

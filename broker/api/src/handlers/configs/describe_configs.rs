@@ -67,7 +67,7 @@ async fn describe_extension(
             Some(crate::handlers::links::describe(ctx, link).await)
         }
         [store] if store.resource_type == protocol::store::RESOURCE_TYPE => {
-            Some(crate::handlers::store::describe(ctx).await)
+            Some(crate::handlers::store::describe(ctx, store).await)
         }
         [node] if node.resource_type == protocol::leadership::RESOURCE_TYPE => {
             Some(crate::handlers::leadership::describe(ctx, node).await)

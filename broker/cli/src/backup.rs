@@ -1,0 +1,247 @@
+//! `millrace backup now|status`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use clap::Subcommand;
+use client::{
+    BackupMode, Client, ClientError, ErrorCode, PartitionBackup, Partitions, RemoteStore,
+    TopicOffsets,
+};
+use serde_json::json;
+
+use crate::command::{Connect, Output};
+use crate::examples::examples;
+use crate::output::{self, number_or_dash};
+use crate::position;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Upload the records of tiered and backed-up topics, the group offsets and the settings, and wait
+    #[command(after_help = examples!("millrace backup now", "millrace backup now --topic orders"))]
+    Now {
+        /// Upload the records of only this topic; repeatable
+        #[arg(long = "topic", value_name = "TOPIC")]
+        topics: Vec<String>,
+        /// Give up waiting after this long; the uploads go on
+        #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = position::duration)]
+        timeout: Duration,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Show for each topic how much a restore would lack
+    #[command(after_help = examples!("millrace backup status", "millrace backup status -o json"))]
+    Status {
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+pub fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Now { topics, timeout, connect } => now(&connect, &topics, timeout),
+        Command::Status { connect } => Survey::of(&mut connect.client()?)?.print(connect.output),
+    }
+}
+
+/// The reports of all live nodes.
+struct Survey {
+    /// For each partition of each topic that is not internal, its leader and that node's report.
+    topics: BTreeMap<String, Vec<Option<(i32, PartitionBackup)>>>,
+    /// The fingerprints of the nodes' keys.
+    keys: BTreeSet<Option<String>>,
+}
+
+impl Survey {
+    fn of(client: &mut Client) -> Result<Survey, ClientError> {
+        let topics = client.topics()?.into_iter().filter(|topic| !topic.internal);
+        let topics = topics.map(|topic| (topic.name, vec![None; topic.partitions])).collect();
+        let mut survey = Survey { topics, keys: BTreeSet::new() };
+        for node in client.live_nodes()? {
+            let report = match RemoteStore::of(client).backups(node.id) {
+                // Its partitions count as unknown.
+                Err(error) if error.is_transient() => continue,
+                report => report?,
+            };
+            survey.keys.insert(report.key_fingerprint);
+            for it in report.partitions {
+                let topic = survey.topics.get_mut(&it.topic);
+                // A deposed leader may not know it yet.
+                if let Some(slot) = topic.and_then(|topic| topic.get_mut(it.index as usize))
+                    && slot.as_ref().is_none_or(|(_, other)| other.end < it.end)
+                {
+                    *slot = Some((node.id, it));
+                }
+            }
+        }
+        Ok(survey)
+    }
+
+    /// `None` if no partition of the topic has reported.
+    fn mode(&self, topic: &str) -> Option<BackupMode> {
+        self.topics.get(topic)?.iter().flatten().map(|(_, it)| it.mode).max()
+    }
+
+    fn secrets(&self) -> (&'static str, &'static str) {
+        match Vec::from_iter(&self.keys)[..] {
+            [Some(_)] => ("encrypted", "users and secret configs are uploaded, encrypted"),
+            [] | [None] => (
+                "omitted",
+                "users and secret configs are not uploaded; millrace.backup.secrets.key is not set",
+            ),
+            _ => (
+                "inconsistent",
+                "the nodes differ in millrace.backup.secrets.key, so a restore may lack users and \
+                 secret configs",
+            ),
+        }
+    }
+
+    fn print(&self, format: Output) -> Result<()> {
+        let rows = self.topics.iter().map(|(name, partitions)| {
+            let reports = || partitions.iter().map(|it| it.as_ref().map(|(_, report)| report));
+            let lacking: Option<i64> = reports().map(|it| Some(it?.end - it?.uploaded_end?)).sum();
+            let ages: Option<Vec<i64>> = reports().map(|it| it?.age_ms).collect();
+            let mode = self.mode(name).map_or("unknown", BackupMode::name);
+            (name, mode, lacking, ages.and_then(|ages| ages.into_iter().max()))
+        });
+        let (secrets, sentence) = self.secrets();
+        if format == Output::Json {
+            let topic = |(name, mode, lacking, age_ms)| json!({"name": name, "mode": mode, "lacking_offsets": lacking, "age_ms": age_ms});
+            let topics = Vec::from_iter(rows.map(topic));
+            return output::json(&json!({"topics": topics, "secrets": secrets}));
+        }
+        let rows = rows.map(|(name, mode, lacking, age_ms)| {
+            let age = age_ms.map_or("-".to_owned(), |ms| format!("{} s", (ms + 999) / 1000));
+            vec![name.clone(), mode.to_owned(), number_or_dash(lacking), age]
+        });
+        output::table(&["topic", "mode", "lacking offsets", "age"], rows)?;
+        output::lines([sentence])
+    }
+}
+
+fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> {
+    let (mut client, deadline) = (connect.client()?, Instant::now() + timeout);
+    let began_ms = position::now_ms();
+    let survey = Survey::of(&mut client)?;
+    for topic in selected {
+        if !survey.topics.contains_key(topic) {
+            return Err(ClientError::NoTopic { topic: topic.clone() }.into());
+        }
+        if survey.mode(topic) == Some(BackupMode::None) {
+            bail!("topic {topic} is not backed up; set {} on it", config::BACKUP_KEY);
+        }
+    }
+    if survey.topics.keys().all(|topic| survey.mode(topic) == Some(BackupMode::None)) {
+        let key = config::BACKUP_KEY;
+        bail!("no topic is tiered or backed up; set {key} on a topic or on the cluster");
+    }
+    // `_schemas` is backed up once the cluster has a directory in the store, which this waits for.
+    until(deadline, || write_catalogs(&mut client))?;
+    let survey = Survey::of(&mut client)?;
+    let is_selected = |topic: &&String| selected.is_empty() || selected.contains(topic);
+    let (skipped, topics): (Vec<_>, Vec<_>) = (survey.topics.keys().filter(is_selected))
+        .partition(|topic| survey.mode(topic) == Some(BackupMode::None));
+    // A transaction's markers follow the response to its commit. The first round waits until they
+    // are written, and the second uploads them.
+    for _ in 0..2 {
+        let mut ends = TopicOffsets::new();
+        until(deadline, || upload(&mut client, &topics, &mut ends))?;
+    }
+    until(deadline, || write_catalogs(&mut client))?;
+    let time = position::show(began_ms);
+    let mut sentence = format!("backed up {} topic(s) as of {time}", topics.len());
+    if !skipped.is_empty() {
+        sentence += &format!("; {} have no backup, see `millrace backup status`", skipped.len());
+    }
+    let (secrets, remark) = survey.secrets();
+    let report = json!({
+        "action": "backed up", "time": time, "topics": topics, "skipped": skipped, "secrets": secrets,
+    });
+    output::done(connect.output, &format!("{sentence}; {remark}"), &report)
+}
+
+/// Repeats a step until nothing is pending. The step returns what is.
+fn until(
+    deadline: Instant,
+    mut step: impl FnMut() -> Result<Option<String>, ClientError>,
+) -> Result<()> {
+    let mut report_at = Instant::now() + REPORT_INTERVAL;
+    loop {
+        let pending = match step() {
+            Ok(None) => return Ok(()),
+            Ok(Some(pending)) => pending,
+            Err(error) if error.is_transient() => error.to_string(),
+            Err(error) => return Err(error).context("the backup is not complete"),
+        };
+        if Instant::now() >= deadline {
+            bail!("the backup is not complete: {pending}; see `millrace cluster health`");
+        }
+        if Instant::now() >= report_at {
+            output::note(&format!("waiting: {pending}"));
+            report_at = Instant::now() + REPORT_INTERVAL;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Requests the uploads that are missing up to `ends`, which are filled in as leaders respond. A new
+/// leader does not know of earlier requests.
+fn upload(
+    client: &mut Client,
+    topics: &[&String],
+    ends: &mut TopicOffsets,
+) -> Result<Option<String>, ClientError> {
+    // Unlike its report, a leader's response to ListOffsets is confirmed by a majority.
+    for (partition, end) in Partitions::of(client).end_offsets()? {
+        ends.entry(partition).or_insert(end);
+    }
+    let (survey, mut pending) = (Survey::of(client)?, Vec::new());
+    let mut requests = BTreeMap::<i32, Vec<_>>::new();
+    for &topic in topics {
+        for (index, report) in (0..).zip(survey.topics.get(topic).into_iter().flatten()) {
+            let (Some((node, report)), Some(&end)) = (report, ends.get(&(topic.clone(), index)))
+            else {
+                pending.push(format!("{topic}-{index} has no leader"));
+                continue;
+            };
+            if report.mode != BackupMode::None && report.uploaded_end < Some(end) {
+                requests.entry(*node).or_default().push((topic.as_str(), index, end));
+                pending.push(match report.stable_end < end {
+                    true => format!("an open transaction holds back {topic}-{index}"),
+                    false => format!("{topic}-{index} is not uploaded up to offset {end}"),
+                });
+            }
+        }
+    }
+    for (node, ends) in requests {
+        RemoteStore::of(client).request_uploads(node, &ends)?;
+    }
+    Ok(pending.first().map(|first| match pending.len() - 1 {
+        0 => first.clone(),
+        more => format!("{first}, and {more} more partition(s) are pending"),
+    }))
+}
+
+fn write_catalogs(client: &mut Client) -> Result<Option<String>, ClientError> {
+    let nodes = client.live_nodes()?;
+    let (mut store, mut has_steward) = (RemoteStore::of(client), false);
+    for node in nodes {
+        match store.write_catalogs(node.id, false) {
+            // The node is on probation, or in a conflict that health reports.
+            Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
+                return Ok(Some(error.to_string()));
+            }
+            written => written?,
+        }
+        match store.write_catalogs(node.id, true) {
+            Err(error) if error.code() == Some(ErrorCode::NotController) => {}
+            written => has_steward = written.map(|()| true)?,
+        }
+    }
+    Ok((!has_steward).then(|| "no node has written the catalog of topics".to_owned()))
+}

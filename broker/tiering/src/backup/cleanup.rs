@@ -1,0 +1,106 @@
+//! Deletes the expired segments of backups, and the generations that are replaced or given up.
+//!
+//! It sees only generations that match the log (`survey.rs`). One that a newer copy does not fully
+//! replace may have the last readable copy of some records, and gets a marker instead.
+
+use std::rc::Rc;
+
+use context::{Images, ShardContext};
+use remote_log::{GenerationName, SegmentName, StoreError};
+
+use super::generations::reach;
+use super::policy::{Destination, Policy};
+use super::progress::Job;
+use super::survey::{confirm_leader, segments_of};
+use crate::collect::Collector;
+use crate::release::is_intact;
+use crate::schedule::Schedule;
+use crate::state::RemoteState;
+
+/// Deletes what the backups of a shard's partitions no longer need.
+pub(crate) struct Cleanup {
+    pub shard: ShardContext,
+    pub images: Images,
+    pub collector: Rc<Collector>,
+    pub schedule: Rc<Schedule>,
+}
+
+impl Cleanup {
+    pub async fn run(&self, job: Job<'_>) -> Result<(), StoreError> {
+        let (id, epoch, state) = (job.partition.id, job.leader_epoch, &job.partition.state);
+        let policy = Policy::of(&state.borrow(), &self.images.current());
+        let found = self.schedule.backup(id, epoch, |it| {
+            (it.obsolete(&state.borrow(), policy), it.usable().map(|it| it.name))
+        });
+        let (obsolete, usable) = found.unwrap_or_default();
+        let newer = usable.filter(|_| policy.destination != Destination::Tier);
+        for (name, end) in obsolete {
+            let is_replaced = match end {
+                Some(end) => is_copied(job, newer, end).await?,
+                None => true,
+            };
+            confirm_leader(&self.collector, job).await?;
+            if is_replaced {
+                job.bucket.delete_dirs(&[name.dir(job.dir)]).await?;
+            } else {
+                job.bucket.keep(&name.dir(job.dir)).await?;
+                self.schedule.collect_soon(id);
+            }
+            self.schedule.backup(id, epoch, |it| it.generations.retain(|it| it.name != name));
+        }
+        let start = state.borrow().earliest_offset();
+        let generations = self.schedule.backup(id, epoch, |it| it.generations.clone());
+        for generation in generations.into_iter().flatten().filter(|it| it.first_end <= start) {
+            self.expire(job, generation.name, start).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes single segments, because a later leader may be extending the generation.
+    async fn expire(
+        &self,
+        job: Job<'_>,
+        name: GenerationName,
+        start: i64,
+    ) -> Result<(), StoreError> {
+        let (mut expired, left): (Vec<_>, Vec<_>) =
+            segments_of(job, name).await?.into_iter().partition(|it| it.end_offset <= start);
+        expired.sort_unstable();
+        let dirs = Vec::from_iter(expired.iter().map(|it| it.dir(&name.dir(job.dir))));
+        job.bucket.delete_dirs(&dirs).await?;
+        self.shard.metrics.remote_deleted_segments.add(dirs.len() as u64);
+        self.schedule.backup(job.partition.id, job.leader_epoch, |progress| {
+            let generations = progress.generations.iter_mut();
+            generations.filter(|it| it.name == name).for_each(|it| it.set_segments(&left));
+        });
+        Ok(())
+    }
+}
+
+/// Whether the generation `newer`, or else the remote segments, can be read back from the log start
+/// offset up to `end`.
+async fn is_copied(
+    job: Job<'_>,
+    newer: Option<GenerationName>,
+    end: i64,
+) -> Result<bool, StoreError> {
+    let state = &job.partition.state;
+    let (dir, segments): (_, Vec<SegmentName>) = match newer {
+        Some(name) => (name.dir(job.dir), segments_of(job, name).await?),
+        None => {
+            let state = state.borrow();
+            let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
+            (job.dir.to_owned(), listed.map(|it| it.name).collect())
+        }
+    };
+    let mut intact = Vec::new();
+    for name in segments.into_iter().filter(|it| it.base_offset < end) {
+        if let Some(index) = job.bucket.read_index(&dir, name).await?
+            && index.lost().next().is_none()
+            && is_intact(job.bucket, &dir, &index).await?
+        {
+            intact.push(name);
+        }
+    }
+    Ok(reach(state.borrow().earliest_offset(), intact) >= end)
+}

@@ -1,0 +1,105 @@
+//! The operator's commands for backups (`millrace backup`). Any shard may call them, and they cover
+//! the partitions that this node leads.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use context::Sharded;
+use futures_util::future::join_all;
+use metadata::PartitionId;
+use runtime::task::yield_if_needed;
+use runtime::time::wall_clock_ms;
+
+use super::policy::{Destination, Policy};
+use crate::catalog::{CatalogWriter, CustodyError};
+use crate::schedule::Mark;
+use crate::scheduler::Scheduler;
+
+/// What a restore would get of a partition.
+#[derive(Clone, Debug)]
+pub struct BackupStatus {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub index: i32,
+    /// Where its records are uploaded.
+    pub destination: Destination,
+    /// The first offset that a restore would lack; `None` until the leader has read the store.
+    pub uploaded_end: Option<i64>,
+    /// The last stable offset.
+    pub stable_end: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// The age of the oldest record that a restore would lack, or 0; `None` if that is unknown.
+    pub age_ms: Option<i64>,
+}
+
+/// The status of each partition, except those of internal topics.
+pub async fn backup_statuses(shard: &Rc<CatalogWriter>) -> Vec<BackupStatus> {
+    let list = |there: Rc<CatalogWriter>| async move { statuses(&there.scheduler).await };
+    join_all(shard.shards().map(|to| shard.on(to, list))).await.concat()
+}
+
+async fn statuses(scheduler: &Scheduler) -> Vec<BackupStatus> {
+    let mut statuses = Vec::new();
+    for partition in scheduler.partitions.owned() {
+        yield_if_needed().await;
+        let (id, state, image) =
+            (partition.id, partition.state.borrow(), scheduler.images.current());
+        let Some(topic) = image.topic_by_id(id.topic).filter(|it| !it.internal && state.leads())
+        else {
+            continue;
+        };
+        let (policy, mark) = (Policy::of(&state, &image), Mark::of(&partition, &image));
+        let (uploaded_end, age_ms) = match policy.destination {
+            Destination::None => (Some(state.earliest_offset()), None),
+            Destination::Tier | Destination::Backup => {
+                let observed = scheduler.schedule.backup(id, state.leader_epoch(), |it| {
+                    let age_ms = it.observe(&state, policy, mark, wall_clock_ms());
+                    it.uploaded_end(&state, policy, mark).map(|end| (end, age_ms))
+                });
+                observed.flatten().unzip()
+            }
+        };
+        statuses.push(BackupStatus {
+            topic: topic.name.to_string(),
+            index: id.index,
+            destination: policy.destination,
+            uploaded_end,
+            stable_end: state.last_stable_offset(),
+            end: state.high_watermark(),
+            age_ms,
+        });
+    }
+    statuses
+}
+
+/// Makes uploads due up to an offset of each partition, given with its topic's name.
+///
+/// # Errors
+/// [`CustodyError::Unused`] if this node has no store.
+pub async fn request_uploads(
+    shard: &Rc<CatalogWriter>,
+    ends: Vec<(String, i32, i64)>,
+) -> Result<(), CustodyError> {
+    shard.scheduler.store.client.as_ref().ok_or(CustodyError::Unused)?;
+    let image = shard.scheduler.images.current();
+    let locate = |(topic, index, end): (String, i32, i64)| {
+        Some((PartitionId { topic: image.topic(&topic)?.id, index }, end))
+    };
+    let ends: Arc<[_]> = ends.into_iter().filter_map(locate).collect();
+    let request = move |there: Rc<CatalogWriter>| async move {
+        let Scheduler { partitions, schedule, .. } = &*there.scheduler;
+        for (partition, end) in
+            ends.iter().filter_map(|(id, end)| Some((partitions.get(*id)?, *end)))
+        {
+            let state = partition.state.borrow();
+            let end = end.min(state.high_watermark());
+            schedule.backup(partition.id, state.leader_epoch(), |it| {
+                it.wanted_end = it.wanted_end.max(end)
+            });
+        }
+    };
+    join_all(shard.shards().map(|to| shard.on(to, request.clone()))).await;
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! What a leader remembers of a partition's backup. All of it is forgotten with the leader epoch.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use partition::PartitionState;
+use remote_log::GenerationName;
+use replica::Partition;
+
+use super::coverage::Coverage;
+use super::generations::Generation;
+use super::policy::{Destination, Policy};
+use crate::bucket::Bucket;
+use crate::schedule::Mark;
+use crate::state::RemoteState;
+
+/// One job of a partition's leader.
+#[derive(Clone, Copy)]
+pub(crate) struct Job<'a> {
+    pub partition: &'a Rc<Partition>,
+    pub leader_epoch: i32,
+    pub bucket: &'a Bucket,
+    /// The partition's directory.
+    pub dir: &'a str,
+}
+
+/// When this leader began a generation, and how far its log was compacted then.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Begun {
+    pub name: GenerationName,
+    pub at_ms: i64,
+    pub cleaned_offset: i64,
+}
+
+pub(crate) struct BackupProgress {
+    pub leader_epoch: i32,
+    pub coverage: Coverage,
+    /// Uploads are due until they reach this offset.
+    pub wanted_end: i64,
+    /// The generations without a marker in the last listing, until they are surveyed.
+    pub listed: Option<Vec<GenerationName>>,
+    /// The greatest number in any listing, so that a new name exceeds those with a marker too.
+    pub number_max: u64,
+    /// The mark at which `generations` were read.
+    pub surveyed: Option<Mark>,
+    /// In the order of their names.
+    pub generations: Vec<Generation>,
+    /// The generations that this leader has begun or compared with its log.
+    pub trusted: BTreeSet<GenerationName>,
+    pub begun: Option<Begun>,
+    /// Compaction has outrun this generation, so it cannot be extended.
+    pub outrun: Option<GenerationName>,
+}
+
+impl BackupProgress {
+    pub fn new(leader_epoch: i32, now_ms: i64) -> BackupProgress {
+        BackupProgress {
+            leader_epoch,
+            coverage: Coverage::new(now_ms),
+            wanted_end: 0,
+            listed: None,
+            number_max: 0,
+            surveyed: None,
+            generations: Vec::new(),
+            trusted: BTreeSet::new(),
+            begun: None,
+            outrun: None,
+        }
+    }
+
+    /// The generation that a restore would take, unless it has lost segments.
+    pub fn usable(&self) -> Option<&Generation> {
+        let is_taken = |it: &&Generation| it.tip.is_some_and(|(_, note)| note.is_usable);
+        self.generations.iter().rfind(is_taken).filter(|it| it.is_usable())
+    }
+
+    /// The generation to extend in a log that starts at `start`.
+    pub fn current(&self, start: i64) -> Option<&Generation> {
+        self.generations.last().filter(|it| {
+            let is_own = self.begun.is_some_and(|begun| begun.name == it.name);
+            (it.is_usable() || is_own && !it.has_holes)
+                && self.outrun != Some(it.name)
+                && it.end().is_none_or(|end| end >= start)
+        })
+    }
+
+    /// The first offset that a restore would lack; `None` until the store was read at `mark`.
+    pub fn uploaded_end(&self, state: &PartitionState, policy: Policy, mark: Mark) -> Option<i64> {
+        let start = state.earliest_offset();
+        let end = match policy.destination {
+            Destination::None => None,
+            Destination::Tier => state.cold_end(),
+            Destination::Backup
+                if self.surveyed != Some(mark) && start < state.high_watermark() =>
+            {
+                return None;
+            }
+            Destination::Backup => self.usable().and_then(Generation::end),
+        };
+        Some(end.map_or(start, |end| end.max(start)))
+    }
+
+    /// Samples the partition, and returns the age of the oldest record that a restore would lack.
+    pub fn observe(
+        &mut self,
+        state: &PartitionState,
+        policy: Policy,
+        mark: Mark,
+        now_ms: i64,
+    ) -> i64 {
+        let end = self.uploaded_end(state, policy, mark);
+        self.coverage.observe(end.unwrap_or(0), state.high_watermark(), now_ms);
+        self.coverage.assume(match policy.destination {
+            Destination::Backup => end.and(self.usable()).and_then(|it| it.tip?.1.complete_ms),
+            Destination::Tier | Destination::None => {
+                state.remote().and_then(|it| it.segments().back()).map(|last| last.largest_ms)
+            }
+        });
+        self.coverage.age_ms(now_ms)
+    }
+
+    /// Makes uploads due for records of the age `age_ms`. Those that are flushed are enough, if there
+    /// are any: a flush for each partition would cost the whole shard.
+    pub fn apply_interval(
+        &mut self,
+        state: &PartitionState,
+        policy: Policy,
+        mark: Mark,
+        age_ms: i64,
+    ) {
+        let Some(end) = self.uploaded_end(state, policy, mark) else { return };
+        if policy.interval_ms.is_some_and(|interval_ms| age_ms >= interval_ms)
+            && self.wanted_end <= end
+        {
+            let flushed = Some(state.flushed_end()).filter(|flushed| *flushed > end);
+            self.wanted_end = flushed.unwrap_or(state.high_watermark());
+        }
+    }
+
+    /// Whether the partition has stable records that are to be uploaded now, open segment or not.
+    pub fn is_upload_due(&self, state: &PartitionState, policy: Policy, mark: Mark) -> bool {
+        let Some(end) = self.uploaded_end(state, policy, mark) else { return false };
+        let (start, stable_end) = (state.earliest_offset(), state.last_stable_offset());
+        match policy.destination {
+            Destination::None => false,
+            Destination::Tier => end < self.wanted_end.min(stable_end),
+            Destination::Backup => {
+                let tip = self.current(start).and_then(|it| it.tip);
+                let is_whole =
+                    tip.is_some_and(|(end, note)| note.is_usable && end >= note.compacted_end);
+                tip.map_or(start, |(end, _)| end) < stable_end
+                    && (!is_whole || end < self.wanted_end)
+            }
+        }
+    }
+
+    /// The generations that are to be deleted, each with the offset up to which a newer copy has to be
+    /// confirmed first.
+    pub fn obsolete(
+        &self,
+        state: &PartitionState,
+        policy: Policy,
+    ) -> Vec<(GenerationName, Option<i64>)> {
+        let (start, usable) = (state.earliest_offset(), self.usable().map(|it| it.name));
+        let select = |it: &Generation| {
+            let is_replaced = match policy.destination {
+                Destination::Tier => state.cold_end().is_some_and(|end| it.end() <= Some(end)),
+                Destination::Backup | Destination::None => Some(it.name) < usable,
+            };
+            let is_abandoned = self.outrun == Some(it.name) && !it.is_usable();
+            let end = it.end().filter(|end| *end > start && !policy.is_given_up && !is_abandoned);
+            (policy.is_given_up || is_replaced || is_abandoned).then_some((it.name, end))
+        };
+        self.generations.iter().filter_map(select).collect()
+    }
+
+    /// Whether any segment or generation is to be deleted.
+    pub fn is_cleanup_due(&self, state: &PartitionState, policy: Policy, mark: Mark) -> bool {
+        let has_expired = |it: &Generation| it.first_end <= state.earliest_offset();
+        self.surveyed == Some(mark)
+            && (self.generations.iter().any(has_expired)
+                || !self.obsolete(state, policy).is_empty())
+    }
+}

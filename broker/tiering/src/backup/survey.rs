@@ -1,0 +1,125 @@
+//! Reads a partition's generations from the store, and marks those that do not match its log.
+//!
+//! After an unclean recovery, or on a node that was started from an older copy of its directory, the
+//! store may have other records at the same offsets. Extending such a generation would mix two
+//! histories, and replacing it would delete the only copy of the other one.
+
+use std::cmp::Reverse;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use record::BatchHeader;
+use remote_log::{BackupNote, GenerationName, SegmentName, StoreError};
+use replica::{PartitionReader, ReadError};
+
+use super::generations::{Generation, reach};
+use super::progress::Job;
+use crate::collect::Collector;
+use crate::schedule::{Mark, Schedule};
+
+/// The segments in the directory of a generation.
+pub(super) async fn segments_of(
+    job: Job<'_>,
+    name: GenerationName,
+) -> Result<Vec<SegmentName>, StoreError> {
+    let names = job.bucket.list(&name.dir(job.dir)).await?;
+    Ok(names.iter().filter_map(|it| SegmentName::parse(it)).collect())
+}
+
+/// Fails unless no later leader can have seen the store before this call.
+pub(super) async fn confirm_leader(collector: &Collector, job: Job<'_>) -> Result<(), StoreError> {
+    match collector.is_sole_leader(job.partition, job.leader_epoch).await {
+        true => Ok(()),
+        false => Err(StoreError::Failed("the leadership is not confirmed".to_owned())),
+    }
+}
+
+/// Finds where the backups of a shard's partitions continue.
+pub(crate) struct Surveyor {
+    pub reader: Rc<PartitionReader>,
+    pub collector: Rc<Collector>,
+    pub schedule: Rc<Schedule>,
+}
+
+impl Surveyor {
+    /// Reads the generations that a collection has listed since the last call. Returns whether they
+    /// are known as of `mark`.
+    pub async fn survey(&self, job: Job<'_>, mark: Mark) -> Result<bool, StoreError> {
+        let (id, epoch) = (job.partition.id, job.leader_epoch);
+        let state = self.schedule.backup(id, epoch, |it| (it.listed.take(), it.trusted.clone()));
+        let Some((Some(names), mut trusted)) = state else {
+            return Ok(self.schedule.backup(id, epoch, |it| it.surveyed) == Some(Some(mark)));
+        };
+        trusted.retain(|name| names.contains(name));
+        let mut generations = Vec::new();
+        for name in names {
+            let generation = read(job, name).await?;
+            if trusted.contains(&name) || self.matches_log(job, &generation).await? {
+                trusted.insert(name);
+                generations.push(generation);
+            } else {
+                // A deposed leader would take its successor's uploads for another history's.
+                confirm_leader(&self.collector, job).await?;
+                job.bucket.keep(&name.dir(job.dir)).await?;
+                self.schedule.collect_soon(id);
+            }
+        }
+        let surveyed = self.schedule.backup(id, epoch, |it| {
+            (it.generations, it.trusted, it.surveyed) = (generations, trusted, Some(mark));
+        });
+        Ok(surveyed.is_some())
+    }
+
+    /// Compares the generation's last batch with the log: its leader epoch, and its checksum because a
+    /// fork repeats epochs.
+    ///
+    /// A replica that has copied a compacted log counts each gap to the epoch before it. An earlier
+    /// epoch therefore shows a divergence only in a batch with records.
+    async fn matches_log(&self, job: Job<'_>, generation: &Generation) -> Result<bool, StoreError> {
+        let Some((end, note)) = generation.tip else { return Ok(true) };
+        let (high_watermark, own_epoch, is_compacted) = {
+            let state = job.partition.state.borrow();
+            let is_compacted = state.config().cleanup_policy.compact;
+            (state.high_watermark(), state.epochs().epoch_of(end - 1), is_compacted)
+        };
+        let Some((epoch, crc)) = note.last_batch else { return Ok(end <= high_watermark) };
+        if end > high_watermark || own_epoch > Some(epoch) {
+            return Ok(false);
+        }
+        match self.reader.read_committed_batches(job.partition.id, end - 1, 1).await {
+            Ok(batches) => {
+                let own = batches.first().and_then(|it| BatchHeader::parse_prefix(it).ok());
+                let own = own.filter(|it| it.base_offset < end && it.records_count > 0);
+                // Compaction rewrites batches.
+                Ok(own.is_none_or(|it| {
+                    it.partition_leader_epoch == epoch && (it.crc == crc || is_compacted)
+                }))
+            }
+            Err(ReadError::Corrupt | ReadError::OutOfRange) => Ok(true),
+            Err(error) => Err(StoreError::Failed(error.to_string())),
+        }
+    }
+}
+
+async fn read(job: Job<'_>, name: GenerationName) -> Result<Generation, StoreError> {
+    let (mut generation, mut segments) = (Generation::new(name), segments_of(job, name).await?);
+    generation.set_segments(&segments);
+    segments.sort_unstable_by_key(|it| Reverse((it.end_offset, it.leader_epoch)));
+    for &segment in &segments {
+        let decode = |bytes: Bytes| BackupNote::decode(&bytes, segment).ok();
+        let key = segment.index_key(&name.dir(job.dir));
+        if let Some(note) = job.bucket.read_valid(&key, None, decode).await? {
+            generation.tip = Some((segment.end_offset, note));
+            break;
+        }
+    }
+    let start = job.partition.state.borrow().earliest_offset();
+    generation.has_holes = Some(reach(start, segments)) < generation.end();
+    if generation.has_holes {
+        tracing::warn!(
+            partition = job.partition.name(),
+            "the object store has lost segments of a backup; uploading the partition again"
+        );
+    }
+    Ok(generation)
+}

@@ -1,0 +1,167 @@
+//! Uploads the next segment of a backup, and begins a new generation when that is needed.
+//!
+//! Compaction does not wait for a backup. If it removes a tombstone or a marker before the upload,
+//! the generation would keep a deleted key, or let the producer's next marker commit aborted records.
+//! Such a generation is left as it is and replaced, like a consumer that has to start again after
+//! `delete.retention.ms`.
+
+use std::rc::Rc;
+
+use context::Images;
+use remote_log::{BackupNote, GenerationName, SegmentName};
+use replica::{Flusher, Partition};
+use runtime::time::wall_clock_ms;
+
+use super::generations::{Generation, LogSize};
+use super::progress::{BackupProgress, Begun, Job};
+use super::survey::confirm_leader;
+use crate::collect::Collector;
+use crate::schedule::Schedule;
+use crate::upload::{Uploaded, Uploader};
+
+/// Extends the backups of a shard's partitions.
+pub(crate) struct BackupWriter {
+    pub images: Images,
+    pub flusher: Rc<Flusher>,
+    pub uploader: Rc<Uploader>,
+    pub collector: Rc<Collector>,
+    pub schedule: Rc<Schedule>,
+}
+
+impl BackupWriter {
+    /// The end of an upload from `start` that may include the open segment. Batches up to `wanted_end`
+    /// are flushed first, because uploads read only segments.
+    pub async fn early_end(
+        &self,
+        partition: &Partition,
+        start: i64,
+        wanted_end: i64,
+    ) -> Option<i64> {
+        let (log, stable_end) = (&partition.log, partition.state.borrow().last_stable_offset());
+        if log.end_offset() < wanted_end.max(start + 1).min(stable_end) {
+            self.flusher.flush_throttled().await.ok()?;
+        }
+        let closed_end = log.backlog(start).await.ok()?.segment_end;
+        Some(closed_end.unwrap_or(log.end_offset()).min(stable_end)).filter(|end| *end > start)
+    }
+
+    /// Uploads one segment. Returns `None` if that failed.
+    pub async fn extend(&self, job: Job<'_>) -> Option<()> {
+        let Job { partition, leader_epoch, .. } = job;
+        let (id, log_start) = (partition.id, partition.state.borrow().earliest_offset());
+        let size = LogSize {
+            segments: partition.log.backlog(log_start).await.ok()?.closed_segments,
+            bytes: partition.log.bytes(),
+            is_compacted: is_compacted(partition),
+        };
+        let (generation, wanted_end) = self.schedule.backup(id, leader_epoch, |progress| {
+            (choose(progress, partition, log_start, size), progress.wanted_end)
+        })?;
+        // The leadership cannot be confirmed, so the upload would be in vain.
+        if !generation.is_usable() && self.images.current().reassignment_of(id).is_some() {
+            return None;
+        }
+        let base_offset = generation.end().unwrap_or(log_start);
+        let end_offset = self.early_end(partition, base_offset, wanted_end).await?;
+        let name =
+            SegmentName { base_offset, end_offset, leader_epoch, id: runtime::random::u64() };
+        let finish = async |uploaded: Uploaded| {
+            // Every later leader lists this generation then, and leaves the earlier ones alone.
+            if !generation.is_usable() {
+                confirm_leader(&self.collector, job).await.ok()?;
+            }
+            let note =
+                |it: &mut BackupProgress| note(it, partition, &generation, end_offset, uploaded);
+            self.schedule.backup(id, leader_epoch, note)?
+        };
+        let note = self.uploader.back_up(job, generation.name, name, finish).await?;
+        self.schedule.backup(id, leader_epoch, |progress| {
+            if let Some(it) = progress.generations.iter_mut().find(|it| it.name == generation.name)
+            {
+                (it.tip, it.first_end) = (Some((end_offset, note)), it.first_end.min(end_offset));
+                it.segments += 1;
+            }
+        })
+    }
+}
+
+fn is_compacted(partition: &Partition) -> bool {
+    partition.state.borrow().config().cleanup_policy.compact
+}
+
+/// The generation to extend, which may be a new one.
+fn choose(
+    progress: &mut BackupProgress,
+    partition: &Partition,
+    start: i64,
+    size: LogSize,
+) -> Generation {
+    let may_rewrite = progress.generations.len() == 1;
+    let current = progress.current(start).copied();
+    let current = current.filter(|it| !(may_rewrite && it.is_usable() && it.is_wasteful(size)));
+    let generation = current.unwrap_or_else(|| {
+        progress.number_max += 1;
+        let (number, leader_epoch) = (progress.number_max, progress.leader_epoch);
+        let new =
+            Generation::new(GenerationName { number, leader_epoch, id: runtime::random::u64() });
+        progress.trusted.insert(new.name);
+        progress.generations.push(new);
+        new
+    });
+    if generation.tip.is_none() {
+        let (name, cleaned_offset) = (generation.name, partition.log.cleaned_offset());
+        progress.begun = Some(Begun { name, at_ms: wall_clock_ms(), cleaned_offset });
+    }
+    generation
+}
+
+/// The note of a segment that has just been read; `None` if compaction has outrun the generation.
+fn note(
+    progress: &mut BackupProgress,
+    partition: &Partition,
+    generation: &Generation,
+    end: i64,
+    uploaded: Uploaded,
+) -> Option<BackupNote> {
+    let before = generation.tip.map(|(_, note)| note).unwrap_or_default();
+    let was_compacted = uploaded.has_gaps && is_compacted(partition);
+    if was_compacted && may_lack_tombstones(progress, partition, generation) {
+        tracing::info!(
+            partition = partition.name(),
+            "compaction has outrun a backup; uploading it again"
+        );
+        progress.outrun = Some(generation.name);
+        return None;
+    }
+    let state = partition.state.borrow();
+    let compacted_end =
+        if was_compacted { state.last_stable_offset() } else { before.compacted_end };
+    let earlier_end = progress.generations.iter().filter_map(Generation::end).max();
+    let is_usable = before.is_usable || end >= compacted_end && Some(end) >= earlier_end;
+    Some(BackupNote {
+        is_usable,
+        compacted_end,
+        complete_ms: progress.coverage.complete_with(end).filter(|_| is_usable),
+        bytes: before.bytes + uploaded.bytes,
+        last_batch: uploaded.last_batch,
+    })
+}
+
+/// A tombstone or marker outlives the pass that removes its records by `delete.retention.ms`, and
+/// goes in a later pass. The generation needs only those whose records it has read, so that pass
+/// came after the generation was begun, and after it last had every record.
+fn may_lack_tombstones(
+    progress: &BackupProgress,
+    partition: &Partition,
+    generation: &Generation,
+) -> bool {
+    let begun = progress.begun.filter(|begun| begun.name == generation.name);
+    if begun.is_some_and(|begun| begun.cleaned_offset == partition.log.cleaned_offset()) {
+        return false;
+    }
+    let end = generation.end().filter(|_| generation.is_usable());
+    let complete_ms = end.and_then(|end| progress.coverage.complete_with(end));
+    let retention_ms = partition.state.borrow().config().delete_retention_ms;
+    let since_ms = begun.map(|begun| begun.at_ms).max(complete_ms);
+    since_ms.is_none_or(|since_ms| wall_clock_ms().saturating_sub(since_ms) >= retention_ms)
+}
