@@ -65,8 +65,18 @@ pub struct LoadArgs {
 impl LoadArgs {
     /// The id of the cluster that is to be loaded.
     pub fn cluster_id(&self) -> Result<Option<String>> {
+        Ok(self.client()?.cluster_id()?)
+    }
+
+    /// A connection to that cluster.
+    pub fn client(&self) -> Result<Client> {
         let target = self.connect.target()?;
-        Ok(Client::connect_with(&target.bootstrap, &target.security)?.cluster_id()?)
+        Ok(Client::connect_with(&target.bootstrap, &target.security)?)
+    }
+
+    /// Whether the report is to be JSON.
+    pub fn wants_json(&self) -> bool {
+        self.connect.output == Output::Json
     }
 }
 

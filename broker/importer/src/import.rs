@@ -1,7 +1,8 @@
 //! The steps of an import: check, create, copy, commit group offsets, promote.
 //!
-//! Every step is idempotent. Group offsets are committed before the promotion and never after it,
-//! so a repeated run does not move a group that has since made progress.
+//! Every step is idempotent. Group offsets and settings are applied before the promotion and never
+//! after it, so a repeated run neither moves a group that has since made progress nor brings back an
+//! ACL that was deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -118,13 +119,23 @@ impl<'a> Import<'a> {
             progress.step("committing group offsets");
             self.commit_offsets()?;
             self.set_group_configs();
+            self.configure()?;
             progress.step("opening topics to producers");
             let (topics, next_id) = (self.unfinished(), self.source.inventory().next_producer_id);
             for names in names(&topics).chunks(REQUEST_ITEMS_MAX) {
                 self.retry(|copies| Ok(copies.promote(names, next_id)?))?;
             }
+        } else if self.topics.is_empty() {
+            self.configure()?;
         }
         self.wait_until_open()
+    }
+
+    fn configure(&mut self) -> Result<(), ImportError> {
+        let source = self.source;
+        let warnings = self.retry(|copies| source.configure(copies.client()))?;
+        self.warnings.extend(warnings);
+        Ok(())
     }
 
     fn with_status(&self, status: TopicStatus) -> impl Iterator<Item = &PlannedTopic<'a>> {

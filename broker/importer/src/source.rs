@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::CopiedOffset;
+use client::{Client, CopiedOffset};
 
 use crate::error::ImportError;
 
@@ -23,6 +23,12 @@ pub trait Source: Sync {
 
     /// Called after the copy and before the promotion. Returns the warnings that reading added.
     fn finish(&self) -> Result<Vec<String>, ImportError>;
+
+    /// Applies what the source has besides topics and groups. Called last before the promotion, and
+    /// again after a transient error. Returns warnings.
+    fn configure(&self, _cluster: &mut Client) -> Result<Vec<String>, ImportError> {
+        Ok(Vec::new())
+    }
 }
 
 /// The batches of one partition in offset order, with any gaps.

@@ -8,15 +8,17 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use remote_log::{
-    Aborted, CatalogGroup, CatalogTopic, CorruptObject, GroupCatalog, Layout, ObjectStore,
-    OffsetCatalog, SegmentName, StoreError, TopicCatalog, TopicId, decode_object, encode_object,
+    Aborted, CatalogGroup, CatalogTopic, ClusterCatalog, CorruptObject, GenerationName,
+    GroupCatalog, Layout, ObjectStore, OffsetCatalog, SegmentName, StoreError, TopicCatalog,
+    TopicId, decode_object, encode_object,
 };
 use runtime::Mutant;
 
+use crate::backup::Backup;
 use crate::chain::Chain;
 use crate::objects::{ArchiveError, decode, get_all, list};
 use crate::partition_reader::PartitionReader;
-use crate::pieces::Pieces;
+use crate::pieces::{Pieces, index_of};
 use crate::uploads::Uploads;
 
 const CLUSTER_PREFIX: &str = "cluster-";
@@ -42,9 +44,13 @@ pub struct Archive {
 #[derive(Debug)]
 pub struct ArchivedPartition {
     /// The topic and index, for messages.
-    name: String,
-    /// The partition's directory.
+    pub(crate) name: String,
+    /// The directory of its segments.
     dir: String,
+    /// The generation of its backup, unless it is read from the segments of tiered storage.
+    generation: Option<GenerationName>,
+    /// If it ends before this offset, compaction may have removed keys that it had then.
+    pub compacted_end: i64,
     chain: Chain,
     /// The transactions that are left out, because their markers may be lost.
     pub(crate) undecided: Vec<Aborted>,
@@ -65,10 +71,14 @@ pub struct ArchivedPartition {
 }
 
 impl ArchivedPartition {
-    /// A checksum of the transactions that are left out, if any are. A restore must not continue
-    /// one with another value, which may have copied their batches.
+    /// A checksum of the transactions that are left out and of the generation, if there are any. A
+    /// restore must not continue one with another value, which may have copied the batches of those
+    /// transactions, or records whose tombstones this generation lacks.
     pub fn omissions(&self) -> Option<u32> {
-        (!self.undecided.is_empty()).then(|| record::crc32c(&encode_object(&self.undecided)))
+        let undecided =
+            (!self.undecided.is_empty()).then(|| record::crc32c(&encode_object(&self.undecided)));
+        let generation = self.generation.map(|name| record::crc32c(name.to_string().as_bytes()));
+        undecided.into_iter().chain(generation).reduce(|one, other| one ^ other)
     }
 
     /// The number of uploads whose index was rebuilt from their records.
@@ -189,6 +199,31 @@ impl Archive {
         Pieces::new(&*self.store, &partition.dir, &partition.chain, offset)
     }
 
+    /// The first offset of the first block that has a timestamp after `ms`.
+    pub(crate) fn first_block_after(
+        &self,
+        partition: &ArchivedPartition,
+        ms: i64,
+    ) -> Result<Option<i64>, ArchiveError> {
+        for run in &partition.chain.runs {
+            let index = index_of(&*self.store, &partition.dir, run)?;
+            let mut blocks = index.block_of(run.offsets.start)..index.block_of(run.offsets.end);
+            if let Some(nth) = blocks.find(|nth| index.blocks[*nth].max_timestamp > ms) {
+                return Ok(Some(index.offsets_of(nth).start.max(run.offsets.start)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The ACLs, roles, quotas, users and broker configs; `None` if the cluster has not written them.
+    pub fn settings(&self) -> Result<Option<ClusterCatalog>, ArchiveError> {
+        let key = Layout(&self.directory).cluster_catalog();
+        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+            Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
     /// The groups with their committed offsets.
     pub fn groups(&self) -> Result<Vec<CatalogGroup>, ArchiveError> {
         let dir = Layout(&self.directory).group_catalogs();
@@ -225,25 +260,39 @@ impl Archive {
             let dir = layout.partition(topic.id, index);
             let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
             let (own, unknown) = split_by_marker(&names);
-            let unknown_segments = if self.reads_unknown { 0 } else { unknown.len() };
-            let (names, (reported, reported_upload_end)) = match self.reads_unknown {
-                // The catalogs say nothing about another history.
-                true => {
-                    let unknown =
-                        if self.unknown_topics.contains(&topic.id) { own } else { unknown };
-                    let start = unknown.iter().map(|name| name.base_offset).min().unwrap_or(0);
-                    (unknown, (start..start, 0))
-                }
-                false => (own, offsets.get(&(topic.id, index)).cloned().unwrap_or_default()),
+            let (own_backups, unknown_backups) = GenerationName::split_by_marker(&names);
+            let unknown_segments =
+                if self.reads_unknown { 0 } else { unknown.len() + unknown_backups.len() };
+            let (segments, generations) =
+                match self.reads_unknown && !self.unknown_topics.contains(&topic.id) {
+                    true => (unknown, unknown_backups),
+                    false => (own, own_backups),
+                };
+            // The catalogs say nothing about another history.
+            let report = offsets.get(&(topic.id, index)).filter(|_| !self.reads_unknown);
+            let (reported, reported_upload_end) = report.cloned().unwrap_or_default();
+            let examine = |dir: &str, mut names: Vec<SegmentName>| {
+                names.retain(|name| name.end_offset > reported.start);
+                Uploads::examine(store, dir, &names, reported.start)
             };
-            let names = names.into_iter();
-            let names: Vec<_> = names.filter(|name| name.end_offset > reported.start).collect();
-            let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } =
-                Uploads::examine(store, &dir, &names, reported.start)?;
-            let missing = [reported.start..start_offset, chain.end_offset..reported.end];
+            let tiered = examine(&dir, segments)?;
+            // A topic has both for a while after tiering is turned on or off.
+            let backup = Backup::choose(store, &dir, &generations, reported_upload_end)?;
+            let backup = backup.filter(|it| it.end_offset > tiered.chain.end_offset);
+            let (generation, compacted_end) =
+                backup.as_ref().map(|it| (it.name, it.note.compacted_end)).unzip();
+            let (uploads, dir) = match backup {
+                Some(backup) => (examine(&backup.dir, backup.segments)?, backup.dir),
+                None => (tiered, dir),
+            };
+            let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } = uploads;
+            let log_start = if self.reads_unknown { start_offset } else { reported.start };
+            let missing = [log_start..start_offset, chain.end_offset..reported.end];
             let partition = ArchivedPartition {
                 name: format!("{}-{index}", topic.name),
                 dir,
+                generation,
+                compacted_end: compacted_end.unwrap_or(0),
                 undecided,
                 start_offset,
                 end_offset: chain.end_offset,
@@ -259,7 +308,7 @@ impl Archive {
         (0..topic.partitions).map(partition).collect()
     }
 
-    /// Treats those `missing` offsets of a tiered partition as lost that the bucket once had: the
+    /// Treats those `missing` offsets of a tiered or backed-up partition as lost that the bucket once had: the
     /// newest up to the reported end of the uploads, and the oldest unless they `may_have_expired`
     /// since the report.
     pub fn skip_lost_ends(

@@ -5,17 +5,21 @@
 //! | file | job |
 //! |---|---|
 //! | `archive.rs` | the catalogs, and the permission to skip what is lost |
+//! | `backup.rs` | chooses the generation of a backup |
 //! | `uploads.rs` | examines a partition's uploads, and rebuilds indexes |
 //! | `chain.rs` | chooses the uploads to read, and finds the lost offsets |
 //! | `pieces.rs` | reads the chosen blocks |
 //! | `partition_reader.rs`, `transactions.rs` | keep lost markers from changing an outcome |
+//! | `point_in_time.rs` | ends partitions at a time, with whole transactions |
 #![forbid(unsafe_code)]
 
 mod archive;
+mod backup;
 mod chain;
 mod objects;
 mod partition_reader;
 mod pieces;
+mod point_in_time;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -24,3 +28,4 @@ mod uploads;
 pub use archive::{Archive, ArchivedPartition};
 pub use objects::ArchiveError;
 pub use partition_reader::PartitionReader;
+pub use point_in_time::PointInTime;

@@ -41,6 +41,12 @@ pub enum ArchiveError {
         /// The first of the lost offsets.
         offset: i64,
     },
+    /// Records of that time may have been replaced by later ones.
+    #[error("it was compacted up to offset {offset} before its upload, so it may lack keys")]
+    Compacted {
+        /// The first offset at which the partition is known to be whole.
+        offset: i64,
+    },
     /// Records cannot be restored, and may not be skipped.
     #[error("cannot restore {what}: {source}")]
     DataLoss {

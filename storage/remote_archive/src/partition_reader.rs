@@ -39,7 +39,7 @@ impl<'a> PartitionReader<'a> {
 
     /// The next batch, or `None` after the last.
     pub fn next_batch(&mut self) -> Result<Option<Bytes>, ArchiveError> {
-        loop {
+        while self.offset < self.partition.end_offset {
             let (end, bytes) = match self.markers.pop_first() {
                 Some((offset, marker)) => (offset + 1, marker),
                 None => match self.pieces.next_piece()? {
@@ -57,9 +57,10 @@ impl<'a> PartitionReader<'a> {
             };
             if end > self.offset {
                 self.offset = end;
-                return Ok(Some(bytes));
+                return Ok((end <= self.partition.end_offset).then_some(bytes));
             }
         }
+        Ok(None)
     }
 
     fn is_undecided(&self, batch: &Batch) -> bool {

@@ -139,7 +139,8 @@ impl<'a> Pieces<'a> {
                 continue;
             }
             let Some(run) = self.runs.split_off_first() else { break };
-            let (index, start) = (self.index_of(run)?, run.offsets.start.max(self.offset));
+            let (index, start) =
+                (index_of(self.store, self.dir, run)?, run.offsets.start.max(self.offset));
             for nth in index.block_of(start)..index.block_of(run.offsets.end) {
                 let (offsets, part) = (index.offsets_of(nth), index.blocks[nth].part);
                 let (offsets, key) =
@@ -149,13 +150,17 @@ impl<'a> Pieces<'a> {
         }
         Ok(())
     }
+}
 
-    fn index_of(&self, run: &Run) -> Result<Arc<SegmentIndex>, ArchiveError> {
-        if let Some(index) = &run.rebuilt {
-            return Ok(index.clone());
-        }
-        let key = run.name.index_key(self.dir);
-        let parse = |bytes: Bytes| SegmentIndex::decode(&bytes, run.name).map(Arc::new);
-        decode(&key, self.store.get(&key, None), parse)
+pub(crate) fn index_of(
+    store: &dyn ObjectStore,
+    dir: &str,
+    run: &Run,
+) -> Result<Arc<SegmentIndex>, ArchiveError> {
+    if let Some(index) = &run.rebuilt {
+        return Ok(index.clone());
     }
+    let key = run.name.index_key(dir);
+    let parse = |bytes: Bytes| SegmentIndex::decode(&bytes, run.name).map(Arc::new);
+    decode(&key, store.get(&key, None), parse)
 }

@@ -213,3 +213,37 @@ fn overlapping_uploads_make_up_for_the_parts_that_each_lacks() {
         }
     }
 }
+
+impl Bucket {
+    /// Adds `log` as a generation of the backup, with a note in every index.
+    fn add_generation(&mut self, number: u64, log: &str, is_usable: bool) {
+        let dir = Layout("c").partition(TOPIC, 0);
+        let generation = GenerationName { number, leader_epoch: 0, id: 0 }.dir(&dir);
+        for (key, mut bytes) in Bucket::of(log).0 {
+            if key.ends_with("index") {
+                let index: SegmentIndex = decode_object(&bytes).unwrap();
+                bytes = encode_object(&(index, BackupNote { is_usable, ..BackupNote::default() }));
+            }
+            self.0.insert(key.replace(&dir, &generation), bytes);
+        }
+    }
+
+    fn restored(&self) -> Vec<Bytes> {
+        let mut target = Vec::new();
+        assert_eq!(self.restore(&mut target, false).unwrap(), "");
+        target
+    }
+}
+
+#[test]
+fn the_greatest_usable_generation_is_restored_up_to_its_last_index() {
+    let mut bucket = Bucket::default();
+    bucket.add_generation(9, "..|...", true);
+    bucket.add_generation(11, "b", false);
+    assert_eq!(bucket.restored(), batches("....."), "a rewrite has only begun");
+    bucket.add_generation(10, "aA|.", true);
+    assert_eq!(bucket.restored(), batches("aA."));
+    assert_eq!(bucket.without(&[1], &[]).restored(), batches("aA"), "a cancelled upload");
+    bucket.0.extend(Bucket::of("cC|..").0);
+    assert_eq!(bucket.restored(), batches("cC.."), "tiering has overtaken the backup");
+}

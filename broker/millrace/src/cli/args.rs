@@ -30,7 +30,7 @@ enum Command {
     /// Continue a cluster from one surviving, stopped node after a majority is permanently lost.
     #[command(after_help = examples::RECOVER, group = source().required(true))]
     Recover(RecoverArgs),
-    /// Load the topics and group offsets of a lost cluster from its object store into a new cluster.
+    /// Load the topics, group offsets and settings of a lost cluster from its object store into a new cluster.
     #[command(after_help = examples::RESTORE)]
     Restore(Box<restore::RestoreArgs>),
     /// Check this host, or with --config or --env a configuration, without starting a broker.

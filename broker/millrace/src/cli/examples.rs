@@ -22,6 +22,8 @@ pub(super) const RECOVER: &str = "Examples:
 
 pub(super) const RESTORE: &str = "Examples:
   millrace restore --server-config /etc/millrace/server.properties --dry-run
+  millrace restore --server-config /etc/millrace/server.properties --verify
+  millrace restore file:///mnt/cold --until 2026-01-31T12:00:00Z --secrets-key-file backup.key
   millrace restore file:///mnt/cold --topic events -b millrace-1:9092";
 
 pub(super) const CHECK: &str = "Examples:

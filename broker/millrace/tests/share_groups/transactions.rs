@@ -1,5 +1,7 @@
 //! `share.isolation.level` over a partition with committed, aborted and open transactions.
 
+use std::collections::BTreeMap;
+
 use client::Connection;
 use protocol::ErrorCode;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -16,6 +18,7 @@ pub struct Producer {
     connection: Connection,
     id: TransactionalId,
     fields: ProducerFields,
+    sequences: BTreeMap<String, i32>,
 }
 
 impl Producer {
@@ -32,19 +35,26 @@ impl Producer {
         });
         let (producer_id, producer_epoch) = (response.producer_id.0, response.producer_epoch);
         let fields = ProducerFields { producer_id, producer_epoch, base_sequence: 0 };
-        Producer { connection, id, fields }
+        Producer { connection, id, fields, sequences: BTreeMap::new() }
     }
 
     /// Appends two records to `t-0`, and returns the offset of the first.
     pub fn send(&mut self) -> i64 {
-        let mut batch = BatchBuilder::new().transactional(true).producer(self.fields);
+        self.send_to("t")
+    }
+
+    /// Appends two records to partition 0 of a topic.
+    pub fn send_to(&mut self, topic: &str) -> i64 {
+        let sequence = self.sequences.entry(topic.to_owned()).or_default();
+        let fields = ProducerFields { base_sequence: *sequence, ..self.fields };
+        *sequence += 2;
+        let mut batch = BatchBuilder::new().transactional(true).producer(fields);
         for _ in 0..2 {
             batch.push(1_000, None, Some(b"v"), &[]).unwrap();
         }
-        self.fields.base_sequence += 2;
         let records = batch.finish().unwrap().to_vec();
         let data = PartitionProduceData::default().with_records(Some(records.into()));
-        let topic = TopicProduceData::default().with_name(name("t"));
+        let topic = TopicProduceData::default().with_name(name(topic));
         let request = ProduceRequest::default()
             .with_transactional_id(Some(self.id.clone()))
             .with_acks(-1)

@@ -1,11 +1,14 @@
 //! Tiered storage on the built binary.
 
+mod backup;
 mod bad_items;
 mod lifecycle;
 mod ownership;
+mod point_in_time;
 mod restore;
 #[cfg(feature = "s3-tests")]
 mod s3;
+mod settings;
 mod site;
 mod starts;
 mod tiers;

@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use remote_archive::{Archive, ArchiveError};
 use remote_store::{SideStore, StoreOptions};
+use security::SealKey;
 
-use super::source::{BucketSource, Selection, age};
+use super::selection::Selection;
+use super::settings::Settings;
+use super::source::{BucketSource, age};
+use super::verify::verify;
 use crate::cli::{config_file, object_store};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -29,6 +33,9 @@ pub(in crate::cli) struct RestoreArgs {
     /// The id or directory of the cluster to restore, if several have used the store.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
+    /// Read and check everything that would be restored, without a cluster; fails if anything is lost.
+    #[arg(long, conflicts_with = "dry_run")]
+    verify: bool,
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -47,25 +54,47 @@ pub(in crate::cli) fn run(args: &RestoreArgs) -> i32 {
 }
 
 fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
-    let store = Arc::new(SideStore::start(store_options(args)?, THREADS)?);
-    let source = BucketSource::open(choose_cluster(&store, args)?, &args.selection)?;
-    cli::load(&source, &args.load).map_err(|error| format!("{error:#}").into())
+    let (options, key) = store_and_key(args)?;
+    let archive = choose_cluster(&Arc::new(SideStore::start(options, THREADS)?), args)?;
+    let allow_data_loss = args.selection.allow_data_loss || args.verify;
+    let selection = Selection { allow_data_loss, ..args.selection.clone() };
+    let settings =
+        selection.includes_settings().then(|| Settings::read(&archive, &selection, key.as_ref()));
+    let settings = settings.transpose()?;
+    if let Some(settings) = &settings {
+        cli::note(&format!("the store has {settings}"));
+        if !args.verify {
+            settings.check(&mut args.load.client().map_err(|error| format!("{error:#}"))?)?;
+        }
+    }
+    let source = BucketSource::open(archive, &selection, settings)?;
+    match args.verify {
+        true => verify(&source, args.load.wants_json()),
+        false => cli::load(&source, &args.load).map_err(|error| format!("{error:#}").into()),
+    }
 }
 
-fn store_options(args: &RestoreArgs) -> Result<StoreOptions, String> {
-    let mut options = StoreOptions::default();
+fn store_and_key(args: &RestoreArgs) -> Result<(StoreOptions, Option<SealKey>), String> {
+    let (mut options, mut key) = (StoreOptions::default(), None);
     if let Some(file) = &args.server_config {
         let url = Vec::from_iter(args.url.as_ref().map(|url| format!("millrace.remote.url={url}")));
         let (config, _) = config_file::load(&config_file::read(file)?, &url, false)?;
         let no_url = || format!("{} does not set millrace.remote.url", file.display());
         options = object_store::options(&config).ok_or_else(no_url)?;
+        key =
+            tiering::secrets_key(&config).map_err(|it| format!("{}: {it}", config::SECRETS_KEY))?;
     }
-    Ok(StoreOptions {
+    if let Some(file) = &args.selection.secrets_key_file {
+        let parsed = SealKey::parse(&config_file::read(file)?);
+        key = Some(parsed.map_err(|error| format!("{}: {error}", file.display()))?);
+    }
+    let options = StoreOptions {
         url: args.url.clone().unwrap_or(options.url),
         endpoint: args.endpoint.clone().or(options.endpoint),
         timeout: options.timeout.max(REQUEST_TIMEOUT),
         ..options
-    })
+    };
+    Ok((options, key))
 }
 
 fn choose_cluster(store: &Arc<SideStore>, args: &RestoreArgs) -> Result<Archive, Box<dyn Error>> {
@@ -85,7 +114,7 @@ fn choose_cluster(store: &Arc<SideStore>, args: &RestoreArgs) -> Result<Archive,
         (Some(_), _) => archives.retain(|archive| is_wanted(&archive.catalog.cluster_id)),
         // It may be the one that is meant.
         (None, Some(error)) => return Err(error.into()),
-        (None, None) if archives.len() > 1 => {
+        (None, None) if archives.len() > 1 && !args.verify => {
             // The new cluster may use the same store.
             let target = args.load.cluster_id().map_err(|error| format!("{error:#}"))?;
             archives.retain(|archive| Some(&archive.catalog.cluster_id) != target.as_ref());

@@ -4,6 +4,9 @@
 //! depend on the old one's objects afterwards.
 
 mod command;
+mod selection;
+mod settings;
 mod source;
+mod verify;
 
 pub(super) use command::{RestoreArgs, run};

@@ -6,14 +6,17 @@ use std::error::Error;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use client::Client;
 use importer::{
     BatchReader, CopiedOffset, ImportError, Inventory, Source, SourcePartition, SourceTopic,
 };
-use remote_archive::{Archive, ArchiveError, ArchivedPartition, PartitionReader};
+use metadata::SCHEMAS_TOPIC;
+use remote_archive::{Archive, ArchiveError, ArchivedPartition, PartitionReader, PointInTime};
 use remote_log::{CatalogTopic, TopicCatalog};
 
-/// The schema registry creates this topic itself, and a compacted topic has no remote segments.
-const SCHEMAS_TOPIC: &str = "_schemas";
+use super::selection::Selection;
+use super::settings::Settings;
+
 /// Inherited values that decide which records a topic keeps. A topic gets them as overrides where
 /// the lost cluster's brokers had changed them.
 const INHERITED_KEYS: [&str; 7] = [
@@ -26,43 +29,22 @@ const INHERITED_KEYS: [&str; 7] = [
     "message.timestamp.type",
 ];
 
-/// What to restore.
-#[derive(clap::Args)]
-pub(super) struct Selection {
-    /// Restore only this topic; repeatable.
-    #[arg(long = "topic", value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// Do not restore this topic; repeatable.
-    #[arg(long = "exclude-topic", value_name = "TOPIC")]
-    excluded_topics: Vec<String>,
-    /// Append this to the topics' names, to restore them beside topics that exist.
-    #[arg(long, value_name = "TEXT")]
-    suffix: Option<String>,
-    /// Do not restore the offsets and configs of groups.
-    #[arg(long)]
-    skip_groups: bool,
-    /// Turn tiering off in the restored topics, for a cluster without an object store.
-    #[arg(long)]
-    no_tiering: bool,
-    /// Skip lost records and transactions whose outcome is lost, and report their offsets.
-    #[arg(long)]
-    allow_data_loss: bool,
-    /// Restore the segments and topics that the cluster reported as unknown, instead of its own.
-    #[arg(long)]
-    unknown_segments: bool,
-}
-
 pub(super) struct BucketSource {
     archive: Archive,
     inventory: Inventory,
     /// In the order of the inventory's topics.
     partitions: Vec<Vec<ArchivedPartition>>,
+    point: Option<PointInTime>,
+    settings: Option<Settings>,
+    /// The number of the inventory's warnings that report something skipped.
+    pub losses: usize,
 }
 
 impl BucketSource {
     pub fn open(
         mut archive: Archive,
         selection: &Selection,
+        settings: Option<Settings>,
     ) -> Result<BucketSource, Box<dyn Error>> {
         if selection.allow_data_loss {
             archive.allow_data_loss();
@@ -77,23 +59,28 @@ impl BucketSource {
         }
         let (offsets, reported_ms) = archive.offsets().map_err(explain)?;
         let (mut inventory, mut partitions) = (Inventory::default(), Vec::new());
-        let mut positions = BTreeMap::new();
+        let (mut positions, mut point) = (BTreeMap::new(), selection.until.map(PointInTime::new));
         let origin = if selection.unknown_segments { "/unknown" } else { "" };
         for topic in catalog.topics.iter().filter(|topic| selection.includes(&topic.name)) {
-            if topic.name == SCHEMAS_TOPIC {
-                inventory
-                    .warnings
-                    .push("the schema registry's schemas are not in the store".into());
-                continue;
-            }
             let mut archived = archive.partitions(topic, &offsets).map_err(explain)?;
-            if is_tiered(topic) {
+            if is_uploaded(catalog, topic) {
                 for partition in &mut archived {
                     let is_excused = may_have_expired(catalog, topic, partition);
                     archive.skip_lost_ends(partition, is_excused).map_err(explain)?;
                 }
             }
-            inventory.warnings.extend(losses(topic, &archived));
+            // The registry creates the topic itself.
+            if topic.name == SCHEMAS_TOPIC && archived.iter().all(|it| it.bytes == 0) {
+                inventory
+                    .warnings
+                    .push("the schema registry's schemas are not in the store".into());
+                continue;
+            }
+            if let Some(point) = &mut point {
+                inventory.warnings.extend(cut(&archive, point, topic, &mut archived)?);
+            }
+            inventory.warnings.extend(losses(catalog, topic, &archived));
+            inventory.warnings.extend(partly_compacted(topic, &archived));
             inventory.warnings.extend(rebuilds(topic, &archived));
             inventory.warnings.extend(unknown_segments(topic, &archived));
             positions.insert(topic.id, partitions.len());
@@ -106,11 +93,21 @@ impl BucketSource {
             });
             partitions.push(archived);
         }
-        let mut source = BucketSource { archive, inventory, partitions };
-        if !selection.skip_groups && !selection.unknown_segments {
+        if let Some(point) = &point {
+            for topic in &mut inventory.topics {
+                topic.identity += &format!("/until-{:08x}", point.checksum());
+            }
+            inventory.warnings.extend(torn_transactions(&archive, point));
+        }
+        inventory.warnings.extend(settings.iter().flat_map(|it| it.warnings.clone()));
+        let mut source =
+            BucketSource { archive, inventory, partitions, point, settings, losses: 0 };
+        if !selection.skip_groups && !selection.unknown_segments && !selection.settings_only {
             source.add_groups(&positions)?;
         }
-        source.inventory.warnings.extend(source.archive.take_skipped());
+        let skipped = source.archive.take_skipped();
+        source.losses = skipped.len();
+        source.inventory.warnings.extend(skipped);
         source.inventory.warnings.push(format!(
             "the cluster last reported a change {}; what it accepted later and did not upload is \
              missing too, and a transaction whose commit was not uploaded is aborted",
@@ -141,7 +138,7 @@ impl BucketSource {
             }
             if moved > 0 {
                 inventory.warnings.push(format!(
-                    "group {} had consumed records that were not uploaded; it continues at the \
+                    "group {} had consumed records that are not restored; it continues at the \
                      restored end of {moved} partition(s)",
                     group.id
                 ));
@@ -156,16 +153,52 @@ impl BucketSource {
     }
 }
 
-impl Selection {
-    fn includes(&self, topic: &String) -> bool {
-        (self.topics.is_empty() || self.topics.contains(topic))
-            && !self.excluded_topics.contains(topic)
-    }
-}
-
 fn explain(error: ArchiveError) -> String {
     let hint = if error.is_data_loss() { "; pass --allow-data-loss to skip it" } else { "" };
     format!("{error}{hint}")
+}
+
+/// Ends a topic's partitions at a time. Returns a warning if its uploads may end before that.
+fn cut(
+    archive: &Archive,
+    point: &mut PointInTime,
+    topic: &CatalogTopic,
+    partitions: &mut [ArchivedPartition],
+) -> Result<Option<String>, String> {
+    let mut short = 0;
+    for partition in partitions {
+        let has_later = point.cut(archive, partition).map_err(explain)?;
+        let lacks_newest = partition.missing.iter().any(|it| it.start >= partition.end_offset);
+        short += usize::from(!has_later && lacks_newest);
+    }
+    let line = format!(
+        "{}: the uploads of {short} partition(s) may end before --until; a transaction that \
+         committed after their end may be restored in other partitions only",
+        topic.name
+    );
+    Ok((short > 0 && is_uploaded(&archive.catalog, topic)).then_some(line))
+}
+
+fn torn_transactions(archive: &Archive, point: &PointInTime) -> Vec<String> {
+    let count = point.torn_producers();
+    let torn = format!(
+        "the last transactions of {count} producer(s) committed in time, but follow a record with a \
+         later timestamp; they are aborted in every partition"
+    );
+    let is_old = matches!(archive.settings(), Ok(None));
+    let old = "the cluster had not finalized format version 9, so a transaction that committed around \
+               --until may be restored in some partitions only";
+    (count > 0).then_some(torn).into_iter().chain(is_old.then(|| old.to_owned())).collect()
+}
+
+fn partly_compacted(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Option<String> {
+    let count = partitions.iter().filter(|it| it.end_offset < it.compacted_end).count();
+    let line = format!(
+        "{}: {count} partition(s) end before records that compaction had preferred, so they may lack \
+         keys or have older values",
+        topic.name
+    );
+    (count > 0).then_some(line)
 }
 
 /// A restore resumes only into a topic from which the same transactions are left out.
@@ -211,12 +244,29 @@ fn configs(
     };
     let inherited = catalog.topic_defaults.iter().filter(was_changed);
     let mut configs: BTreeMap<_, _> = inherited.chain(&topic.configs).cloned().collect();
-    configs.retain(|key, _| !no_tiering || key != config::TIERING_KEY);
+    configs.retain(|key, _| {
+        !no_tiering || ![config::TIERING_KEY, config::BACKUP_KEY].contains(&key.as_str())
+    });
     configs
 }
 
-fn is_tiered(topic: &CatalogTopic) -> bool {
-    config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect()).is_tiered()
+/// A topic's own value of a key, or else the one that it inherited.
+fn setting<'a>(catalog: &'a TopicCatalog, topic: &'a CatalogTopic, key: &str) -> Option<&'a str> {
+    let found = topic.configs.iter().chain(&catalog.topic_defaults).find(|it| it.0 == key)?;
+    Some(found.1.trim())
+}
+
+/// [`setting`] as a number, unless it is negative.
+fn limit(catalog: &TopicCatalog, topic: &CatalogTopic, key: &str) -> Option<i64> {
+    setting(catalog, topic, key)?.parse().ok().filter(|value| *value >= 0)
+}
+
+/// Whether the topic was tiered or backed up.
+fn is_uploaded(catalog: &TopicCatalog, topic: &CatalogTopic) -> bool {
+    let overrides = config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect());
+    overrides.is_tiered()
+        || limit(catalog, topic, config::BACKUP_KEY).is_some()
+        || topic.name == SCHEMAS_TOPIC && overrides.is_backed_up().is_none()
 }
 
 /// Whether the partition's uploads reach a retention limit, so that older ones may have been
@@ -226,10 +276,10 @@ fn may_have_expired(
     topic: &CatalogTopic,
     partition: &ArchivedPartition,
 ) -> bool {
-    let setting = |key: &str| -> Option<i64> {
-        let found = topic.configs.iter().chain(&catalog.topic_defaults).find(|it| it.0 == key)?;
-        found.1.parse::<i64>().ok().filter(|value| *value >= 0)
-    };
+    if setting(catalog, topic, "cleanup.policy").is_some_and(|it| !it.contains("delete")) {
+        return false;
+    }
+    let setting = |key: &str| limit(catalog, topic, key);
     let age_ms = partition.first_timestamp_ms.map_or(0, |first| now_ms().saturating_sub(first));
     // The open segment counts towards the limit.
     let bytes = (partition.bytes as i64).saturating_add(setting("segment.bytes").unwrap_or(0));
@@ -238,12 +288,17 @@ fn may_have_expired(
 }
 
 /// One line for each partition with missing records, or one for a topic without any upload.
-fn losses(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Vec<String> {
+fn losses(
+    catalog: &TopicCatalog,
+    topic: &CatalogTopic,
+    partitions: &[ArchivedPartition],
+) -> Vec<String> {
     let name = &topic.name;
-    if !is_tiered(topic) && partitions.iter().all(|it| it.bytes == 0) {
+    if !is_uploaded(catalog, topic) && partitions.iter().all(|it| it.bytes == 0) {
         let count: i64 =
             partitions.iter().flat_map(|it| &it.missing).map(|it| it.end - it.start).sum();
-        let line = format!("{name} is not tiered: its {count} offset(s) were not uploaded");
+        let line =
+            format!("{name} is not tiered or backed up: its {count} offset(s) were not uploaded");
         return Vec::from_iter((count > 0).then_some(line));
     }
     let ranges = partitions.iter().enumerate();
@@ -278,18 +333,29 @@ impl Source for BucketSource {
         partition: usize,
         offset: i64,
     ) -> Result<Box<dyn BatchReader + '_>, ImportError> {
-        Ok(Box::new(Batches(self.archive.read(&self.partitions[topic][partition], offset))))
+        let reader = self.archive.read(&self.partitions[topic][partition], offset);
+        Ok(Box::new(Batches(reader, self.point.as_ref())))
     }
 
     fn finish(&self) -> Result<Vec<String>, ImportError> {
         Ok(self.archive.take_skipped())
     }
+
+    fn configure(&self, cluster: &mut Client) -> Result<Vec<String>, ImportError> {
+        let Some(settings) = &self.settings else { return Ok(Vec::new()) };
+        Ok(settings.apply(cluster, &self.inventory.topics)?)
+    }
 }
 
-struct Batches<'a>(PartitionReader<'a>);
+struct Batches<'a>(PartitionReader<'a>, Option<&'a PointInTime>);
 
 impl BatchReader for Batches<'_> {
     fn next_batch(&mut self) -> Result<Option<Bytes>, ImportError> {
-        self.0.next_batch().map_err(|error| ImportError::Source(explain(error).into()))
+        let batch =
+            self.0.next_batch().map_err(|error| ImportError::Source(explain(error).into()))?;
+        Ok(match self.1 {
+            Some(point) => batch.map(|batch| point.adjust(batch)),
+            None => batch,
+        })
     }
 }

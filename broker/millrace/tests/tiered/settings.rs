@@ -1,0 +1,145 @@
+//! The restore of schemas, users, ACLs, roles, quotas and broker configs.
+
+use std::fs;
+
+use client::{ConfigResource, Configs};
+use remote_log::{ClusterCatalog, decode_object};
+use security::{AclFilter, ScramMechanism};
+
+use super::backup::RARELY;
+use super::site::{Site, objects, succeeds};
+use super::tiers::*;
+use crate::access::guarded::AUTHORIZER;
+use crate::node::Node;
+use crate::node::records::create;
+use crate::security::site::stdout;
+
+const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+/// A key that no release knows counts as a secret.
+const SECRET: &str = "plugin.password=very-secret";
+
+fn guarded(key: Option<&str>) -> Site {
+    let mut site = Site::new();
+    site.settings.extend([AUTHORIZER, "super.users=User:ANONYMOUS"].map(str::to_owned));
+    site.settings.extend(key.map(|key| format!("{}={key}", config::SECRETS_KEY)));
+    site
+}
+
+fn run(node: &Node, line: &str, input: &str) -> String {
+    let words = [line.split(' ').collect(), vec!["--bootstrap", &node.address]].concat();
+    stdout(crate::security::site::millrace(&words, input))
+}
+
+/// Fills a cluster of the site, backs it up and kills it.
+fn lose_a_cluster(site: &Site) {
+    let (node, _log) = site.start("lost");
+    create(&node, "t", 1, &RARELY);
+    write(&mut node.connect(), 0..3);
+    for (subject, schema) in [("a", "\"int\""), ("b", "\"long\"")] {
+        run(&node, &format!("schema register {subject} -"), schema);
+    }
+    for mechanism in ScramMechanism::ALL {
+        node.client().access().set_password("alice", mechanism, "old", 4096).unwrap();
+    }
+    for line in [
+        "acl add --allow Role:traders --producer --topic t",
+        "role add traders alice bob",
+        "quota set --user alice producer_byte_rate=1000 consumer_byte_rate=2000",
+        "cluster config set log.retention.bytes=123456789",
+        &format!("cluster config set {SECRET}"),
+        "backup now",
+    ] {
+        run(&node, line, "");
+    }
+    node.kill();
+}
+
+/// The catalog of the only cluster in a site's store.
+fn catalog(site: &Site) -> ClusterCatalog {
+    let bytes = fs::read(site.directory().join("catalog/cluster")).unwrap();
+    ClusterCatalog { written_ms: 0, ..decode_object(&bytes).unwrap() }
+}
+
+fn acls(node: &Node) -> usize {
+    node.client().access().acls(&AclFilter::default()).unwrap().len()
+}
+
+#[test]
+fn the_whole_cluster_comes_back_but_only_with_the_right_key() {
+    let (lost, site) = (guarded(Some(KEY)), guarded(Some(KEY)));
+    lose_a_cluster(&lost);
+    let reveals = |bytes: &Vec<u8>| bytes.windows(11).any(|it| it == b"very-secret");
+    assert!(!objects(&lost.path("bucket")).values().any(reveals));
+    let (new, _log) = site.start("new");
+    let (url, file) = (lost.url(), site.path("key"));
+    let with_key = ["restore", &url, "--secrets-key-file", file.to_str().unwrap()];
+    let other = KEY.replace('0', "1");
+    for (key, words, reason) in [
+        (KEY, &with_key[..2], "3 encrypted credential(s)"),
+        (&other, &with_key[..], "the key does not decrypt"),
+        ("a passphrase", &with_key[..], "64 hexadecimal digits"),
+    ] {
+        fs::write(&file, key).unwrap();
+        let (is_ok, output) = millrace(&new, words);
+        assert!(!is_ok && output.contains(reason), "{output}");
+    }
+    assert_eq!((new.client().topics().unwrap().len(), acls(&new)), (0, 0));
+
+    fs::write(&file, format!("{KEY}\n")).unwrap();
+    succeeds(&new, &with_key);
+    assert_eq!(read(&new.address), [0, 1, 2]);
+    assert_eq!(run(&new, "schema get --id 2", ""), "\"long\"\n");
+    assert!(run(&new, "schema register c -", "\"string\"").contains("with id 3"));
+    run(&new, "backup now", "");
+    // Equal settings are sealed to equal bytes, so this compares the credentials too.
+    assert_eq!((catalog(&site), catalog(&lost).secrets), (catalog(&lost), 3));
+
+    run(&new, "acl remove --allow Role:traders --producer --topic t", "");
+    succeeds(&new, &with_key);
+    assert_eq!(acls(&new), 0, "a finished restore changes nothing");
+}
+
+#[test]
+fn settings_replace_none_of_the_new_cluster_and_spare_its_other_topics() {
+    let (lost, site) = (guarded(Some(KEY)), guarded(None));
+    lose_a_cluster(&lost);
+    let (new, _log) = site.start("new");
+    new.client().access().set_password("alice", ScramMechanism::Sha512, "new", 8192).unwrap();
+    run(&new, "quota set --user alice producer_byte_rate=7", "");
+    succeeds(&new, &["restore", &lost.url(), "--topic", "t"]);
+    assert_eq!(acls(&new), 0);
+
+    let file = site.path("lost.properties");
+    fs::write(&file, format!("node.id=1\n{}", lost.settings.join("\n"))).unwrap();
+    let output =
+        succeeds(&new, &["restore", "--server-config", file.to_str().unwrap(), "--settings-only"]);
+    for line in ["such as alice, exist already", "not restored: log.retention.bytes=123456789"] {
+        assert!(output.contains(line), "{output}");
+    }
+    let mut client = new.client();
+    assert_eq!(client.access().scram_users().unwrap()["alice"], [(ScramMechanism::Sha512, 8192)]);
+    assert_eq!(
+        Vec::from_iter(client.access().quotas().unwrap().remove(0).limits.into_values()),
+        [2000.0, 7.0]
+    );
+    let defaults = Configs::of(&mut client).describe(&ConfigResource::BrokerDefaults).unwrap();
+    assert!(acls(&new) > 0 && defaults.iter().all(|it| it.name != "log.retention.bytes"));
+}
+
+#[test]
+fn without_a_key_no_secret_is_uploaded_and_acls_need_an_authorizer() {
+    let (lost, site) = (guarded(None), guarded(None));
+    lose_a_cluster(&lost);
+    assert_eq!(catalog(&lost).sealed, None);
+    let open = Node::start(&site.path("open"), 1, &PROMPT);
+    let (is_ok, output) = millrace(&open, &["restore", &lost.url()]);
+    assert!(!is_ok && output.contains("--skip-settings"), "{output}");
+    assert_eq!(open.client().topics().unwrap(), []);
+
+    let (new, _log) = site.start("new");
+    let output = succeeds(&new, &["restore", &lost.url()]);
+    assert!(output.contains("3 credential(s) and secret config(s) were not uploaded"), "{output}");
+    assert!(acls(&new) > 0 && new.client().access().scram_users().unwrap().is_empty());
+    let error = Node::startup_error(&site.path("bad"), 1, &["millrace.backup.secrets.key=hunter2"]);
+    assert!(error.contains("64 hexadecimal digits") && !error.contains("hunter2"), "{error}");
+}

@@ -1,0 +1,69 @@
+//! Chooses among the generations of a partition's backup.
+
+use std::cmp::Reverse;
+
+use remote_log::{BackupNote, GenerationName, ObjectStore, SegmentName};
+
+use crate::objects::{ArchiveError, decode, list};
+
+/// One generation.
+pub(crate) struct Backup {
+    pub name: GenerationName,
+    pub dir: String,
+    /// Its uploads up to `end_offset`.
+    pub segments: Vec<SegmentName>,
+    pub end_offset: i64,
+    /// That of its last valid index.
+    pub note: BackupNote,
+}
+
+impl Backup {
+    /// The greatest usable one of the generations `names`, which are in order, or else the longest.
+    /// `reported_end` is the end of the uploads according to the catalogs.
+    pub fn choose(
+        store: &dyn ObjectStore,
+        partition: &str,
+        names: &[GenerationName],
+        reported_end: i64,
+    ) -> Result<Option<Backup>, ArchiveError> {
+        let mut longest = None::<Backup>;
+        for &name in names.iter().rev() {
+            let backup = Backup::read(store, name.dir(partition), name, reported_end)?;
+            if backup.note.is_usable {
+                return Ok(Some(backup));
+            }
+            if backup.end_offset > longest.as_ref().map_or(0, |it| it.end_offset) {
+                longest = Some(backup);
+            }
+        }
+        Ok(longest)
+    }
+
+    /// An upload after the last index counts only if a catalog shows that it had one: its leader may
+    /// have cancelled it because it lacks tombstones.
+    fn read(
+        store: &dyn ObjectStore,
+        dir: String,
+        name: GenerationName,
+        reported_end: i64,
+    ) -> Result<Backup, ArchiveError> {
+        let mut segments =
+            Vec::from_iter(list(store, &dir)?.iter().filter_map(|it| SegmentName::parse(it)));
+        segments.sort_unstable_by_key(|it| Reverse((it.end_offset, it.leader_epoch)));
+        let (mut indexed_end, mut note) = (0, BackupNote::default());
+        for &segment in &segments {
+            let key = segment.index_key(&dir);
+            match decode(&key, store.get(&key, None), |bytes| BackupNote::decode(&bytes, segment)) {
+                Ok(found) => {
+                    (indexed_end, note) = (segment.end_offset, found);
+                    break;
+                }
+                Err(error) if error.is_data_loss() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        segments.retain(|it| it.end_offset <= indexed_end.max(reported_end));
+        let end_offset = segments.first().map_or(0, |last| last.end_offset);
+        Ok(Backup { name, dir, segments, end_offset, note })
+    }
+}
