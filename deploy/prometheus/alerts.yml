@@ -205,6 +205,22 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for more than 20 minutes."
           runbook: docs/operate/runbooks.md#millracehangingtransaction
+  - name: millrace-backups
+    rules:
+      - alert: MillraceBackupOverdue
+        expr: max by (job) (millrace_backup_overdue_ms_max) / 1000 > 10 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup is {{ $value | humanizeDuration }} older than its interval allows."
+          runbook: docs/operate/runbooks.md#millracebackupoverdue
+      - alert: MillraceObjectStoreUnusable
+        expr: millrace_remote_store_failing > 0 or millrace_remote_store_conflict > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has not been able to use the object store for 10 minutes."
+          runbook: docs/operate/runbooks.md#millraceobjectstoreunusable
   - name: millrace-links
     rules:
       - alert: MillraceLinkLag

@@ -299,6 +299,31 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="MillraceHangingTransaction",instance="a",job="m"}', value: 1}]
+  - name: MillraceBackupOverdue
+    interval: 1m
+    input_series:
+      - {series: 'millrace_backup_overdue_ms_max{job="stuck",instance="a"}', values: 0+60000x60}
+      - {series: 'millrace_backup_overdue_ms_max{job="stuck",instance="b"}', values: 0x60}
+      - {series: 'millrace_backup_overdue_ms_max{job="busy",instance="c"}', values: 20000x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceBackupOverdue",job="stuck"}', value: 1}]
+  - name: MillraceObjectStoreUnusable
+    interval: 1m
+    input_series:
+      - {series: 'millrace_remote_store_failing{job="m",instance="a"}', values: 1x60}
+      - {series: 'millrace_remote_store_failing{job="m",instance="b"}', values: 0x60}
+      - {series: 'millrace_remote_store_conflict{job="m",instance="b"}', values: 1x60}
+      - {series: 'millrace_remote_store_failing{job="m",instance="c"}', values: 1x3 0x57}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MillraceObjectStoreUnusable",instance="a",job="m"}', value: 1}
+          - {labels: '{alertname="MillraceObjectStoreUnusable",instance="b",job="m"}', value: 1}
   - name: MillraceLinkLag
     interval: 1m
     input_series:
