@@ -163,5 +163,8 @@ fn may_lack_tombstones(
     let complete_ms = end.and_then(|end| progress.coverage.complete_with(end));
     let retention_ms = partition.state.borrow().config().delete_retention_ms;
     let since_ms = begun.map(|begun| begun.at_ms).max(complete_ms);
-    since_ms.is_none_or(|since_ms| wall_clock_ms().saturating_sub(since_ms) >= retention_ms)
+    // A time in the future comes from a clock that has jumped, and proves nothing.
+    since_ms.is_none_or(|since_ms| {
+        !(0..retention_ms).contains(&wall_clock_ms().saturating_sub(since_ms))
+    })
 }
