@@ -67,6 +67,8 @@ pub enum Feature {
     Tiered,
     /// At the end, tiered nodes or their store go back in time, or a node is cloned
     Rollback,
+    /// With `tiered` or `rollback`: the other topics are backed up, and restored at the end
+    Backup,
     /// Client connections move to the shard that owns their traffic
     ConnectionMoves,
     /// Most producers and consumers use a shard-direct listener
@@ -128,6 +130,7 @@ impl Feature {
             Feature::FetchSessions => 30,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
+            Feature::Backup => 50,
             Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,

@@ -28,7 +28,7 @@ pub async fn watch_bucket(cluster: Rc<Cluster>) {
     loop {
         sleep(BUCKET_INTERVAL).await;
         let destroyed = std::mem::take(&mut cluster.store.state().destroyed);
-        for (key, bytes) in destroyed {
+        for (key, bytes) in destroyed.into_iter().filter(|(key, _)| !key.contains("/backup-")) {
             cluster.last_copies.threaten(Path::new(&key), &bytes, 0..bytes.len());
         }
         LastCopies::check(&*cluster, "a request to the object store");
@@ -53,7 +53,9 @@ impl Host for Cluster {
     fn is_kept_otherwise(&self, batch: &Watched) -> bool {
         let kind = TopicKind::of(&batch.at.0);
         if kind != TopicKind::Compacted {
-            return self.store.state().objects.values().any(|object| batch.is_in(object));
+            let objects = &self.store.state().objects;
+            // No consumer can read a backup.
+            return objects.iter().any(|(key, it)| !key.contains("/backup-") && batch.is_in(it));
         }
         // Compaction rewrites the batch, and must keep the records whose keys are unique.
         let records = (batch.base_offset..).zip(&batch.values);

@@ -84,6 +84,29 @@ impl Contents {
         self.0.insert(batch.header.base_offset, checked);
     }
 
+    /// Whether the batch at `offset` has these records.
+    pub fn has(&self, offset: i64, records: &[u8]) -> bool {
+        self.0.get(&offset).is_some_and(|batch| batch.ends_with(records))
+    }
+
+    /// The latest value of each key, without the deleted ones.
+    pub fn values(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        let mut values = BTreeMap::new();
+        for checked in self.0.values() {
+            let length = (checked.len() + CHECKSUM_AT - record::layout::LOG_OVERHEAD) as u32;
+            let bytes = [&[0; 8][..], &length.to_be_bytes(), &[0, 0, 0, 0, 2], checked].concat();
+            let batch = BatchView::parse(&bytes).expect("a whole batch");
+            for record in batch.records().expect("it is not compressed").flatten() {
+                let key = record.key.unwrap_or_default().to_vec();
+                match record.value {
+                    Some(value) => values.insert(key, value.to_vec()),
+                    None => values.remove(&key),
+                };
+            }
+        }
+        values
+    }
+
     /// The first base offset among `offsets` whose batch `other` does not have.
     pub fn first_missing_from(
         &self,

@@ -24,7 +24,10 @@ impl Damage {
     /// Damages the objects below the partition's directory `dir`.
     pub fn apply(self, cluster: &Cluster, objects: &mut Objects, dir: &str) {
         let prefix = format!("{dir}/");
-        let keys = objects.keys().filter(|key| key.starts_with(&prefix)).cloned();
+        let keys = objects
+            .keys()
+            .filter(|key| key.starts_with(&prefix) && !key.contains(".kept/"))
+            .cloned();
         let (indexes, parts): (Vec<_>, Vec<_>) = keys.partition(|key| key.ends_with("/index"));
         for index in &indexes {
             match cluster.below(4) {

@@ -3,6 +3,7 @@
 //! The run's producers, consumers, transactions and share groups use these topics like any other,
 //! so the history checks cover cold reads.
 
+mod backup;
 mod contents;
 mod damage;
 pub mod restore;

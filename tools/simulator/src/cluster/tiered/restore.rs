@@ -25,6 +25,7 @@ use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition};
 
 /// Restores the tiered topic from the bucket as it is, and as it was at some time during the faults.
+/// Then checks the backups of the other topics.
 pub async fn check_tiered_topic(cluster: &Rc<Cluster>) -> Result<(), String> {
     let (at, mut client) = ((TopicKind::Tiered.name().to_owned(), 0), Client::new(cluster));
     let committed = Contents::fetch(cluster, &at, Isolation::Committed).await?;
@@ -40,7 +41,8 @@ pub async fn check_tiered_topic(cluster: &Rc<Cluster>) -> Result<(), String> {
         return Err(format!("a restore of {at:?} gave {:?} of ..{uploaded_end}", intact.offsets));
     }
     expected.check(&earlier)?;
-    expected.check_with_damage(cluster, &objects)
+    expected.check_with_damage(cluster, &objects)?;
+    super::backup::check(cluster).await
 }
 
 /// What consumers have read from a partition.
@@ -72,7 +74,7 @@ impl Expected<'_> {
     }
 
     /// Restores with and without `--allow-data-loss`. Returns the result if it needs no such flag.
-    fn check(&self, objects: &Objects) -> Result<Option<Restored>, String> {
+    pub fn check(&self, objects: &Objects) -> Result<Option<Restored>, String> {
         let Expected { at, committed, start } = *self;
         let restored = restore(objects, at, true);
         let restored = restored.map_err(|it| format!("--allow-data-loss did not skip: {it}"))?;
@@ -94,16 +96,16 @@ impl Expected<'_> {
 
 /// A partition after a restore.
 #[derive(Default, PartialEq, Eq)]
-struct Restored {
-    offsets: Range<i64>,
+pub struct Restored {
+    pub offsets: Range<i64>,
     /// The first offset of the transactions that the promotion aborts, or the end.
     stable_end: i64,
-    committed: Contents,
+    pub committed: Contents,
     has_skipped: bool,
 }
 
 /// Nothing is restored if the bucket has no catalog with the topic yet.
-fn restore(
+pub fn restore(
     objects: &Objects,
     at: &TopicPartition,
     allows_data_loss: bool,
@@ -141,7 +143,7 @@ fn restore(
     })
 }
 
-fn open(objects: &Objects) -> Option<Archive> {
+pub fn open(objects: &Objects) -> Option<Archive> {
     let directory = objects.keys().find_map(|key| key.strip_suffix("/catalog/topics"))?;
     let copy = BucketCopy(State { objects: objects.clone(), ..State::default() });
     Some(Archive::open(Arc::new(copy), directory).expect("no fault hits the catalog"))

@@ -91,6 +91,11 @@ async fn put_the_nodes_back(cluster: &Cluster, site: &Site) -> Result<(), String
     let mut written = Written::new();
     site.create("t", 0).await?;
     write_cold(site, "t", &mut written).await?;
+    let mut backed_up = Written::new();
+    if cluster.has(Feature::Backup) {
+        site.create_with("b", &[(config::BACKUP_KEY, "0"), ("retention.ms", "-1")]).await?;
+        site.write("b", &mut backed_up).await?;
+    }
     sleep(Duration::from_millis(cluster.below(10_000))).await;
     let (restarts, adds_a_topic) = (cluster.below(2) == 0, cluster.below(2) == 0);
     let backups = site.back_up();
@@ -99,6 +104,9 @@ async fn put_the_nodes_back(cluster: &Cluster, site: &Site) -> Result<(), String
         site.start();
     }
     write_cold(site, "t", &mut written.clone()).await?;
+    if cluster.has(Feature::Backup) {
+        site.write("b", &mut Written::new()).await?;
+    }
     if adds_a_topic {
         site.create("newer", 0).await?;
         write_cold(site, "newer", &mut Written::new()).await?;
@@ -111,6 +119,9 @@ async fn put_the_nodes_back(cluster: &Cluster, site: &Site) -> Result<(), String
     site.start();
     // Other records get the same offsets.
     site.write("t", &mut written).await?;
+    if cluster.has(Feature::Backup) {
+        site.write("b", &mut backed_up).await?;
+    }
     settle(cluster, site).await;
     let must_notice = restarts || adds_a_topic;
     are_kept(site, &before, if must_notice { "" } else { "/segments/" }, "a backup")?;
@@ -123,6 +134,8 @@ async fn put_the_nodes_back(cluster: &Cluster, site: &Site) -> Result<(), String
     are_kept(site, &before, "/segments/", "a backup that took the store over")?;
     let is_reported = || site.reports("unknown-objects") && !site.reports("store-conflict");
     site.wait_until("only the unknown objects are reported", is_reported).await?;
+    let is_backed_up = || super::backup::holds(&site.store.state().objects, "b", &backed_up);
+    site.wait_until("the backup has this history's records", is_backed_up).await?;
     cluster.mark("tiered nodes were put back to a backup");
     site.read("t", &written).await
 }

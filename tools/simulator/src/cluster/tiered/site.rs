@@ -156,14 +156,18 @@ impl Site {
             ("retention.ms", "-1"),
             ("local.retention.bytes", &local_bytes.to_string()),
         ];
-        let config = |(name, value)| {
+        self.create_with(topic, &configs).await
+    }
+
+    pub async fn create_with(&self, topic: &str, configs: &[(&str, &str)]) -> Result<(), String> {
+        let config = |&(name, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
         let requested = CreatableTopic::default()
             .with_name(topic_name(topic))
             .with_num_partitions(1)
             .with_replication_factor(self.nodes.len() as i16)
-            .with_configs(configs.map(config).into());
+            .with_configs(configs.iter().map(config).collect());
         let request =
             CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(10_000);
         let done = [0, ErrorCode::TopicAlreadyExists.code()];

@@ -6,6 +6,7 @@ use std::time::Duration;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use remote_log::{Layout, SegmentName};
+use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout};
 
 use super::store::Weather;
@@ -37,7 +38,7 @@ pub fn is_tiered(plan: &Plan, topic: &str) -> bool {
     plan.has(Feature::Tiered) && (is_chosen || topic.starts_with("churn"))
 }
 
-/// The configs that make a topic tiered.
+/// The configs that make a topic tiered or backed up.
 pub fn configs(plan: &Plan, topic: &str) -> Vec<(&'static str, String)> {
     let is_rolled_when_idle = plan.choice("local retention", 2) == 0;
     let local_bytes = if is_rolled_when_idle { 0 } else { plan.small_segment_bytes() };
@@ -45,7 +46,8 @@ pub fn configs(plan: &Plan, topic: &str) -> Vec<(&'static str, String)> {
         ("remote.storage.enable", "true".to_owned()),
         ("local.retention.bytes", local_bytes.to_string()),
     ];
-    configs.into_iter().filter(|_| is_tiered(plan, topic)).collect()
+    let configs = configs.into_iter().filter(|_| is_tiered(plan, topic));
+    configs.chain(super::backup::config(plan, topic)).collect()
 }
 
 /// Whether a fetch of the partition may hit a bit that the store has flipped.
@@ -63,6 +65,7 @@ fn corrupts(plan: &Plan) -> bool {
 pub async fn disturb(cluster: Rc<Cluster>) {
     let at = (TopicKind::Tiered.name().to_owned(), 0);
     let all = [Weather::Healthy, Weather::Flaky, Weather::Flaky, Weather::Slow, Weather::Down];
+    let _backups = spawn(Class::Latency, super::backup::include_tombstones(cluster.clone()));
     while !cluster.quiet.get() {
         cluster.store.state().weather = match cluster.below(3) {
             0 if corrupts(&cluster.plan) => Weather::Corrupting,
