@@ -79,7 +79,8 @@ impl Leases {
             let _lock = writer.applied().lock().await;
             // The other node must also know the group's current membership.
             let seen = writer.wait_metadata_applied().await;
-            if begun.send(seen).is_ok()
+            if writer.confirm_leadership().await
+                && begun.send(seen).is_ok()
                 && let Ok(Ok((records, reply))) = timeout(LEASE_TIMEOUT, records).await
             {
                 let outcome = match records.is_empty() {

@@ -167,8 +167,16 @@ impl MetadataWriter {
         if !change.records.is_empty() {
             self.commit_records(&change.records, seen).await?;
             self.publish_metadata().await;
+        } else if !self.confirm_leadership().await {
+            return Err(ChangeError::NotController);
         }
         Ok(change.response)
+    }
+
+    /// Whether this node's image is the newest. A change without records commits nothing that would
+    /// show it, and a deposed leader would report as done what a later change has undone.
+    pub(crate) async fn confirm_leadership(&self) -> bool {
+        !self.peers.is_clustered() || self.raft.confirm_leadership(METADATA_GROUP).await
     }
 
     fn last_metadata_index(&self) -> u64 {

@@ -229,6 +229,28 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(307, "a deposed metadata leader confirmed a change without records").with(&[
+        Feature::ProcessCrashes,
+        Feature::ProducerBound,
+        Feature::SmallBudget,
+        Feature::Scrubber,
+        Feature::FailingPartition,
+        Feature::LaggingReplica,
+        Feature::LostIndexes,
+        Feature::Transactions,
+        Feature::Access,
+        Feature::RelayedLeaders,
+        Feature::Reversal,
+        Feature::Drives,
+        Feature::Tiered,
+        Feature::Rollback,
+        Feature::ConnectionMoves,
+        Feature::ShardDirect,
+        Feature::Recovery,
+        Feature::LostReplicas,
+        Feature::WalRollback,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {
