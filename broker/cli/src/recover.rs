@@ -74,7 +74,7 @@ pub fn run(args: &Args) -> Result<()> {
         note("the cluster has changed since that plan; this one was executed:");
         show(&report, &nodes)?;
     }
-    let (voters, intended) = replace_voters(&mut client, args.lost_nodes[0])?;
+    let (voters, intended) = replace_voters(&mut client, &args.lost_nodes)?;
     let last = wait(&mut client, &planning, args.no_wait)?;
     for key in ["electing", "regaining_replicas", "lacking_replicas"] {
         report[key] = last[key].clone();

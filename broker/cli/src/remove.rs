@@ -57,7 +57,7 @@ pub fn run(args: &Args) -> Result<()> {
         && (options.dry_run || unregister_if_stopped(&mut client, node)?)
     {
         if !options.dry_run {
-            replace_voters(&mut client, node)?;
+            replace_voters(&mut client, &[node])?;
         }
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
         let sentence =
@@ -70,7 +70,7 @@ pub fn run(args: &Args) -> Result<()> {
         return execute(&mut client, &steps, options, output).map(drop);
     }
     removal.execute(&mut client)?;
-    let (voters, intended) = replace_voters(&mut client, node)?;
+    let (voters, intended) = replace_voters(&mut client, &[node])?;
     if voters.len() < intended {
         note(&format!(
             "the metadata voters are now nodes {}, which tolerate fewer failures than {intended} \
@@ -135,7 +135,7 @@ impl Removal {
             }
             if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
                 client.remove_voter(voter)?;
-                replace_voters(client, node)?;
+                replace_voters(client, &[node])?;
             }
             if unregister_if_stopped(client, node)? {
                 // A topic may have been created on the node since it was drained.
@@ -161,11 +161,11 @@ impl Removal {
 
 /// Makes other controllers voters until the quorum has its intended size. Returns the voters, and
 /// that size.
-pub fn replace_voters(client: &mut Client, removed: i32) -> Result<(Vec<i32>, usize)> {
+pub fn replace_voters(client: &mut Client, removed: &[i32]) -> Result<(Vec<i32>, usize)> {
     let report = HealthReport::fetch(client)?;
     let mut voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     let mut candidates = client.observers()?;
-    candidates.retain(|it| it.id != removed && report.voter_candidates.contains(&it.id));
+    candidates.retain(|it| !removed.contains(&it.id) && report.voter_candidates.contains(&it.id));
     let missing = report.voters_intended.saturating_sub(voters.len());
     // One more must not turn an odd number into an even one, which fails more easily.
     let mut added = missing.min(candidates.len());
@@ -175,8 +175,9 @@ pub fn replace_voters(client: &mut Client, removed: i32) -> Result<(Vec<i32>, us
         voters.push(candidate.id);
         note(&format!(
             "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \
-             there instead of node {removed}",
-            candidate.id
+             there instead of node {}",
+            candidate.id,
+            list(removed)
         ));
     }
     voters.sort_unstable();
