@@ -79,6 +79,11 @@ fn every_body_keeps_its_bytes() {
         "ReassignmentRef { topic: ID, index: 1, id: 2, sealed: 3 }",
     );
     check::<SealedAt>(b"\x02\x04\x03", "SealedAt { end: 1, leader_epoch: 2, entry: 3 }");
+    check::<[crate::Surveyed; 3]>(
+        b"\x00\x01\x04\x06\x02\x04\x01\x01\x02",
+        "[Online(ReplicaSurvey { last_term: 1, high_watermark: 2, end: 3, epochs: [1, 2], \
+         is_whole: true }), Unusable, Unknown]",
+    );
     check::<[DiskReport; 3]>(b"\x00\x01\x02", "[Free, NearlyFull, Full]");
     check::<Vec<(PartitionId, u64)>>(
         b"\x01TTTTTTTTTTTTTTTT\x02\x07",
