@@ -99,12 +99,12 @@ impl LogOpener {
             .is_some_and(|log| !drives.is_several() || is_there(log))
     }
 
-    /// Whether a checkpoint listed the partition when the node started, other than as the copy
-    /// that the reassignment with this id was making.
-    pub(crate) fn was_checkpointed_before(&self, id: PartitionId, reassignment: u64) -> bool {
+    /// Whether a checkpoint listed the partition when the node started, as the copy that the
+    /// reassignment with this id was making.
+    pub(crate) fn was_checkpointed_as_copy(&self, id: PartitionId, reassignment: u64) -> bool {
         self.recovered.logs.borrow().get(&id).is_some_and(|log| {
             let extra = PartitionExtra::decode_any(&log.extra);
-            extra.expect("recovery has checked the checkpoint").added_by != Some(reassignment)
+            extra.expect("recovery has checked the checkpoint").added_by == Some(reassignment)
         })
     }
 

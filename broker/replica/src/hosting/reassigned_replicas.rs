@@ -67,8 +67,8 @@ impl ReassignedReplicas {
         to.is_some_and(|to| to.shard == self.shard.id)
     }
 
-    /// Whether this node is adding the partition, and its checkpoint entry is from an earlier
-    /// assignment, or may be.
+    /// Whether this node is adding the partition, and its files are from an earlier assignment, or
+    /// may be. Without a checkpoint entry they may be: the entry of a removed replica goes first.
     ///
     /// A sealed copy must stay: it may have been confirmed as complete. It is also current, since
     /// a seal waits for this node's progress in that same reassignment. A recovery from a lost
@@ -76,7 +76,7 @@ impl ReassignedReplicas {
     pub fn has_earlier_files(&self, image: &Image, id: PartitionId) -> bool {
         let unsealed = image.reassignment_of(id).filter(|it| it.sealed.is_none());
         image.is_adding_replica(id, image.node)
-            && unsealed.is_some_and(|it| self.logs.was_checkpointed_before(id, it.id))
+            && unsealed.is_some_and(|it| !self.logs.was_checkpointed_as_copy(id, it.id))
             && !self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
             && !Mutant::EarlierAssignmentContinued.is_on()
     }
@@ -318,6 +318,24 @@ mod tests {
     use runtime::fs;
 
     use crate::fixture::{TOPIC, on_a_shard};
+
+    #[test]
+    fn an_adding_replica_does_not_continue_files_that_no_checkpoint_lists() {
+        on_a_shard(|bench| async move {
+            bench.join_a_cluster();
+            let (topic, name) = (metadata::TopicId([8; 16]), "u".to_owned());
+            let (group, to) = (RaftGroupId(2), RaftGroupId(1));
+            let partitions = vec![PartitionRecord { group, epoch_base: 0 }];
+            let records = [
+                MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(2)] },
+                MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] },
+                MetadataRecord::BeginReassignment { topic, index: 0, to, id: 0 },
+            ];
+            bench.change(&records).await;
+            let (image, id) = (bench.shard.images.current(), PartitionId { topic, index: 0 });
+            assert!(bench.shard.reassigned.has_earlier_files(&image, id));
+        });
+    }
 
     #[test]
     fn a_replica_removed_during_cluster_recovery_is_kept_under_another_name() {
