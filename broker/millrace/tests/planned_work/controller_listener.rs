@@ -93,3 +93,35 @@ fn clients_of_a_secured_peer_port_log_in_and_are_authorized() {
         assert_eq!(error_code(protocol, password), None, "{protocol} {password}");
     }
 }
+
+#[test]
+fn a_secured_peer_port_serves_no_client_whose_login_was_not_enabled() {
+    let scram = "sasl.mechanism.controller.protocol=SCRAM-SHA-512\n\
+        listener.name.controller.scram-sha-512.sasl.jaas.config=ScramLoginModule required \
+        username=\"node\" password=\"secret\";";
+    let enabled =
+        format!("{scram}\nlistener.name.controller.sasl.enabled.mechanisms=SCRAM-SHA-512");
+    let login = "sasl.mechanism=SCRAM-SHA-512\nsasl.username=ada\nsasl.password=right";
+    for (protocol, more, login, is_served) in [
+        ("SASL_SSL", enabled.as_str(), login, true),
+        ("SASL_SSL", scram, login, false),
+        ("SSL", "ssl.client.auth=requested", "", false),
+    ] {
+        let site = Site::new();
+        let all = places(site.path("").as_ref(), &[1]);
+        let settings = format!(
+            "{}\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:{protocol}\n\
+             ssl.keystore.location={}\nssl.truststore.location={}\n{more}\n\
+             millrace.bootstrap.scram.users=SCRAM-SHA-512=[name=ada,password=right]",
+            voters(&all),
+            site.issue("peer.pem", "node", &[&all[0].host.to_string()], VALID),
+            site.path("ca.pem")
+        );
+        let _node: Node = all[0].start(&settings);
+        wait_formed(&all);
+        let connection =
+            Connection::open_with(&peer_address(&all[0]), &site.security(protocol, login));
+        let response = connection.and_then(|mut it| it.call(&describe(CONTROLLERS)));
+        assert_eq!(response.is_ok(), is_served, "{protocol} {more}: {response:?}");
+    }
+}
