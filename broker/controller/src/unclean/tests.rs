@@ -1,3 +1,5 @@
+//! Tests of the decisions, on five nodes of which two are fenced.
+
 use std::sync::Arc;
 
 use metadata::{BrokerRecord, CapacityRecord, PartitionRecord, Redundancy};
