@@ -374,7 +374,14 @@ impl ReplicaObserver for Scheduler {
     }
 
     fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {
-        self.track(&partition.state.borrow());
+        let state = partition.state.borrow();
+        self.track(&state);
+        // The checks would miss a value that lasts only between two of them.
+        if state.leads() {
+            self.schedule.backup(partition.id, state.leader_epoch(), |backup| {
+                backup.note_retention(state.config().delete_retention_ms, wall_clock_ms());
+            });
+        }
     }
 }
 

@@ -50,6 +50,8 @@ pub(crate) struct BackupProgress {
     pub begun: Option<Begun>,
     /// Compaction has outrun this generation, so it cannot be extended.
     pub outrun: Option<GenerationName>,
+    /// The last `delete.retention.ms`, and a time since which it has never been less.
+    retention: Option<(i64, i64)>,
 }
 
 impl BackupProgress {
@@ -65,7 +67,23 @@ impl BackupProgress {
             trusted: BTreeSet::new(),
             begun: None,
             outrun: None,
+            retention: None,
         }
+    }
+
+    /// Takes the present `delete.retention.ms`.
+    pub fn note_retention(&mut self, retention_ms: i64, now_ms: i64) {
+        let held = self.retention.filter(|(before_ms, _)| retention_ms <= *before_ms);
+        self.retention = Some((retention_ms, held.map_or(now_ms, |(_, from_ms)| from_ms)));
+    }
+
+    /// Whether no tombstone that compaction first saw after `since_ms` can have expired. A tombstone
+    /// keeps the retention of that moment, so a value says nothing about the time before this leader
+    /// saw it. A time in the future comes from a clock that has jumped, and proves nothing either.
+    pub fn retains_tombstones(&self, since_ms: i64, now_ms: i64) -> bool {
+        self.retention.is_some_and(|(retention_ms, from_ms)| {
+            from_ms <= since_ms && (0..retention_ms).contains(&now_ms.saturating_sub(since_ms))
+        })
     }
 
     /// The generation that a restore would take, unless it has lost segments.
@@ -108,6 +126,7 @@ impl BackupProgress {
         mark: Mark,
         now_ms: i64,
     ) -> i64 {
+        self.note_retention(state.config().delete_retention_ms, now_ms);
         let end = self.uploaded_end(state, policy, mark);
         self.coverage.observe(end.unwrap_or(0), state.high_watermark(), now_ms);
         self.coverage.assume(match policy.destination {
@@ -180,5 +199,24 @@ impl BackupProgress {
         self.surveyed == Some(mark)
             && (self.generations.iter().any(has_expired)
                 || !self.obsolete(state, policy).is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retention_proves_nothing_about_the_time_before_it_was_raised() {
+        let mut progress = BackupProgress::new(0, 1_000);
+        progress.note_retention(100, 1_000);
+        assert!(progress.retains_tombstones(1_000, 1_099));
+        assert!(!progress.retains_tombstones(1_000, 1_100));
+        assert!(!progress.retains_tombstones(999, 1_000), "before this leader");
+        progress.note_retention(86_400_000, 2_000);
+        assert!(!progress.retains_tombstones(1_000, 3_000));
+        progress.note_retention(5_000, 2_500);
+        assert!(progress.retains_tombstones(2_000, 3_000));
+        assert!(!progress.retains_tombstones(4_000, 3_000), "the clock has jumped");
     }
 }

@@ -70,8 +70,7 @@ impl BackupWriter {
             if !generation.is_usable() {
                 confirm_leader(&self.collector, job).await.ok()?;
             }
-            let note =
-                |it: &mut BackupProgress| note(it, partition, &generation, end_offset, uploaded);
+            let note = |it: &mut BackupProgress| note(it, partition, &generation, name, uploaded);
             self.schedule.backup(id, leader_epoch, note)?
         };
         let note = self.uploader.back_up(job, generation.name, name, finish).await?;
@@ -120,12 +119,16 @@ fn note(
     progress: &mut BackupProgress,
     partition: &Partition,
     generation: &Generation,
-    end: i64,
+    segment: SegmentName,
     uploaded: Uploaded,
 ) -> Option<BackupNote> {
     let before = generation.tip.map(|(_, note)| note).unwrap_or_default();
-    let was_compacted = uploaded.has_gaps && is_compacted(partition);
-    if was_compacted && may_lack_tombstones(progress, partition, generation) {
+    let (end, purge_offset) = (segment.end_offset, partition.state.borrow().purge().offset());
+    // The offsets show compaction under an earlier `cleanup.policy`.
+    let was_cleaned = segment.base_offset < partition.log.cleaned_offset().max(purge_offset);
+    let was_compacted = uploaded.has_gaps && (was_cleaned || is_compacted(partition));
+    let may_be_purged = was_compacted && segment.base_offset < purge_offset;
+    if may_be_purged && may_lack_tombstones(progress, partition, generation) {
         tracing::info!(
             partition = partition.name(),
             "compaction has outrun a backup; uploading it again"
@@ -150,6 +153,9 @@ fn note(
 /// A tombstone or marker outlives the pass that removes its records by `delete.retention.ms`, and
 /// goes in a later pass. The generation needs only those whose records it has read, so that pass
 /// came after the generation was begun, and after it last had every record.
+///
+/// The purge offset alone would not do: it follows every pass, whether or not anything has expired,
+/// so a long upload of a busy partition would never finish.
 fn may_lack_tombstones(
     progress: &BackupProgress,
     partition: &Partition,
@@ -161,10 +167,6 @@ fn may_lack_tombstones(
     }
     let end = generation.end().filter(|_| generation.is_usable());
     let complete_ms = end.and_then(|end| progress.coverage.complete_with(end));
-    let retention_ms = partition.state.borrow().config().delete_retention_ms;
     let since_ms = begun.map(|begun| begun.at_ms).max(complete_ms);
-    // A time in the future comes from a clock that has jumped, and proves nothing.
-    since_ms.is_none_or(|since_ms| {
-        !(0..retention_ms).contains(&wall_clock_ms().saturating_sub(since_ms))
-    })
+    since_ms.is_none_or(|since_ms| !progress.retains_tombstones(since_ms, wall_clock_ms()))
 }
