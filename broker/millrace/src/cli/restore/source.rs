@@ -110,7 +110,8 @@ impl BucketSource {
         source.inventory.warnings.extend(skipped);
         source.inventory.warnings.push(format!(
             "the cluster last reported a change {}; what it accepted later and did not upload is \
-             missing too, and a transaction whose commit was not uploaded is aborted",
+             missing too, and a transaction whose commit was not uploaded is aborted in that \
+             partition only",
             age(reported_ms.max(source.archive.catalog.written_ms))
         ));
         Ok(source)
@@ -167,9 +168,11 @@ fn cut(
 ) -> Result<Option<String>, String> {
     let mut short = 0;
     for partition in partitions {
-        let has_later = point.cut(archive, partition).map_err(explain)?;
+        // The cut forgets these offsets. A later record before them proves nothing: producers choose
+        // timestamps, so a commit that is in time may follow it.
         let lacks_newest = partition.missing.iter().any(|it| it.start >= partition.end_offset);
-        short += usize::from(!has_later && lacks_newest);
+        short += usize::from(lacks_newest);
+        point.cut(archive, partition).map_err(explain)?;
     }
     let line = format!(
         "{}: the uploads of {short} partition(s) may end before --until; a transaction that \
