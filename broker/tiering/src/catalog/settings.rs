@@ -7,11 +7,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use config::{NodeConfig, SECRETS_KEY};
 use metadata::{ConfigChange, ConfigResource, Image, MetadataRecord, encode_records};
-use remote_log::ClusterCatalog;
+use remote_log::{ClusterCatalog, StoreError, decode_object};
 use runtime::task::compute;
 use security::{InvalidSealKey, SealKey, SecurityImage, SecurityRecord};
+
+use crate::bucket::Bucket;
 
 /// The key with which a node encrypts the secrets of its backups, if it has one.
 ///
@@ -55,6 +58,27 @@ impl SettingsCatalog {
         .await;
         self.last.replace(Some((source, catalog.clone())));
         catalog
+    }
+
+    /// Logs an error if this node's next catalog replaces secrets that it cannot seal again. Keeping
+    /// them was rejected: they open only with the ACLs that they were sealed with, so a restore would
+    /// bring back deleted ACLs and old passwords.
+    pub async fn report_erased_secrets(&self, bucket: &Bucket) -> Result<(), StoreError> {
+        if self.key.is_some() {
+            return Ok(());
+        }
+        let key = bucket.layout().cluster_catalog();
+        let decode = |bytes: Bytes| decode_object::<ClusterCatalog>(&bytes).ok();
+        let stored = bucket.read_valid(&key, None, decode).await?;
+        let count = stored.filter(|it| it.sealed.is_some()).map_or(0, |it| it.secrets);
+        if count > 0 {
+            tracing::error!(
+                "removing {count} encrypted credential(s) and secret config(s) from the object \
+                 store, because this node has no millrace.backup.secrets.key; set it on every node \
+                 to upload them again"
+            );
+        }
+        Ok(())
     }
 }
 

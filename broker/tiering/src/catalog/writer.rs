@@ -334,6 +334,7 @@ impl CatalogWriter {
         } else if update.key == bucket.layout().cluster_catalog() {
             // Nor may one that would bring back a deleted ACL or an old password.
             self.custody.supersede_backups(bucket).await?;
+            self.settings.report_erased_secrets(bucket).await?;
         }
         // A failed write may have replaced the object.
         self.written.borrow_mut().remove(&update.key);
