@@ -10,7 +10,7 @@ use super::site::{Site, succeeds};
 use super::tiers::*;
 use crate::node::process::binary;
 use crate::node::records::{self, create};
-use crate::node::requests::produce;
+use crate::node::requests::{delete_records, produce};
 use crate::node::segments::now_ms;
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
@@ -93,4 +93,17 @@ fn a_restore_that_is_killed_gives_the_same_result_when_it_is_run_again() {
     assert!(succeeds(&new, &["restore", &site.url()]).contains("resumed"));
     records::assert_once_each(&records::read_all(&new, "t"), RECORDS);
     assert_eq!(new.client().access().quotas().unwrap().len(), 1);
+}
+
+#[test]
+fn a_restore_to_a_time_before_the_log_start_warns() {
+    let site = Site::new();
+    let (node, _log) = site.start("lost");
+    create(&node, "t", 1, &RARELY);
+    write(&mut node.connect(), 0..4);
+    delete_records(&mut node.connect(), "t", [0], 2, 30_000);
+    succeeds(&node, &["backup", "now"]);
+    node.kill();
+    let (_new, output) = restored(&site, "new", &["--until", "@1"]);
+    assert!(output.contains("t: 1 partition(s) are restored empty"), "{output}");
 }

@@ -159,27 +159,35 @@ fn explain(error: ArchiveError) -> String {
     format!("{error}{hint}")
 }
 
-/// Ends a topic's partitions at a time. Returns a warning if its uploads may end before that.
+/// Ends a topic's partitions at a time. Warns if its uploads may end before that, or begin after it.
 fn cut(
     archive: &Archive,
     point: &mut PointInTime,
     topic: &CatalogTopic,
     partitions: &mut [ArchivedPartition],
-) -> Result<Option<String>, String> {
-    let mut short = 0;
+) -> Result<Vec<String>, String> {
+    let (mut short, mut expired) = (0, 0);
     for partition in partitions {
         // The cut forgets these offsets. A later record before them proves nothing: producers choose
         // timestamps, so a commit that is in time may follow it.
         let lacks_newest = partition.missing.iter().any(|it| it.start >= partition.end_offset);
         short += usize::from(lacks_newest);
-        point.cut(archive, partition).map_err(explain)?;
+        let has_later = point.cut(archive, partition).map_err(explain)?;
+        let is_empty = partition.end_offset <= partition.start_offset;
+        expired += usize::from(has_later && is_empty && partition.start_offset > 0);
     }
     let line = format!(
         "{}: the uploads of {short} partition(s) may end before --until; a transaction that \
          committed after their end may be restored in other partitions only",
         topic.name
     );
-    Ok((short > 0 && is_uploaded(&archive.catalog, topic)).then_some(line))
+    let empty = format!(
+        "{}: {expired} partition(s) are restored empty, because --until is before their oldest \
+         record in the store; the earlier records are gone",
+        topic.name
+    );
+    let short = (short > 0 && is_uploaded(&archive.catalog, topic)).then_some(line);
+    Ok(short.into_iter().chain((expired > 0).then_some(empty)).collect())
 }
 
 fn torn_transactions(archive: &Archive, point: &PointInTime) -> Vec<String> {
