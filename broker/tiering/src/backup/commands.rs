@@ -61,6 +61,10 @@ async fn statuses(scheduler: &Scheduler) -> Vec<BackupStatus> {
                 observed.flatten().unzip()
             }
         };
+        // Not part of the progress, where it would make an upload due that cannot succeed.
+        let lost = scheduler.findings.first_missing(id, state.earliest_offset());
+        let (uploaded_end, age_ms) =
+            if lost.is_some() { (lost, None) } else { (uploaded_end, age_ms) };
         statuses.push(BackupStatus {
             topic: topic.name.to_string(),
             index: id.index,
