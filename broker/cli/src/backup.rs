@@ -133,7 +133,11 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
             return Err(ClientError::NoTopic { topic: topic.clone() }.into());
         }
         if survey.mode(topic) == Some(BackupMode::None) {
-            bail!("topic {topic} is not backed up; set {} on it", config::BACKUP_KEY);
+            bail!(
+                "topic {topic} is not backed up; set {} on it or, if it is tiered, unset \
+                 remote.log.copy.disable",
+                config::BACKUP_KEY
+            );
         }
     }
     if survey.topics.keys().all(|topic| survey.mode(topic) == Some(BackupMode::None)) {

@@ -256,3 +256,14 @@ fn verify_needs_no_cluster_and_names_every_loss_and_a_lost_segment_is_uploaded_a
     succeeds(&node, &["backup", "now"]);
     assert!(verify().0);
 }
+
+#[test]
+fn backup_now_skips_a_tiered_topic_whose_uploads_are_stopped() {
+    let site = Site::new();
+    let (node, _log) = site.start("lost");
+    create(&node, "u", 1, &RARELY);
+    create(&node, "t", 1, &[(config::TIERING_KEY, "true"), ("remote.log.copy.disable", "true")]);
+    write(&mut node.connect(), 0..3);
+    succeeds(&node, &["backup", "now", "--timeout", "30s"]);
+    assert_eq!(status(&node, "t")["mode"], "none");
+}

@@ -52,7 +52,8 @@ async fn statuses(scheduler: &Scheduler) -> Vec<BackupStatus> {
         };
         let (policy, mark) = (Policy::of(&state, &image), Mark::of(&partition, &image));
         let (uploaded_end, age_ms) = match policy.destination {
-            Destination::None => (Some(state.earliest_offset()), None),
+            // A topic whose uploads are stopped still has its remote segments.
+            Destination::None => (state.cold_end().max(Some(state.earliest_offset())), None),
             Destination::Tier | Destination::Backup => {
                 let observed = scheduler.schedule.backup(id, state.leader_epoch(), |it| {
                     let age_ms = it.observe(&state, policy, mark, wall_clock_ms());

@@ -41,8 +41,10 @@ impl Policy {
         let implied = (is_schemas && has_directory && !is_off()).then_some(SCHEMAS_INTERVAL_MS);
         let interval_ms = implied.into_iter().chain(tiering.backup_interval_ms).min();
         let interval_ms = interval_ms.filter(|_| topic.is_some());
+        let is_tiered = tiering.is_enabled || state.cold_end().is_some();
         let destination = match interval_ms {
-            _ if tiering.is_enabled || state.cold_end().is_some() => Destination::Tier,
+            _ if is_tiered && tiering.is_copy_disabled => Destination::None,
+            _ if is_tiered => Destination::Tier,
             Some(_) if image.format_version() >= FormatVersion::V9 => Destination::Backup,
             _ => Destination::None,
         };
