@@ -87,8 +87,19 @@ impl Survey {
     }
 
     fn secrets(&self) -> (&'static str, &'static str) {
+        let is_unused = self.topics.keys().all(|topic| self.mode(topic) == Some(BackupMode::None));
         match Vec::from_iter(&self.keys)[..] {
-            [Some(_)] => ("encrypted", "users and secret configs are uploaded, encrypted"),
+            [Some(_)] if is_unused => (
+                "omitted",
+                "millrace.backup.secrets.key is set, but no topic is tiered or backed up, so a \
+                 restore may lack users and secret configs",
+            ),
+            // The reports show the key, and not what the store has.
+            [Some(_)] => (
+                "encrypted",
+                "millrace.backup.secrets.key is set, so uploads of the settings include users and \
+                 secret configs, encrypted",
+            ),
             [] | [None] => (
                 "omitted",
                 "users and secret configs are not uploaded; millrace.backup.secrets.key is not set",
@@ -248,4 +259,15 @@ fn write_catalogs(client: &mut Client) -> Result<Option<String>, ClientError> {
         }
     }
     Ok((!has_steward).then(|| "no node has written the catalog of topics".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_alone_does_not_count_as_uploaded_secrets() {
+        let keys = BTreeSet::from([Some("fingerprint".to_owned())]);
+        assert_eq!(Survey { topics: BTreeMap::new(), keys }.secrets().0, "omitted");
+    }
 }
