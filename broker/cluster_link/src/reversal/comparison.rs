@@ -3,6 +3,9 @@
 //! Below the promotion point the source's log is a copy of ours, so one batch is compared there, to
 //! notice a log that lost its tail and was written again. From the point on, a batch counts as
 //! copied only if the source has the identical one. Whatever is not proved copied counts as lost.
+//!
+//! If the source has trimmed or compacted that one batch away, only a later identical batch proves
+//! the records before it. Without one they count as lost as soon as the reversal would delete them.
 
 use std::ops::Range;
 
@@ -23,6 +26,8 @@ pub(super) struct Comparison {
     rounds: u32,
     /// The end of the last batch that the source has too.
     same_end: i64,
+    /// From here on, nothing shows that what the source has removed were our records.
+    unproved_start: Option<i64>,
     has_other_batches: bool,
 }
 
@@ -31,7 +36,7 @@ pub(super) struct Comparison {
 pub(super) struct Difference {
     /// From the first record that the source may lack to the end of our log; empty if there is none.
     pub lost: Range<i64>,
-    /// `lost` begins with a transaction that has not ended.
+    /// The first record that the source is known to lack is in a transaction that has not ended.
     pub is_open: bool,
     /// Offsets that we still have, and that the source has deleted.
     pub expired: Range<i64>,
@@ -39,6 +44,17 @@ pub(super) struct Difference {
     pub is_continued: bool,
     /// The source's log is longer.
     pub is_behind: bool,
+    /// From here on the source may have compacted other records than ours away.
+    pub unproved_start: Option<i64>,
+}
+
+impl Difference {
+    /// Counts the unproved records as lost, for a topic that is to be deleted.
+    pub(super) fn lose_unproved(&mut self) {
+        if let Some(start) = self.unproved_start {
+            self.lost.start = self.lost.start.min(start);
+        }
+    }
 }
 
 enum Verdict {
@@ -51,7 +67,15 @@ enum Verdict {
 impl Comparison {
     pub(super) fn new(point: PartitionPoint, is_compacted: bool) -> Comparison {
         let offset = (point.stable.min(point.end) - 1).max(0);
-        Comparison { point, is_compacted, offset, rounds: 0, same_end: 0, has_other_batches: false }
+        Comparison {
+            point,
+            is_compacted,
+            offset,
+            rounds: 0,
+            same_end: 0,
+            unproved_start: None,
+            has_other_batches: false,
+        }
     }
 
     /// The offset and the bytes to list next.
@@ -98,9 +122,16 @@ impl Comparison {
             let is_identical = (copy.base, copy.fingerprint) == (batch.base, batch.fingerprint);
             copy.last == batch.last && (is_identical || (was_copied && may_be_rewritten))
         };
+        // Before the first match, an invisible batch stands for the unlisted records before it too.
+        if copy.is_none() && was_copied && (batch.is_visible || self.same_end == 0) {
+            self.unproved_start = self.unproved_start.or(Some(self.same_end));
+        }
         let is_kept = match copy {
             Some(copy) if is_same(copy) => {
                 self.same_end = batch.last + 1;
+                if batch.is_visible && copy.fingerprint == batch.fingerprint {
+                    self.unproved_start = None;
+                }
                 // The promotion may have aborted a transaction that was committed here.
                 copy.is_visible
             }
@@ -119,6 +150,10 @@ impl Comparison {
     }
 
     fn difference(&self, first_lost: i64, ours: &Listing, theirs: &Listing) -> Difference {
+        let unproved_start = self.unproved_start.map(|start| start.max(ours.start));
+        // Even a topic that continues in place follows the source's log start.
+        let trimmed = unproved_start.filter(|start| *start < theirs.start);
+        let first_lost = trimmed.map_or(first_lost, |start| start.min(first_lost));
         let lost = first_lost.max(ours.start)..ours.end;
         let is_prefix = ours.end <= self.point.end.min(theirs.end) || self.same_end == ours.end;
         Difference {
@@ -129,6 +164,7 @@ impl Comparison {
                 && is_prefix
                 && (theirs.start <= ours.end || ours.end == 0),
             is_behind: theirs.end > ours.end,
+            unproved_start,
             lost,
         }
     }
@@ -195,7 +231,7 @@ mod tests {
             ("a", "abcx", (3, 3)),
             ("abc", "a..x", (3, 3)),
             ("a..", "abcx", (3, 3)),
-            ("abc", "___x", (3, 3)),
+            ("abc", "__cx", (3, 3)),
             ("A#!B#", "A#!B#x", (2, 3)),
         ] {
             let difference = compare(ours, theirs, point);
@@ -216,7 +252,9 @@ mod tests {
             // We lost our tail, and wrote other records at offsets that had been copied.
             ("apq", "abcx", (3, 3), 1..3),
             // Nothing shows that the source ever had them.
-            ("abc", "____x", (1, 1), 1..3),
+            ("abc", "____x", (1, 1), 0..3),
+            ("apq", "___x", (3, 3), 0..3),
+            ("ab", "___x", (2, 2), 0..2),
             ("abc", "a..x", (1, 1), 1..3),
         ] {
             let difference = compare(ours, theirs, point);
@@ -231,16 +269,28 @@ mod tests {
 
     #[test]
     fn a_log_that_differs_without_a_committed_record_loses_nothing_but_is_not_continued() {
-        for (ours, theirs, point) in [
-            ("a!B#", "axy", (1, 1)),
-            ("a#", "a", (1, 1)),
-            ("a..", "axy", (1, 1)),
-            ("ab", "___x", (2, 2)),
-        ] {
+        for (ours, theirs, point) in
+            [("a!B#", "axy", (1, 1)), ("a#", "a", (1, 1)), ("a..", "axy", (1, 1))]
+        {
             let difference = compare(ours, theirs, point);
             assert!(difference.lost.is_empty() && !difference.is_continued, "{ours} {theirs}");
         }
         assert_eq!(compare("_bc", "__cx", (3, 3)).expired, 1..2);
+    }
+
+    #[test]
+    fn a_replacement_loses_what_the_source_compacted_away_unless_a_later_batch_matches() {
+        for (ours, theirs, point, lost) in [
+            ("apq", "a..x", (3, 3), 0..3),
+            ("apq", "a..x", (1, 3), 1..3),
+            ("abc", "a.cx", (1, 3), 3..3),
+            ("abcd", "a..dx", (3, 3), 4..4),
+        ] {
+            let mut difference = compare(ours, theirs, point);
+            assert!(difference.lost.is_empty(), "{ours} {theirs}");
+            difference.lose_unproved();
+            assert_eq!(difference.lost, lost, "{ours} {theirs}");
+        }
     }
 
     #[test]
