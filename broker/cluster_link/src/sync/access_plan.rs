@@ -57,8 +57,8 @@ impl AccessRules {
     }
 
     fn differences(&self, image: &Image, source: &SourceAccess) -> Vec<SecurityRecord> {
-        let administrators = self.administrators(image.security());
-        let is_barred = |entry: &AccessEntry| matches!(entry, AccessEntry::Member { role, .. } if administrators.contains(role));
+        let barred = self.barred_roles(image.security());
+        let is_barred = |entry: &AccessEntry| matches!(entry, AccessEntry::Member { role, .. } if barred.contains(role));
         let owned = image.links.owned_by(&self.link).filter(|entry| source.covers(entry));
         let removed = owned.filter(|it| !source.entries.contains_key(it) || is_barred(it));
         let mut records: Vec<_> = removed.map(AccessEntry::removal).collect();
@@ -72,8 +72,9 @@ impl AccessRules {
         records
     }
 
-    /// The principals that can administer this cluster. A link gives such a role no members.
-    fn administrators(&self, security: &SecurityImage) -> BTreeSet<Principal> {
+    /// The principals that can administer this cluster, or are denied something on it. A link gives
+    /// such a role no members: the source could make an administrator, or lock one out.
+    fn barred_roles(&self, security: &SecurityImage) -> BTreeSet<Principal> {
         let mut found = self.super_users.clone();
         for kind in [ResourceType::Cluster, ResourceType::User] {
             let (resource_type, permission) = (Some(kind), Some(Permission::Allow));
@@ -90,6 +91,11 @@ impl AccessRules {
                 }
             });
         }
+        let (resource_type, permission) = (Some(ResourceType::Cluster), Some(Permission::Deny));
+        let filter = AclFilter { resource_type, permission, ..AclFilter::default() };
+        security.acls().visit_matching(&filter, |acl| {
+            found.insert(acl.principal);
+        });
         found
     }
 
@@ -229,6 +235,16 @@ mod tests {
         set(&mut image, &on_cluster);
         sync(&rules(), &mut image, &source);
         assert_eq!(image.security().to_records(), on_cluster);
+    }
+
+    #[test]
+    fn a_role_that_is_denied_something_on_this_cluster_gets_no_members() {
+        let (mut image, deny) = (image(), rule("kafka-cluster", Permission::Deny));
+        let deny =
+            [SecurityRecord::CreateAcl(Acl { resource_type: ResourceType::Cluster, ..deny })];
+        set(&mut image, &deny);
+        sync(&rules(), &mut image, &[member("ops")]);
+        assert_eq!(image.security().to_records(), deny);
     }
 
     #[test]
