@@ -9,7 +9,7 @@ use runtime::task::{compute, yield_if_slice_used};
 
 use super::access_plan::{AccessRules, Remainder};
 use crate::LinkShard;
-use crate::source::{Pool, read_access};
+use crate::source::{Pool, SourceAccess, read_access};
 
 /// The result of syncing access rules.
 #[derive(Default)]
@@ -36,7 +36,11 @@ pub(crate) async fn sync_access(
     };
     let source = match read_access(pool, &image.cluster_id).await {
         Ok(source) => Arc::new(source),
-        Err(error) => return SyncedAccess { problem: Some(error.to_string()), ..synced },
+        // With no kind read, the plan only removes the members of roles that are barred by now.
+        Err(error) => {
+            synced.problem = Some(error.to_string());
+            Arc::new(SourceAccess::default())
+        }
     };
     synced.notice = (source.invalid > 0).then(|| {
         format!("{} ACLs, role members or quotas of the source are invalid here", source.invalid)
@@ -64,7 +68,7 @@ pub(crate) async fn sync_access(
     };
     let (preview, writer) = (decide.clone(), shard.metadata_writer.clone());
     let (mut remainder, mut changes) = compute(move || preview(&image).response).await;
-    if is_final || !changes.is_empty() {
+    if (is_final && synced.problem.is_none()) || !changes.is_empty() {
         match run_to_completion(async move { writer.change_metadata_off_shard(decide).await }).await
         {
             Ok(committed) => (remainder, changes) = committed,
@@ -76,8 +80,9 @@ pub(crate) async fn sync_access(
         yield_if_slice_used().await;
     }
     synced.has_more = remainder == Remainder::ForNextChange;
-    synced.problem = (remainder == Remainder::WithoutRoom).then(|| {
-        "the source's ACLs, roles and quotas exceed half of a limit of this cluster".to_owned()
-    });
+    if remainder == Remainder::WithoutRoom {
+        let problem = "the source's ACLs, roles and quotas exceed half of a limit of this cluster";
+        synced.problem = Some(problem.to_owned());
+    }
     synced
 }

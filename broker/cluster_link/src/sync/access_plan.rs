@@ -59,8 +59,9 @@ impl AccessRules {
     fn differences(&self, image: &Image, source: &SourceAccess) -> Vec<SecurityRecord> {
         let barred = self.barred_roles(image.security());
         let is_barred = |entry: &AccessEntry| matches!(entry, AccessEntry::Member { role, .. } if barred.contains(role));
-        let owned = image.links.owned_by(&self.link).filter(|entry| source.covers(entry));
-        let removed = owned.filter(|it| !source.entries.contains_key(it) || is_barred(it));
+        let is_revoked =
+            |entry: &AccessEntry| source.covers(entry) && !source.entries.contains_key(entry);
+        let removed = image.links.owned_by(&self.link).filter(|it| is_revoked(it) || is_barred(it));
         let mut records: Vec<_> = removed.map(AccessEntry::removal).collect();
         for (entry, record) in source.entries.iter().filter(|(entry, _)| !is_barred(entry)) {
             let is_own = || image.links.owner_of(entry) == Some(&*self.link);
@@ -245,6 +246,16 @@ mod tests {
         set(&mut image, &deny);
         sync(&rules(), &mut image, &[member("ops")]);
         assert_eq!(image.security().to_records(), deny);
+    }
+
+    #[test]
+    fn the_members_of_a_barred_role_are_removed_although_the_source_was_not_read() {
+        let mut image = image();
+        sync(&rules(), &mut image, &[member("ops"), member("r")]);
+        let rules = AccessRules { super_users: [Principal::role("ops")].into(), ..rules() };
+        let change = rules.plan(&image, &SourceAccess::default());
+        image.apply_all(&change.records).unwrap();
+        assert_eq!(image.security().to_records(), [member("r")]);
     }
 
     #[test]
