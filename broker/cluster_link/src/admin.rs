@@ -7,7 +7,7 @@ use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
     FormatVersion, Image, Link, LinkRecord, LinkSettings, MetadataRecord, Mirror, MirrorState,
-    OriginRecord, ProtectedTopics,
+    OriginRecord, ProtectedTopics, SCHEMAS_TOPIC,
 };
 use runtime::time::timeout;
 
@@ -159,6 +159,20 @@ fn updated(link: &Link, LinkSettings(given): LinkSettings) -> Result<Link, LinkE
     Ok(link)
 }
 
+/// A link mirrors a source topic only once, and the registry reads only one name.
+fn check_schemas_name(image: &Image, link: &str) -> Result<(), LinkError> {
+    let mirrors = image.links.mirrors_of(link).filter(|(_, it)| it.source_name == SCHEMAS_TOPIC);
+    let mut topics = mirrors.filter_map(|(id, _)| image.topic_by_id(id));
+    match topics.find(|it| &*it.name != SCHEMAS_TOPIC) {
+        Some(topic) => Err(LinkError::Invalid(format!(
+            "{COPY}: link {link} already mirrors {SCHEMAS_TOPIC} as {}, which the registry does \
+             not read; copy the schemas with another link",
+            topic.name
+        ))),
+        None => Ok(()),
+    }
+}
+
 impl Definition {
     /// The records that store the link and create its first topics. An update also resumes the
     /// failed mirrors, which are compared with the source again.
@@ -178,6 +192,9 @@ impl Definition {
                     return Err(LinkError::Invalid(
                         "the link has just changed; try again".to_owned(),
                     ));
+                }
+                if settings.copies.schemas && replaced.0.get(COPY) != link.settings.0.get(COPY) {
+                    check_schemas_name(image, &link.name)?;
                 }
                 link.promoted_topics = now.promoted_topics.clone();
             }

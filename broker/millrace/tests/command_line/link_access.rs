@@ -105,6 +105,16 @@ fn schemas_keep_their_ids_and_can_be_changed_after_the_promotion() {
 }
 
 #[test]
+fn a_link_that_mirrors_the_schemas_under_a_prefix_refuses_to_copy_them() {
+    let (source, shell) = (Shell::start(&[]), Shell::start(&[]));
+    source.transcript(&["echo '\"int\"' | millrace schema register a - => id 1"]);
+    shell.transcript(&[
+        &format!("{} --topics _schemas --topic-prefix dc1. => created", create_from(&source)),
+        "millrace link update l --copy schemas !> already mirrors _schemas as dc1._schemas",
+    ]);
+}
+
+#[test]
 fn a_reversal_learns_nothing_about_a_topic_that_its_user_may_not_read() {
     let (old, new) = (Shell::start(&[]), Shell::start(&AUTHORIZER));
     old.output("for t in open secret; do millrace topic create $t --partitions 1; done");
