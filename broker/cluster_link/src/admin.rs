@@ -97,7 +97,7 @@ pub(crate) fn parse_settings(
 }
 
 /// Checks that the source shows the access rules that the link is to copy.
-pub(crate) async fn check_access(pool: &Pool, image: &Image) -> Result<(), SourceError> {
+async fn check_access(pool: &Pool, image: &Image) -> Result<(), SourceError> {
     if pool.source.settings.copies.has_access() {
         read_access(pool, &image.cluster_id).await?;
     }

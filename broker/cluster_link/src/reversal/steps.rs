@@ -16,17 +16,19 @@ use std::time::Duration;
 use cluster::Change;
 use futures_util::future::LocalBoxFuture;
 use metadata::{FormatVersion, Image, Link, LinkSettings, MirrorState};
+use runtime::task::compute;
 use runtime::time::timeout;
+use security::SecurityRecord;
 
 use super::changes::Step;
 use super::promoted::{PromotedTopic, read_promoted};
 use super::report::{Report, State};
 use super::survey::{Pair, Survey};
-use crate::admin::{check_access, new_link, parse_settings};
+use crate::admin::{new_link, parse_settings};
 use crate::promotion::not_drained;
 use crate::settings::Settings;
-use crate::source::{Pool, Source, describe_configs};
-use crate::sync::{ConfigRules, NewTopics, commit, is_synced};
+use crate::source::{Pool, Source, SourceAccess, describe_configs, read_access};
+use crate::sync::{AccessRules, ConfigRules, NewTopics, commit, is_synced};
 use crate::{LinkError, LinkShard};
 
 /// Below the request timeouts of clients.
@@ -60,6 +62,9 @@ pub struct Reversal {
     id: Option<u64>,
     pairs: Vec<Pair>,
     replacements: NewTopics,
+    rules: AccessRules,
+    /// The access rules that both sites have. The link owns them once the reversal is finished.
+    shared: Vec<SecurityRecord>,
     report: Report,
 }
 
@@ -103,7 +108,8 @@ async fn prepare(
     let pool = Pool::new(Source::new(settings, existing.map(|it| &*it.source_cluster_id)));
     let promoted = read_promoted(&pool, &image.cluster_id).await?;
     link.source_cluster_id = pool.source.cluster_id().to_owned();
-    check_access(&pool, &image).await?;
+    let rules = AccessRules::new(shard, name);
+    let shared = shared_access(&pool, &image, &rules).await?;
     let mut pairs = pair_up(&image, name, &pool.source.settings, promoted)?;
     let replacements = NewTopics::empty(shard);
     match (existing, id, pairs.first()) {
@@ -111,7 +117,7 @@ async fn prepare(
         (Some(_), None, None) => {
             let mut report = Report::new(&[], &[], false);
             report.state = State::Reversed;
-            return Ok(Reversal { link, replaced, id, pairs, replacements, report });
+            return Ok(Reversal { link, replaced, id, pairs, replacements, rules, shared, report });
         }
         (Some(_), None, Some(Pair { ours, .. })) => {
             return Err(LinkError::Invalid(format!(
@@ -125,9 +131,27 @@ async fn prepare(
     let mut report =
         Report::new(&pairs, &kept_topics(&image, &pool.source.settings, &pairs), id.is_some());
     report.state = next_state(&request, &report, &pairs)?;
-    let mut reversal = Reversal { link, replaced, id, pairs, replacements, report };
+    let mut reversal = Reversal { link, replaced, id, pairs, replacements, rules, shared, report };
     reversal.describe_replacements(&image, &pool).await?;
     Ok(reversal)
+}
+
+/// Reads the access rules that the link is to copy, and returns those that it may adopt.
+async fn shared_access(
+    pool: &Pool,
+    image: &Image,
+    rules: &AccessRules,
+) -> Result<Vec<SecurityRecord>, LinkError> {
+    if !pool.source.settings.copies.has_access() {
+        return Ok(Vec::new());
+    }
+    let SourceAccess { entries, .. } = read_access(pool, &image.cluster_id).await?;
+    // A link to this same cluster would adopt the originals.
+    if *pool.source.cluster_id() == *image.cluster_id {
+        return Ok(Vec::new());
+    }
+    let (image, rules) = (image.clone(), rules.clone());
+    Ok(compute(move || rules.adoptable(&image, entries.into_values())).await)
 }
 
 /// The selected topics of the source with their originals here, by name. Once the producers are
@@ -242,7 +266,7 @@ impl Reversal {
 
     /// The records of this step, if it has any, and the report.
     pub fn decide(self, image: &Image) -> Change<Result<Report, LinkError>> {
-        let Reversal { link, replaced, id, pairs, replacements, mut report } = self;
+        let Reversal { link, replaced, id, pairs, replacements, rules, shared, mut report } = self;
         let step = Step { image, link: &link, pairs: &pairs };
         let records = match report.state {
             State::Planned | State::Refused => Ok(Vec::new()),
@@ -252,7 +276,10 @@ impl Reversal {
                 step.stop(replaced.as_deref()).and_then(|it| step.finish(replacements).map(|_| it))
             }
             State::Unconfirmed => step.check_stopped(id).map(|()| Vec::new()),
-            State::Reversed => step.check_stopped(id).and_then(|()| step.finish(replacements)),
+            State::Reversed => step
+                .check_stopped(id)
+                .and_then(|()| step.finish(replacements))
+                .map(|records| [records, rules.adopt(image, shared)].concat()),
         };
         report.is_stopped = match report.state {
             State::Planned | State::Refused => report.is_stopped,

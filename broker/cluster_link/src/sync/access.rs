@@ -45,13 +45,7 @@ pub(crate) async fn sync_access(
     synced.notice = (source.invalid > 0).then(|| {
         format!("{} ACLs, role members or quotas of the source are invalid here", source.invalid)
     });
-    let node = &shard.context.node;
-    let authorizer = node.config.access.authorizer.as_ref();
-    let rules = AccessRules {
-        link: name.to_owned(),
-        super_users: authorizer.map(|it| it.super_users.clone()).unwrap_or_default(),
-        bytes_max: node.memory.access_state_bytes_max() / 2,
-    };
+    let rules = AccessRules::new(shard, name);
     let decide = move |image: &Image| {
         let now = image.links.get(&link.name);
         let Change { records, response } =

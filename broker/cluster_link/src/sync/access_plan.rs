@@ -11,6 +11,7 @@ use security::{
     AclFilter, Operation, Permission, Principal, ResourceType, SecurityImage, SecurityRecord,
 };
 
+use crate::LinkShard;
 use crate::source::SourceAccess;
 
 /// One metadata change has this many; the next round continues.
@@ -20,7 +21,7 @@ const ROLES_PER_MEMBER_MAX: usize = 50;
 
 /// What bounds a link on this node.
 #[derive(Clone)]
-pub(super) struct AccessRules {
+pub(crate) struct AccessRules {
     pub link: String,
     pub super_users: BTreeSet<Principal>,
     pub bytes_max: usize,
@@ -35,6 +36,36 @@ pub(super) enum Remainder {
 }
 
 impl AccessRules {
+    pub(crate) fn new(shard: &LinkShard, link: &str) -> AccessRules {
+        let node = &shard.context.node;
+        let authorizer = node.config.access.authorizer.as_ref();
+        AccessRules {
+            link: link.to_owned(),
+            super_users: authorizer.map(|it| it.super_users.clone()).unwrap_or_default(),
+            bytes_max: node.memory.access_state_bytes_max() / 2,
+        }
+    }
+
+    /// Those of the source's records that are stored here alike and belong to no link, as many as
+    /// fit into one change. Members of barred roles are left out: the next sync would remove them.
+    pub(crate) fn adoptable(
+        &self,
+        image: &Image,
+        source: impl IntoIterator<Item = SecurityRecord>,
+    ) -> Vec<SecurityRecord> {
+        let barred = self.barred_roles(image.security());
+        let is_barred = |record: &SecurityRecord| matches!(record, SecurityRecord::AddRoleMember { role, .. } if barred.contains(role));
+        let equal = source.into_iter().filter(|it| AccessEntry::is_repeated(image, it));
+        equal.filter(|it| !is_barred(it)).take(CHANGES_MAX).collect()
+    }
+
+    /// The records that make the link the owner of the adoptable ones among the source's records.
+    pub(crate) fn adopt(&self, image: &Image, source: Vec<SecurityRecord>) -> Vec<MetadataRecord> {
+        let own =
+            |entry| MetadataRecord::Link(LinkRecord::OwnAccess { link: self.link.clone(), entry });
+        self.adoptable(image, source).iter().filter_map(AccessEntry::of).map(own).collect()
+    }
+
     /// The records that bring the link's entries in line with the source's.
     pub(super) fn plan(&self, image: &Image, source: &SourceAccess) -> Change<Remainder> {
         let mut security = image.security().clone();
@@ -256,6 +287,19 @@ mod tests {
         let change = rules.plan(&image, &SourceAccess::default());
         image.apply_all(&change.records).unwrap();
         assert_eq!(image.security().to_records(), [member("r")]);
+    }
+
+    #[test]
+    fn adopted_entries_follow_the_source_and_administrators_are_not_adopted() {
+        let mut image = image();
+        set(&mut image, &[allow("both"), allow("local"), member("root"), quota("q", 1.0)]);
+        let records = rules().adopt(&image, vec![allow("both"), member("root"), quota("q", 2.0)]);
+        image.apply_all(&records).unwrap();
+        sync(&rules(), &mut image, &[]);
+        assert_eq!(
+            image.security().to_records(),
+            [allow("local"), member("root"), quota("q", 1.0)]
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod syncer;
 mod topic_changes;
 
 pub(crate) use access::sync_access;
+pub(crate) use access_plan::AccessRules;
 pub(crate) use configs::{ConfigRules, is_synced};
 pub(crate) use new_topics::{NewTopics, SkipCause, Skipped, discover, wanted_names};
 pub(crate) use offset_writer::{CommitCall, OffsetWriter};
