@@ -6,6 +6,7 @@ use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::health;
 use crate::interrupt::Interrupt;
+use crate::majority::InMaintenance;
 use crate::move_notes::{DownNodes, explain_lost_connection};
 use crate::nodes;
 use crate::output::{done, json, list, note, table};
@@ -230,8 +231,9 @@ fn drain(client: &mut Client, node: i32, options: PlanOptions, output: Output) -
             list(&known)
         );
     }
+    let (pins, maintenance) = (Pins::fetch(client)?, InMaintenance::fetch(client)?);
     let steps =
-        plan::drain_to(&nodes, &assigned, node, None, &Pins::fetch(client)?).map_err(sentence)?;
+        plan::drain_to(&nodes, &assigned, node, None, &pins, &maintenance).map_err(sentence)?;
     execute(client, &steps, options, output)
 }
 

@@ -30,6 +30,7 @@ mod info;
 mod interrupt;
 mod link;
 mod maintenance;
+mod majority;
 mod metrics;
 mod move_notes;
 mod nodes;

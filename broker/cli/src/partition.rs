@@ -11,6 +11,7 @@ use crate::cluster::{PlanOptions, Polls, ensure_no_reassignments, execute, sente
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::health_report::use_current_node;
+use crate::majority::InMaintenance;
 use crate::output::{done, list, note};
 use crate::pins::Pins;
 use crate::{plan, progress};
@@ -98,6 +99,9 @@ fn move_replicas(
     let nodes = client.live_nodes()?;
     let to = Pins::fetch(client)?.order(topic, &nodes, requested.clone());
     let step = plan::move_to(&nodes, &assigned, to.clone()).map_err(sentence)?;
+    let live: Vec<i32> = nodes.iter().map(|node| node.id).collect();
+    let name = format!("{topic}-{partition}");
+    InMaintenance::fetch(client)?.check(&name, &live, &step.from, &step.to).map_err(sentence)?;
     if to != requested {
         note(&format!("the order is {}, because {topic} is pinned to racks", list(&to)));
     }

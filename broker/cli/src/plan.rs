@@ -9,6 +9,7 @@
 use client::{Assigned, Node};
 use std::collections::BTreeMap;
 
+use crate::majority::InMaintenance;
 use crate::pins::Pins;
 
 /// The reason why no plan exists, as a message for the user.
@@ -71,12 +72,12 @@ impl<'a> Counts<'a> {
 
     /// The best node for a replica in addition to those in `list`, excluding `but`.
     fn best(&self, list: &[i32], but: Option<i32>) -> Option<i32> {
-        self.best_by(list, but, |_| 0)
+        self.best_by(list, but.as_slice(), |_| 0)
     }
 
     /// Like [`Counts::best`], where a lower `rank` counts for more than the load.
-    fn best_by(&self, list: &[i32], but: Option<i32>, rank: impl Fn(i32) -> usize) -> Option<i32> {
-        let able = self.racks.keys().filter(|id| !list.contains(id) && Some(**id) != but);
+    fn best_by(&self, list: &[i32], but: &[i32], rank: impl Fn(i32) -> usize) -> Option<i32> {
+        let able = self.racks.keys().filter(|id| !list.contains(id) && !but.contains(id));
         let key = |id: &i32| (self.shares_rack(*id, list), rank(*id), self.replicas[id], *id);
         able.copied().min_by_key(key)
     }
@@ -122,7 +123,7 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
 
 /// Plans to move all replicas off a node.
 pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Step>, NoPlan> {
-    drain_to(nodes, assigned, node, None, &Pins::default())
+    drain_to(nodes, assigned, node, None, &Pins::default(), &InMaintenance::default())
 }
 
 /// Like [`drain`]. A `successor` takes the node's place in every list that does not have it yet.
@@ -132,7 +133,9 @@ pub(crate) fn drain_to(
     node: i32,
     successor: Option<i32>,
     pins: &Pins,
+    maintenance: &InMaintenance,
 ) -> Result<Vec<Step>, NoPlan> {
+    let live: Vec<i32> = nodes.iter().map(|it| it.id).collect();
     let mut counts = Counts::new(nodes, assigned);
     let mut steps = Vec::new();
     for partition in assigned.iter().filter(|partition| partition.replicas.contains(&node)) {
@@ -144,8 +147,17 @@ pub(crate) fn drain_to(
                 "node {id} cannot take the replicas of node {node}: it is not a running broker"
             )));
         }
+        let name = format!("{}-{}", partition.topic, partition.partition);
+        let check = |id: i32| {
+            let to: Vec<i32> = rest.iter().copied().chain([id]).collect();
+            maintenance.check(&name, &live, &partition.replicas, &to)
+        };
+        let unfit = maintenance.0.iter().copied().filter(|id| check(*id).is_err());
+        let unfit: Vec<i32> = unfit.chain([node]).collect();
+        let rank = |id: i32| pins.rank(&partition.topic, nodes, id);
+        // If only an unfit node is left, its check explains why there is no plan.
         let best =
-            || counts.best_by(&rest, Some(node), |id| pins.rank(&partition.topic, nodes, id));
+            || counts.best_by(&rest, &unfit, rank).or_else(|| counts.best(&rest, Some(node)));
         let replacement = successor.or_else(best).ok_or_else(|| {
             let others = nodes.iter().filter(|other| other.id != node).count();
             NoPlan(format!(
@@ -156,6 +168,7 @@ pub(crate) fn drain_to(
                 partition.replicas.len()
             ))
         })?;
+        check(replacement)?;
         let replace = |id: &i32| if *id == node { replacement } else { *id };
         let mut to: Vec<i32> = partition.replicas.iter().map(replace).collect();
         if partition.replicas[0] == node && successor.is_none() {
@@ -293,10 +306,13 @@ pub(crate) mod tests {
     fn a_successor_takes_the_place_of_a_node_in_every_list_that_lacks_it() {
         let (nodes, pins) = (nodes(&["", "", "", ""]), Pins::default());
         let assigned = topic(&[&[1, 2], &[2, 1], &[1, 4]]);
-        let steps = drain_to(&nodes, &assigned, 1, Some(4), &pins).expect("there is room");
+        let steps = drain_to(&nodes, &assigned, 1, Some(4), &pins, &InMaintenance::default())
+            .expect("there is room");
         let targets: Vec<&[i32]> = steps.iter().map(|step| &step.to[..]).collect();
         assert_eq!(targets, [[4, 2], [2, 4], [3, 4]]);
-        let NoPlan(sentence) = drain_to(&nodes, &assigned, 1, Some(5), &pins).expect_err("dead");
+        let NoPlan(sentence) =
+            drain_to(&nodes, &assigned, 1, Some(5), &pins, &InMaintenance::default())
+                .expect_err("dead");
         assert!(sentence.starts_with("node 5 cannot take the replicas"), "{sentence}");
     }
 
@@ -305,8 +321,20 @@ pub(crate) mod tests {
         let nodes = nodes(&["a", "b", "c", "a"]);
         let pins = Pins([("t".to_owned(), vec!["a".to_owned()])].into());
         let assigned = topic(&[&[1, 2], &[4, 3], &[4, 2]]);
-        let steps = drain_to(&nodes, &assigned, 1, None, &pins).expect("there is room");
+        let steps = drain_to(&nodes, &assigned, 1, None, &pins, &InMaintenance::default())
+            .expect("there is room");
         assert_eq!(steps[0].to, [4, 2], "although node 3 has fewer replicas, and 2 leads fewer");
+    }
+
+    #[test]
+    fn a_drain_puts_no_majority_on_nodes_in_maintenance() {
+        let (nodes, pins) = (nodes(&["", "", "", "", ""]), Pins::default());
+        let (assigned, maintenance) = (topic(&[&[1, 2, 3]]), InMaintenance(vec![3, 4]));
+        let steps = drain_to(&nodes, &assigned, 2, None, &pins, &maintenance).expect("node 5");
+        assert_eq!(steps[0].to, [1, 5, 3]);
+        let NoPlan(sentence) =
+            drain_to(&nodes[..4], &assigned, 2, None, &pins, &maintenance).expect_err("node 4");
+        assert!(sentence.contains("in maintenance (3,4)"), "{sentence}");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::{Connect, Output};
 use crate::health_report::{HealthReport, use_current_node};
+use crate::majority::{InMaintenance, check_voters};
 use crate::output::{done, list, note};
 use crate::pins::Pins;
 use crate::plan::{self, Step};
@@ -65,6 +66,7 @@ pub fn run(args: &Args) -> Result<()> {
         return done(output, &sentence, &json!({ "removed": node }));
     }
     check_votes(node, &nodes, &client.voters()?)?;
+    check_voters(&mut client, None, Some(node))?;
     if options.dry_run {
         let steps = removal.plan(&mut client)?;
         return execute(&mut client, &steps, options, output).map(drop);
@@ -119,7 +121,8 @@ impl Removal {
                 assigned[at].replicas.retain(|node| !moving.removing.contains(node));
             }
         }
-        plan::drain_to(&nodes, &assigned, self.node, self.successor, &Pins::fetch(client)?)
+        let (pins, maintenance) = (Pins::fetch(client)?, InMaintenance::fetch(client)?);
+        plan::drain_to(&nodes, &assigned, self.node, self.successor, &pins, &maintenance)
             .map_err(sentence)
     }
 
@@ -134,6 +137,8 @@ impl Removal {
                 execute(client, &steps, self.options, self.output)?;
             }
             if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
+                // A node may have entered maintenance during the drain.
+                check_voters(client, None, Some(node))?;
                 client.remove_voter(voter)?;
                 replace_voters(client, &[node])?;
             }

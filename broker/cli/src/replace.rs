@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::cluster::{PlanOptions, execute};
 use crate::command::Connect;
+use crate::majority::check_voters;
 use crate::output::{done, note};
 use crate::remove::Removal;
 use crate::voter::candidate;
@@ -46,6 +47,7 @@ pub fn run(args: &Args) -> Result<()> {
     if new_voter.is_none() {
         check_running(&mut client, new)?;
     }
+    check_voters(&mut client, is_vote_due.then_some(new), Some(old))?;
     let steps = removal.plan(&mut client)?;
     let is_known = removal.is_known(&mut client)?;
     if options.dry_run {

@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::command::Connect;
 use crate::examples::examples;
 use crate::health_report::{HealthReport, use_current_node};
+use crate::majority::check_voters;
 use crate::output::{done, list, note};
 
 #[derive(Debug, Subcommand)]
@@ -40,9 +41,13 @@ pub fn run(command: &Command) -> Result<()> {
     match (command, voter) {
         (Command::Add { .. }, None) => {
             let candidate = candidate(&mut client, node)?;
+            check_voters(&mut client, Some(node), None)?;
             client.add_voter(candidate)?;
         }
-        (Command::Remove { .. }, Some(voter)) => client.remove_voter(voter)?,
+        (Command::Remove { .. }, Some(voter)) => {
+            check_voters(&mut client, None, Some(node))?;
+            client.remove_voter(voter)?;
+        }
         (Command::Add { .. }, Some(_)) => {}
         (Command::Remove { .. }, None) => note(&format!("node {node} is not a metadata voter")),
     }

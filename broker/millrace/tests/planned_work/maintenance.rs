@@ -49,6 +49,8 @@ fn a_node_in_maintenance_leads_only_what_no_other_can_even_after_a_restart() {
     assert!(healthy.starts_with(&format!("nodes in maintenance: {id}\nhealthy")), "{healthy}");
     let other = format!("cluster maintenance enable {}", asked.id);
     fails(asked, &other, &format!("because node {id} is in maintenance"));
+    fails(asked, &format!("cluster voter remove {}", asked.id), "those in maintenance");
+    fails(asked, &format!("partition move t 0 --to {},{id}", asked.id), "those in maintenance");
     fails(asked, "cluster maintenance enable 9", "there is no node 9");
     fails(asked, &format!("partition transfer-leader t 0 --to {id}"), "is in maintenance");
 
