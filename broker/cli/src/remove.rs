@@ -73,20 +73,25 @@ pub fn run(args: &Args) -> Result<()> {
     }
     removal.execute(&mut client)?;
     let (voters, intended) = replace_voters(&mut client, &[node])?;
+    note_weak_quorum(&voters, intended, "repeat this command");
+    done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
+}
+
+/// Warns if a removal has left too few voters, or an even number.
+pub fn note_weak_quorum(voters: &[i32], intended: usize, next_step: &str) {
     if voters.len() < intended {
         note(&format!(
             "the metadata voters are now nodes {}, which tolerate fewer failures than {intended} \
-             did; start a node with the controller role and repeat this command",
-            list(&voters)
+             did; start a node with the controller role and {next_step}",
+            list(voters)
         ));
     } else if voters.len().is_multiple_of(2) {
         note(&format!(
             "the metadata voters are now nodes {}; one voter fewer tolerates as many failures, \
              and one more tolerates more (millrace cluster voter add)",
-            list(&voters)
+            list(voters)
         ));
     }
-    done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
 }
 
 impl Removal {

@@ -11,9 +11,10 @@ use serde_json::json;
 
 use crate::cluster::{PlanOptions, execute};
 use crate::command::Connect;
+use crate::health_report::HealthReport;
 use crate::majority::check_voters;
 use crate::output::{done, note};
-use crate::remove::Removal;
+use crate::remove::{Removal, note_weak_quorum};
 use crate::voter::candidate;
 
 #[derive(Debug, clap::Args)]
@@ -50,6 +51,12 @@ pub fn run(args: &Args) -> Result<()> {
     check_voters(&mut client, is_vote_due.then_some(new), Some(old))?;
     let steps = removal.plan(&mut client)?;
     let is_known = removal.is_known(&mut client)?;
+    // No error, because an interrupted replacement looks the same.
+    if old_voter.is_some() && !is_vote_due {
+        note(&format!(
+            "node {new} is already a metadata voter, so it gains no vote from node {old}"
+        ));
+    }
     if options.dry_run {
         if is_vote_due {
             note(&format!("node {new} would take the metadata vote of node {old}"));
@@ -58,11 +65,26 @@ pub fn run(args: &Args) -> Result<()> {
     }
     move_vote(&mut client, old_voter, new_voter)?;
     removal.execute(&mut client)?;
-    let sentence = match is_known {
-        true => format!("node {new} has replaced node {old}"),
-        false => format!("node {old} is not part of the cluster"),
-    };
-    done(output, &sentence, &json!({ "removed": old, "replaced_by": new }))
+    let left: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
+    let intended = HealthReport::fetch(&mut client)?.voters_intended;
+    note_weak_quorum(&left, intended, "run `millrace cluster voter add`");
+    let has_other_successor = left.iter().any(|id| voters.iter().all(|voter| voter.id != *id));
+    let is_vote_settled = is_vote_due || (left.len() >= intended && !has_other_successor);
+    let (sentence, replaced_by) = outcome(old, new, is_known, is_vote_settled);
+    done(output, &sentence, &json!({ "removed": old, "replaced_by": replaced_by }))
+}
+
+/// What to tell the user, and the node that has replaced the old one, if any has.
+fn outcome(old: i32, new: i32, is_known: bool, is_vote_settled: bool) -> (String, Option<i32>) {
+    match (is_known, is_vote_settled) {
+        (true, true) => (format!("node {new} has replaced node {old}"), Some(new)),
+        (true, false) => {
+            (format!("node {old} is removed, but node {new} took no vote from it"), None)
+        }
+        (false, _) => {
+            (format!("node {old} is not part of the cluster; nothing was replaced"), None)
+        }
+    }
 }
 
 fn check_running(client: &mut Client, node: i32) -> Result<()> {
@@ -84,4 +106,16 @@ fn move_vote(client: &mut Client, old: Option<Voter>, new: Option<Voter>) -> Res
         ));
     }
     Ok(client.remove_voter(old)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_took_the_place_of_another_is_reported_as_its_replacement() {
+        assert_eq!(outcome(1, 4, true, true).1, Some(4));
+        assert_eq!(outcome(1, 2, true, false).1, None);
+        assert_eq!(outcome(99, 4, false, true).1, None);
+    }
 }
