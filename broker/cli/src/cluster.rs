@@ -15,7 +15,7 @@ use crate::plan::{self, NoPlan, Step};
 use crate::progress;
 use crate::remove;
 use crate::shard_balance::{self, ShardStep};
-use crate::throttle::throttled;
+use crate::throttle::{self, throttled};
 use crate::wait::wait_for_nodes;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
@@ -221,19 +221,41 @@ fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) ->
 
 /// Returns whether the node is now empty; a dry run changes nothing.
 fn drain(client: &mut Client, node: i32, options: PlanOptions, output: Output) -> Result<bool> {
-    ensure_no_reassignments(client)?;
-    let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
+    // A throttled drain takes over the moves of one that was killed, to remove their throttle.
+    let is_throttled = options.throttle.is_some() && !options.dry_run;
+    let moving = client.reassignments()?;
+    if !is_throttled || moving.iter().any(|it| !it.removing.contains(&node)) {
+        ensure_no_reassignments(client)?;
+    }
+    let (nodes, mut assigned) = (client.live_nodes()?, client.assignments()?);
     let has_any = assigned.iter().any(|partition| partition.replicas.contains(&node));
     if !has_any && !nodes.iter().any(|other| other.id == node) {
+        // The node may have been stopped after a killed drain had emptied it.
+        if is_throttled && client.registered_nodes()?.iter().any(|it| it.id == node) {
+            throttle::remove_left_over(client)?;
+        }
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
         bail!(
             "there is no node {node} with replicas; the nodes that are alive are {}",
             list(&known)
         );
     }
+    let moving: BTreeMap<_, _> =
+        moving.iter().map(|it| ((it.topic.clone(), it.partition), it)).collect();
+    let mut steps = Vec::new();
+    for partition in &mut assigned {
+        // A reassignment in progress lists its old and its new replicas.
+        if let Some(it) = moving.get(&(partition.topic.clone(), partition.partition)) {
+            let mut step = plan::step(partition, partition.replicas.clone());
+            step.from.retain(|id| !it.adding.contains(id));
+            step.to.retain(|id| !it.removing.contains(id));
+            partition.replicas.clone_from(&step.to);
+            steps.push(step);
+        }
+    }
     let (pins, maintenance) = (Pins::fetch(client)?, InMaintenance::fetch(client)?);
-    let steps =
-        plan::drain_to(&nodes, &assigned, node, None, &pins, &maintenance).map_err(sentence)?;
+    let rest = plan::drain_to(&nodes, &assigned, node, None, &pins, &maintenance);
+    steps.extend(rest.map_err(sentence)?);
     execute(client, &steps, options, output)
 }
 
@@ -266,12 +288,14 @@ pub fn execute(
         submit_and_wait(client, steps, &Interrupt::default()).map_err(explain_lost_connection)?;
         return Ok(true);
     };
-    let interrupt = Interrupt::on_signals()?;
+    let (interrupt, finished) = (Interrupt::on_signals()?, Interrupt::default());
+    interrupt.also_on_hangup(&finished)?;
     let moved = throttled(client, steps, rate, |client| {
         submit_and_wait(client, steps, &interrupt).map_err(explain_lost_connection)
     });
     // From now on a signal ends the process at once.
     interrupt.request();
+    finished.request();
     moved.map(|()| true)
 }
 

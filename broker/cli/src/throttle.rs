@@ -2,7 +2,7 @@
 //!
 //! The rates are cluster-wide defaults, because the configs of a node cannot be changed while it is
 //! down. Like `kafka-reassign-partitions --verify`, the end removes the keys whoever set them, so
-//! repeating a command that was killed also removes its rates.
+//! repeating a command that was killed also removes its rates, and its keys on the topics.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,9 @@ pub fn throttled(
     work: impl FnOnce(&mut Client) -> Result<()>,
 ) -> Result<()> {
     let copies = steps.iter().filter(|step| step.to.iter().any(|node| !step.from.contains(node)));
-    let topics: BTreeSet<&str> = copies.map(|step| step.topic.as_str()).collect();
+    let left_over = topics_left_over(client)?;
+    let topics: BTreeSet<&str> =
+        copies.map(|step| &step.topic).chain(&left_over).map(String::as_str).collect();
     let worked = match set(client, &topics, Some(bytes_per_second)) {
         Ok(()) => work(client),
         Err(error) => Err(error.into()),
@@ -36,6 +38,33 @@ pub fn throttled(
         (Ok(()), removed) => removed.context(advice),
         (worked, Err(_)) => worked.context(advice),
     }
+}
+
+/// Removes the throttle of a command that was killed.
+pub fn remove_left_over(client: &mut Client) -> Result<(), ClientError> {
+    let left_over = topics_left_over(client)?;
+    let topics: BTreeSet<&str> = left_over.iter().map(String::as_str).collect();
+    set(client, &topics, None)
+}
+
+/// The topics that a killed command has throttled; those that it has moved are in no later plan.
+/// The search takes a request per topic, so it is made only if the rates are still set.
+fn topics_left_over(client: &mut Client) -> Result<BTreeSet<String>, ClientError> {
+    let defaults = Configs::of(client).describe(&ConfigResource::BrokerDefaults)?;
+    if !defaults.iter().any(|it| it.source == "cluster" && RATES.contains(&it.name.as_str())) {
+        return Ok(BTreeSet::new());
+    }
+    let mut topics: BTreeSet<String> =
+        client.assignments()?.into_iter().map(|it| it.topic).collect();
+    topics.retain(|topic| {
+        // A topic that is gone, or that this user may not read, must not stop the moves.
+        let entries = Configs::of(client).describe(&ConfigResource::Topic(topic.clone()));
+        entries
+            .unwrap_or_default()
+            .iter()
+            .any(|it| REPLICAS.contains(&it.name.as_str()) && it.value.as_deref() == Some("*"))
+    });
+    Ok(topics)
 }
 
 /// Sets the keys, or deletes them without a rate. The rates come first: they decide the effect.

@@ -71,4 +71,11 @@ fn a_throttle_holds_copies_back_and_ends_with_its_command() {
     succeeds(asked, "cluster drain 1 --throttle 1000000000");
     assert_eq!((partitions(asked, "t").remove(0).replicas, throttle_keys(asked)), (vec![2], 0));
     records::assert_once_each(&records::read_all(&nodes[1], "t"), RECORDS);
+
+    // What a killed drain leaves once its moves have ended.
+    succeeds(asked, "cluster config set leader.replication.throttled.rate=1");
+    succeeds(asked, "topic alter t --config leader.replication.throttled.replicas=*");
+    eventually("the keys are set", || (throttle_keys(asked) == 2).then_some(()));
+    succeeds(asked, "cluster drain 1 --throttle 1000000000");
+    eventually("the keys are deleted", || (throttle_keys(asked) == 0).then_some(()));
 }
