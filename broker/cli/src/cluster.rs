@@ -392,7 +392,7 @@ fn pending_reassignments(
     Ok(Some((1 + left.count(), format!("{}-{}", first.topic, first.partition))))
 }
 
-fn same_nodes(one: &[i32], other: &[i32]) -> bool {
+pub fn same_nodes(one: &[i32], other: &[i32]) -> bool {
     let sorted = |list: &[i32]| {
         let mut list = list.to_vec();
         list.sort_unstable();

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use client::{Client, Leadership, PartitionStatus};
 use serde_json::json;
 
-use crate::cluster::{PlanOptions, Polls, ensure_no_reassignments, execute, sentence};
+use crate::cluster::{PlanOptions, Polls, ensure_no_reassignments, execute, same_nodes, sentence};
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::health_report::use_current_node;
@@ -94,10 +94,18 @@ fn move_replicas(
     for moving in client.reassignments()? {
         if moving.topic == topic && moving.partition == partition {
             assigned.replicas.retain(|node| !moving.adding.contains(node));
+            // A reassignment lists its replicas in the order of its target, not as they were.
+            if same_nodes(&assigned.replicas, &requested) {
+                assigned.replicas.clone_from(&requested);
+            }
         }
     }
     let nodes = client.live_nodes()?;
-    let to = Pins::fetch(client)?.order(topic, &nodes, requested.clone());
+    // The rack of a dead node is unknown, so ordering could turn a cancellation into a move.
+    let to = match requested == assigned.replicas {
+        true => requested.clone(),
+        false => Pins::fetch(client)?.order(topic, &nodes, requested.clone()),
+    };
     let step = plan::move_to(&nodes, &assigned, to.clone()).map_err(sentence)?;
     let live: Vec<i32> = nodes.iter().map(|node| node.id).collect();
     let name = format!("{topic}-{partition}");

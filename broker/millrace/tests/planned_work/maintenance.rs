@@ -133,6 +133,9 @@ fn leaders_follow_the_racks_of_their_topic_or_else_of_the_cluster() {
     assert_eq!([leaders(asked, "own"), leaders(asked, "t")], [[Some(1)].into(), [Some(3)].into()]);
     nodes.remove(2).kill();
     wait_led("t", 2);
+    wait_fenced(asked, 3);
+    let own: Vec<String> = partitions(asked, "t")[0].replicas.iter().map(i32::to_string).collect();
+    succeeds(asked, &format!("partition move t 0 --to {} --dry-run", own.join(",")));
     write(asked, "t", 20..40);
     nodes.push(all[2].start(&settings(&all[2])));
     wait_led("t", 3);
