@@ -337,7 +337,10 @@ fn a_node_serves_with_every_dynamic_broker_and_group_key_at_each_extreme() {
 #[test]
 fn a_node_serves_with_each_topic_key_at_each_extreme() {
     let dir = tempfile::tempdir().unwrap();
-    let subject = Subject::new(dir.path(), &BUSY);
+    // A backup interval is rejected without a store.
+    let url = format!("millrace.remote.url=file://{}/bucket", dir.path().display());
+    let store = [url.as_str(), "remote.log.storage.system.enable=true"];
+    let subject = Subject::new(dir.path(), &[&BUSY[..], &store].concat());
     let mut topics = Vec::new();
     subject.run(|node| {
         let connection = &mut node.connect();
