@@ -1,7 +1,7 @@
 //! `--throttle`: Kafka's replication throttle (KIP-73), set for the duration of one command.
 //!
 //! The rates are cluster-wide defaults, because the configs of a node cannot be changed while it is
-//! down. Like `kafka-reassign-partitions --verify`, the end removes the keys whoever set them, so
+//! down. Like `kafka-reassign-partitions --verify`, the end removes the keys however they were set, so
 //! repeating a command that was killed also removes its rates, and its keys on the topics.
 
 use std::collections::BTreeSet;
