@@ -104,6 +104,8 @@ impl FileData {
         if len > self.content.len() {
             self.content.resize(len, 0);
             self.durable_len = len;
+            // A sync in progress has the earlier length, and must not restore it.
+            self.stable_snapshot = self.snapshots.get() + 1;
         }
     }
 
@@ -291,6 +293,18 @@ mod tests {
         file.power_cut(&mut Rng::new(1), &faults(0.0, 0.0));
         assert!(file.content()[..100].iter().all(|&b| b == 1));
         assert!(file.content()[100..].iter().all(|&b| b == 0));
+    }
+
+    #[test]
+    fn a_sync_in_progress_does_not_undo_a_durable_extension() {
+        let mut file = FileData::default();
+        let earlier = file.snapshot();
+        file.extend_durably(4096);
+        file.made_durable(earlier);
+        assert_eq!(file.stable().len(), 4096);
+        file.write(0, &[1]);
+        file.made_durable(file.snapshot());
+        assert!(file.is_durable());
     }
 
     #[test]
