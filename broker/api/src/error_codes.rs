@@ -319,6 +319,7 @@ impl KafkaCode for VoterChangeError {
                 ErrorCode::InvalidRequest
             }
             VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
+            VoterChangeError::Maintenance(_) => ErrorCode::PolicyViolation,
         }
     }
 }

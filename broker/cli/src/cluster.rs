@@ -200,6 +200,9 @@ pub fn run(command: Command) -> Result<()> {
 
 fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) -> Result<()> {
     ensure_no_reassignments(client)?;
+    if let Some(node) = InMaintenance::fetch(client)?.0.first() {
+        bail!("node {node} is in maintenance, so it cannot take its share; disable that first");
+    }
     let steps =
         balance_pinned(&client.live_nodes()?, &client.assignments()?, &Pins::fetch(client)?);
     if options.dry_run {

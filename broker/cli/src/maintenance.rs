@@ -22,7 +22,8 @@ pub enum Command {
     /// Move all leadership off a node, and keep it off until maintenance is disabled
     ///
     /// Fails and changes nothing if stopping the node would cost the metadata quorum or a partition
-    /// its majority. Partitions with one or two replicas are listed, and do not prevent it.
+    /// its majority, or a partition its min.insync.replicas. Partitions with one or two replicas are
+    /// listed, and do not prevent it.
     #[command(after_help = examples!("millrace cluster maintenance enable 3"))]
     Enable {
         /// The node.id of the node

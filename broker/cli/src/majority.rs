@@ -1,7 +1,7 @@
-//! Keeps the promise of maintenance, that its nodes can be stopped, when voters or replicas change.
+//! Forecasts which voters and replicas the cluster would reject because of nodes in maintenance.
 //!
-//! A node in maintenance counts as down. A list that already depends on one may still change, as
-//! long as it gains no other: that is how an operator repairs it.
+//! The controller decides (`check_spares_maintenance`). Plans and dry runs apply its rule for
+//! majorities too, so that a command of several steps does not fail halfway.
 
 use anyhow::Result;
 use client::{Client, ClientError, Leadership};

@@ -200,11 +200,12 @@ pub(crate) fn move_to(nodes: &[Node], partition: &Assigned, to: Vec<i32>) -> Res
 }
 
 /// Plans to give every partition of a topic this replication factor.
-pub fn replicate(
+pub(crate) fn replicate(
     nodes: &[Node],
     assigned: &[Assigned],
     topic: &str,
     replica_count: usize,
+    maintenance: &InMaintenance,
 ) -> Result<Vec<Step>, NoPlan> {
     if replica_count > nodes.len() {
         return Err(NoPlan(format!(
@@ -212,13 +213,15 @@ pub fn replicate(
             nodes.len()
         )));
     }
+    let live: Vec<i32> = nodes.iter().map(|it| it.id).collect();
     let mut counts = Counts::new(nodes, assigned);
     let mut steps = Vec::new();
     for partition in assigned.iter().filter(|partition| partition.topic == topic) {
         let mut to = partition.replicas.clone();
         while to.len() > replica_count {
-            if let Some(dead) = to.iter().position(|id| !counts.racks.contains_key(id)) {
-                to.remove(dead);
+            let dead = to.iter().position(|id| !live.contains(id));
+            if let Some(at) = dead.or_else(|| to.iter().position(|id| maintenance.0.contains(id))) {
+                to.remove(at);
                 continue;
             }
             // Keep the preferred leader, and drop the most loaded of the other replicas.
@@ -229,11 +232,14 @@ pub fn replicate(
             }
         }
         while to.len() < replica_count {
-            let Some(node) = counts.best(&to, None) else { break };
+            let rank = |id| usize::from(maintenance.0.contains(&id));
+            let Some(node) = counts.best_by(&to, &[], rank) else { break };
             to.push(node);
         }
         if to != partition.replicas {
             check_majority(&counts, partition)?;
+            let name = format!("{topic}-{}", partition.partition);
+            maintenance.check(&name, &live, &partition.replicas, &to)?;
             counts.replace(&partition.replicas, &to);
             steps.push(step(partition, to));
         }
@@ -391,7 +397,8 @@ pub(crate) mod tests {
     #[test]
     fn a_lower_replication_factor_drops_the_replicas_of_dead_nodes_first() {
         let assigned = topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
-        let steps = replicate(&nodes(&["", ""]), &assigned, "t", 2).expect("a majority is alive");
+        let steps = replicate(&nodes(&["", ""]), &assigned, "t", 2, &InMaintenance::default())
+            .expect("a majority is alive");
         let lists: Vec<Vec<i32>> = steps.into_iter().map(|step| step.to).collect();
         assert_eq!(lists, [[1, 2], [2, 1], [1, 2]]);
     }
@@ -400,14 +407,32 @@ pub(crate) mod tests {
     fn the_replication_factor_goes_up_and_down_and_the_leader_stays() {
         let nodes = nodes(&["", "", ""]);
         let assigned = topic(&[&[1], &[2], &[3]]);
-        let steps = replicate(&nodes, &assigned, "t", 3).expect("three nodes");
+        let steps =
+            replicate(&nodes, &assigned, "t", 3, &InMaintenance::default()).expect("three nodes");
         let more = after(&assigned, &steps);
         assert!(more.iter().zip(&assigned).all(|(m, a)| m.replicas[0] == a.replicas[0]));
         assert!(more.iter().all(|p| p.replicas.len() == 3));
-        let fewer = after(&more, &replicate(&nodes, &more, "t", 2).expect("fewer"));
+        let fewer = after(
+            &more,
+            &replicate(&nodes, &more, "t", 2, &InMaintenance::default()).expect("fewer"),
+        );
         assert!(fewer.iter().all(|p| p.replicas.len() == 2));
         assert!(fewer.iter().zip(&assigned).all(|(m, a)| m.replicas[0] == a.replicas[0]));
-        let NoPlan(sentence) = replicate(&nodes, &assigned, "t", 4).expect_err("three nodes");
+        let NoPlan(sentence) = replicate(&nodes, &assigned, "t", 4, &InMaintenance::default())
+            .expect_err("three nodes");
         assert!(sentence.contains("only 3 nodes are alive"), "{sentence}");
+    }
+
+    #[test]
+    fn another_replication_factor_avoids_the_nodes_in_maintenance() {
+        let (nodes, maintenance) = (nodes(&["", "", "", ""]), InMaintenance(vec![2, 3]));
+        let target = |from: &[i32], factor| {
+            let steps = replicate(&nodes, &topic(&[from]), "t", factor, &maintenance);
+            steps.map(|mut steps| steps.remove(0).to)
+        };
+        assert_eq!(target(&[1], 3), Ok(vec![1, 4, 2]));
+        assert_eq!(target(&[2, 1, 4], 2), Ok(vec![1, 4]));
+        let NoPlan(sentence) = target(&[1], 4).expect_err("two of four");
+        assert!(sentence.contains("in maintenance (2,3)"), "{sentence}");
     }
 }

@@ -74,6 +74,10 @@ fn every_body_keeps_its_bytes() {
          voters: \"w\" }, OtherDirectory { node: 3, registered: \"r\", asked: \"s\" }, \
          NoMajority { remaining: \"r\" }, TimedOut(\"t\")]",
     );
+    check::<VoterChangeError>(
+        b"\x07\x02\x02\x04\x01\x04",
+        "Maintenance(NeedsMaintenanceNodes { nodes: [1, 2], needed: [2] })",
+    );
     check::<ReassignmentRef>(
         b"TTTTTTTTTTTTTTTT\x02\x02\x03",
         "ReassignmentRef { topic: ID, index: 1, id: 2, sealed: 3 }",

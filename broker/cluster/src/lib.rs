@@ -79,8 +79,8 @@ mod voters;
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
 pub use controller::{
-    LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, disable_maintenance,
-    enable_maintenance, move_leader,
+    LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, check_spares_maintenance,
+    disable_maintenance, enable_maintenance, move_leader,
 };
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use controller::{regaining_partitions, unclean};

@@ -35,7 +35,8 @@ pub use admission::{Join, JoinStep, Joiners};
 pub use change::{Change, ChangeError};
 pub use leader_moves::{LeaderMoveError, PinProgress, follow_pins, move_leader};
 pub use maintenance::{
-    MaintenanceError, MaintenanceStatus, MetadataVoters, disable_maintenance, enable_maintenance,
+    MaintenanceError, MaintenanceStatus, MetadataVoters, NeedsMaintenanceNodes,
+    check_spares_maintenance, disable_maintenance, enable_maintenance,
 };
 pub use redundancy::{QuorumSize, intent_record, regaining_partitions, restore_replication};
 pub use registration::{form_cluster, register};

@@ -2,12 +2,14 @@
 //!
 //! A node in maintenance counts as stopped. The decision is made under the metadata write lock, so
 //! of two nodes that a group cannot spare together, only one enters. A group of one or two voters
-//! can spare none; it is reported, and blocks nothing.
+//! can spare none; it is reported, and blocks nothing. While a node is in maintenance, no list of
+//! replicas or voters may come to need it.
 
 use metadata::{
     BalancerRecord, FormatVersion, Image, MetadataRecord, NodeId, PartitionId, RaftGroupId,
     RaftGroupView,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::Change;
 
@@ -41,6 +43,22 @@ pub enum MaintenanceError {
          because {causes}"
     )]
     PartitionMajority { node: i32, partitions: usize, example: String, causes: String },
+    #[error(
+        "without node {node}, {partition} would have fewer replicas in sync than its \
+         min.insync.replicas of {needed}, because {causes}"
+    )]
+    MinInSyncReplicas { node: i32, partition: String, needed: usize, causes: String },
+}
+
+/// A list of replicas or voters would not work without nodes that may be stopped at any time.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[error(
+    "too few of the nodes {nodes:?} would be left without those in maintenance, {needed:?}; \
+     disable their maintenance first"
+)]
+pub struct NeedsMaintenanceNodes {
+    nodes: Vec<i32>,
+    needed: Vec<i32>,
 }
 
 /// What stopping a node would mean now.
@@ -54,7 +72,7 @@ pub struct MaintenanceStatus {
     pub is_needed_by_quorum: bool,
     /// Its partitions that accept no writes, or none with `acks=all`, without any one replica.
     pub intolerant_partitions: Vec<String>,
-    /// The majority that stopping it would cost.
+    /// The majority, or the `min.insync.replicas`, that stopping it would cost.
     pub obstacle: Option<MaintenanceError>,
 }
 
@@ -73,6 +91,38 @@ pub fn enable_maintenance(
 /// Ends the maintenance of a node. A repetition succeeds.
 pub fn disable_maintenance(image: &Image, node: NodeId) -> Change<Result<(), MaintenanceError>> {
     change(image, node, false, || None)
+}
+
+/// Checks that a partition or the metadata quorum does not come to need a node in maintenance by
+/// moving `from` nodes `to` others. A list that already needs one may change as long as it gains no
+/// other: that is how an operator repairs it.
+///
+/// # Errors
+/// [`NeedsMaintenanceNodes`].
+pub fn check_spares_maintenance(
+    image: &Image,
+    from: &[NodeId],
+    to: &[NodeId],
+    min_insync_replicas: usize,
+) -> Result<(), NeedsMaintenanceNodes> {
+    let works = |nodes: &[NodeId]| {
+        let up = nodes.iter().filter(|it| image.is_live(**it) && !image.is_in_maintenance(**it));
+        up.count() >= replicas_needed(nodes.len(), min_insync_replicas)
+    };
+    let needed = || to.iter().filter(|node| image.is_in_maintenance(**node));
+    let is_no_worse = !works(from) && needed().all(|node| from.contains(node));
+    if needed().next().is_none() || works(to) || is_no_worse {
+        return Ok(());
+    }
+    let nodes = to.iter().map(|node| node.0).collect();
+    Err(NeedsMaintenanceNodes { nodes, needed: needed().map(|node| node.0).collect() })
+}
+
+/// How many of `replicas` must stay up. A `min.insync.replicas` that tolerates no loss is ignored,
+/// or no node could ever be stopped.
+fn replicas_needed(replicas: usize, min_insync_replicas: usize) -> usize {
+    let majority = replicas / 2 + 1;
+    if min_insync_replicas < replicas { majority.max(min_insync_replicas) } else { majority }
 }
 
 fn change(
@@ -97,43 +147,78 @@ fn change(
 
 fn obstacle(image: &Image, quorum: &MetadataVoters, node: NodeId) -> Option<MaintenanceError> {
     let is_in_sync = |voter| quorum.in_sync.contains(&voter);
-    if let Some(causes) = lost_majority(image, &quorum.voters, node, is_in_sync) {
-        return Some(MaintenanceError::MetadataMajority { node: node.0, causes });
+    if let Some(rest) = Remainder::of(image, &quorum.voters, node, is_in_sync)
+        && rest.lacks(0)
+    {
+        return Some(MaintenanceError::MetadataMajority { node: node.0, causes: rest.causes });
     }
-    let (mut partitions, mut first) = (0, None);
+    let (mut partitions, mut first, mut below_minimum) = (0, None, None);
     for (group, view) in groups_of(image, node) {
         let is_in_sync = |voter| is_in_sync_with(image, group, view, voter);
-        let Some(causes) = lost_majority(image, &view.voters, node, is_in_sync) else { continue };
+        let Some(rest) = Remainder::of(image, &view.voters, node, is_in_sync) else { continue };
         let (present, arriving) = (image.partitions(), image.reassignments.targets());
-        partitions += present.count(group) + arriving.count(group);
-        let example = present.of(group).chain(arriving.of(group)).next();
-        first = first.or(example.map(|id| (name_of(image, id), causes)));
+        let mut all = present.of(group).chain(arriving.of(group));
+        if rest.lacks(0) {
+            partitions += present.count(group) + arriving.count(group);
+            first = first.or(all.next().map(|id| (name_of(image, id), rest.causes)));
+        } else if below_minimum.is_none()
+            && let Some(id) = all.find(|id| rest.lacks(min_insync_replicas(image, *id)))
+        {
+            below_minimum = Some(MaintenanceError::MinInSyncReplicas {
+                node: node.0,
+                partition: name_of(image, id),
+                needed: min_insync_replicas(image, id),
+                causes: rest.causes,
+            });
+        }
     }
-    let (example, causes) = first?;
+    let Some((example, causes)) = first else { return below_minimum };
     Some(MaintenanceError::PartitionMajority { node: node.0, partitions, example, causes })
 }
 
-/// If `voters` need `node` for a majority, the reasons why the others are too few.
-fn lost_majority(
-    image: &Image,
-    voters: &[NodeId],
-    node: NodeId,
-    is_in_sync: impl Fn(NodeId) -> bool,
-) -> Option<String> {
-    if voters.len() < TOLERANT_VOTERS_MIN || !voters.contains(&node) {
-        return None;
-    }
-    let cause = |voter: &NodeId| {
-        let state = match *voter {
-            voter if image.is_in_maintenance(voter) => "in maintenance",
-            voter if image.is_fenced(voter) => "down",
-            voter if !is_in_sync(voter) => "not in sync",
-            _ => return None,
+/// What is left of a group that is already impaired, once one more voter stops.
+struct Remainder {
+    voters: usize,
+    available: usize,
+    /// Why the others are not available.
+    causes: String,
+}
+
+impl Remainder {
+    /// `None` if `node` is no voter, if the group can never spare one, or if all others are available.
+    fn of(
+        image: &Image,
+        voters: &[NodeId],
+        node: NodeId,
+        is_in_sync: impl Fn(NodeId) -> bool,
+    ) -> Option<Remainder> {
+        if voters.len() < TOLERANT_VOTERS_MIN || !voters.contains(&node) {
+            return None;
+        }
+        let cause = |voter: &NodeId| {
+            let state = match *voter {
+                voter if image.is_in_maintenance(voter) => "in maintenance",
+                voter if image.is_fenced(voter) => "down",
+                voter if !is_in_sync(voter) => "not in sync",
+                _ => return None,
+            };
+            Some(format!("node {} is {state}", voter.0))
         };
-        Some(format!("node {} is {state}", voter.0))
-    };
-    let causes: Vec<String> = voters.iter().filter(|it| **it != node).filter_map(cause).collect();
-    (2 * (voters.len() - 1 - causes.len()) <= voters.len()).then(|| causes.join(" and "))
+        let causes: Vec<_> = voters.iter().filter(|it| **it != node).filter_map(cause).collect();
+        (!causes.is_empty()).then(|| Remainder {
+            voters: voters.len(),
+            available: voters.len() - 1 - causes.len(),
+            causes: causes.join(" and "),
+        })
+    }
+
+    fn lacks(&self, min_insync_replicas: usize) -> bool {
+        self.available < replicas_needed(self.voters, min_insync_replicas)
+    }
+}
+
+fn min_insync_replicas(image: &Image, id: PartitionId) -> usize {
+    image.topic_by_id(id.topic).map_or(0, |topic| topic.config.min_insync_replicas as usize)
 }
 
 /// A leader that has just died is still in the ISR that it announced.
@@ -168,9 +253,8 @@ impl MaintenanceStatus {
                 partitions_led += image.partitions().count(group);
             }
             let is_intolerant = |id: &PartitionId| {
-                let needed =
-                    image.topic_by_id(id.topic).map_or(0, |it| it.config.min_insync_replicas);
-                view.voters.len() < TOLERANT_VOTERS_MIN || needed as usize >= view.voters.len()
+                view.voters.len() < TOLERANT_VOTERS_MIN
+                    || min_insync_replicas(image, *id) >= view.voters.len()
             };
             let intolerant = image.partitions().of(group).filter(is_intolerant);
             intolerant_partitions.extend(intolerant.map(|id| name_of(image, id)));

@@ -6,7 +6,8 @@
 //! after the change overlap. A node that would add itself as the second voter waits for a third
 //! node: with two voters, the loss of either would stop the cluster.
 //!
-//! In addition to Kafka's checks, a removal is rejected if too few of the remaining voters respond.
+//! In addition to Kafka's checks, a removal is rejected if too few of the remaining voters respond,
+//! and any change if the quorum would come to need a node in maintenance.
 //! A leader that is to be removed first transfers leadership, and the next leader removes it.
 
 mod roll_call;
@@ -19,7 +20,7 @@ use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use self::roll_call::RollCall;
-use crate::Joiners;
+use crate::{Joiners, NeedsMaintenanceNodes, check_spares_maintenance};
 
 /// Upper limit for the timeout of a voter change.
 pub const VOTER_CHANGE_MAX: Duration = Duration::from_secs(60);
@@ -68,6 +69,9 @@ pub enum VoterChangeError {
     NoMajority { remaining: String },
     #[error("{0}")]
     TimedOut(String),
+    /// From format version 9 on, like maintenance.
+    #[error("{0}")]
+    Maintenance(NeedsMaintenanceNodes),
 }
 
 /// What the metadata leader does next about a voter change.
@@ -138,9 +142,12 @@ impl PendingVoterChange {
     ) -> Result<VoterStep, VoterChangeError> {
         let progress = progress.filter(|it| self.roll_call.applies_to(it));
         if !self.change.add {
-            return self.poll_removal(image, progress.ok_or(VoterChangeError::NotLeader)?);
+            let progress = progress.ok_or(VoterChangeError::NotLeader)?;
+            self.check_maintenance(image, progress)?;
+            return self.poll_removal(image, progress);
         }
         if self.is_caught_up(image, progress)? {
+            self.check_maintenance(image, progress.ok_or(VoterChangeError::NotLeader)?)?;
             return Ok(VoterStep::Propose(self.proposal));
         }
         let (node, waited) = (self.change.node, now - self.began);
@@ -158,6 +165,19 @@ impl PendingVoterChange {
             )));
         }
         Ok(VoterStep::Wait)
+    }
+
+    fn check_maintenance(
+        &self,
+        image: &Image,
+        progress: &GroupProgress,
+    ) -> Result<(), VoterChangeError> {
+        let VoterChange { add, node, .. } = self.change;
+        let voters = progress.members.iter().filter(|member| member.voter);
+        let from: Vec<NodeId> = voters.filter_map(|member| node_of(member.replica)).collect();
+        let kept = from.iter().copied().filter(|voter| *voter != node);
+        let to: Vec<NodeId> = kept.chain(add.then_some(node)).collect();
+        check_spares_maintenance(image, &from, &to, 0).map_err(VoterChangeError::Maintenance)
     }
 
     /// Whether the node to add responds and has all committed entries.

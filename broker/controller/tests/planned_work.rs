@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller::{
     Change, LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, PinProgress,
-    disable_maintenance, enable_maintenance, follow_pins, move_leader,
+    check_spares_maintenance, disable_maintenance, enable_maintenance, follow_pins, move_leader,
 };
 use metadata::{
     BrokerRecord, ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, NodeId,
@@ -63,6 +63,12 @@ fn enable(image: &mut Image, node: i32) -> Result<(), String> {
         .map_err(|it| it.to_string())
 }
 
+fn require_in_sync(image: &mut Image, replicas: usize) {
+    let (key, value) = ("min.insync.replicas".to_owned(), Some(replicas.to_string()));
+    let (resource, changes) = (ConfigResource::Topic(TOPIC), vec![ConfigChange { key, value }]);
+    image.apply(&MetadataRecord::AlterConfig { resource, changes }).unwrap();
+}
+
 fn pin(image: &mut Image, resource: ConfigResource, racks: &str) {
     let (key, value) = ("millrace.leader.racks".to_owned(), Some(racks.to_owned()));
     let changes = vec![ConfigChange { key, value }];
@@ -111,6 +117,34 @@ fn a_replica_that_is_down_lagging_offline_or_silent_does_not_count() {
     };
     assert_eq!(cause(fail), "node 3 is not in sync");
     assert_eq!(cause(|it| _ = it.silent_leaders.insert(GROUP)), "node 2 is not in sync");
+}
+
+#[test]
+fn maintenance_keeps_min_insync_replicas_unless_that_tolerates_no_loss() {
+    let mut image = cluster(&[&[1, 2, 3, 4, 5]]);
+    require_in_sync(&mut image, 4);
+    assert_eq!(enable(&mut image, 1), Ok(()));
+    let expected = "without node 2, t-0 would have fewer replicas in sync than its \
+                    min.insync.replicas of 4, because node 1 is in maintenance";
+    assert_eq!(enable(&mut image, 2).unwrap_err(), expected);
+    require_in_sync(&mut image, 5);
+    assert_eq!(enable(&mut image, 2), Ok(()));
+}
+
+#[test]
+fn no_list_comes_to_need_a_node_in_maintenance() {
+    let mut image = cluster(&[]);
+    assert_eq!([enable(&mut image, 3), enable(&mut image, 4)], [Ok(()), Ok(())]);
+    image.apply(&MetadataRecord::Fence { node: NodeId(5) }).unwrap();
+    let allows = |from: &[i32], to: &[i32], min_insync_replicas| {
+        check_spares_maintenance(&image, &ids(from), &ids(to), min_insync_replicas).is_ok()
+    };
+    assert!(allows(&[1, 2, 3], &[1, 2, 4], 2) && allows(&[1, 2, 3], &[1, 2, 4], 3));
+    assert!(!allows(&[1, 2, 3], &[1, 3, 4], 1) && !allows(&[1, 2, 3], &[2, 3], 1));
+    assert!(!allows(&[1, 2, 3], &[1, 3, 5], 1), "node 5 is down");
+    assert!(allows(&[1, 3], &[2, 3], 1), "it needed node 3 before");
+    assert!(!allows(&[1, 3], &[4, 3], 1));
+    assert!(allows(&[1, 2, 6], &[1, 2, 6, 3, 4], 3) && !allows(&[1, 2, 6], &[1, 2, 6, 3, 4], 4));
 }
 
 #[test]

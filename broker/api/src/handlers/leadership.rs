@@ -29,7 +29,8 @@ impl From<MaintenanceError> for ApiError {
             MaintenanceError::Unknown { .. } => ErrorCode::BrokerIdNotRegistered,
             MaintenanceError::FormatVersion => ErrorCode::UnsupportedVersion,
             MaintenanceError::MetadataMajority { .. }
-            | MaintenanceError::PartitionMajority { .. } => ErrorCode::PolicyViolation,
+            | MaintenanceError::PartitionMajority { .. }
+            | MaintenanceError::MinInSyncReplicas { .. } => ErrorCode::PolicyViolation,
         };
         ApiError::new(code, error.to_string())
     }

@@ -3,6 +3,7 @@
 use super::command::pair;
 use crate::cluster::{self, PlanOptions};
 use crate::connect::{Connect, Output};
+use crate::majority::InMaintenance;
 use crate::output::{json, lines};
 use crate::plan;
 use anyhow::{Result, bail};
@@ -91,7 +92,8 @@ fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan
     let Some(replication) = args.replication else { return Ok(None) };
     cluster::ensure_no_reassignments(client)?;
     let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
-    let steps = plan::replicate(&nodes, &assigned, &args.topic, replication.into());
+    let maintenance = InMaintenance::fetch(client)?;
+    let steps = plan::replicate(&nodes, &assigned, &args.topic, replication.into(), &maintenance);
     Ok(Some(steps.map_err(cluster::sentence)?))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Stdio;
 
-use client::ErrorCode;
+use client::{Assigned, ErrorCode};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -51,6 +51,15 @@ fn a_node_in_maintenance_leads_only_what_no_other_can_even_after_a_restart() {
     fails(asked, &other, &format!("because node {id} is in maintenance"));
     fails(asked, &format!("cluster voter remove {}", asked.id), "those in maintenance");
     fails(asked, &format!("partition move t 0 --to {},{id}", asked.id), "those in maintenance");
+    fails(asked, "cluster balance", "is in maintenance");
+    // As Kafka's tools do it, without the commands' own checks.
+    let wanted = Assigned { topic: "t".into(), partition: 0, replicas: vec![asked.id, id] };
+    let moved = client(asked).reassign(&[wanted]).expect_err("it would need the node");
+    assert_eq!(moved.code(), Some(ErrorCode::InvalidReplicaAssignment));
+    let voters = client(asked).voters().expect("the quorum has a leader");
+    let voter = voters.into_iter().find(|voter| voter.id == asked.id).expect("it votes");
+    let removed = client(asked).remove_voter(voter).expect_err("it would need the node");
+    assert_eq!(removed.code(), Some(ErrorCode::PolicyViolation));
     fails(asked, "cluster maintenance enable 9", "there is no node 9");
     fails(asked, &format!("partition transfer-leader t 0 --to {id}"), "is in maintenance");
 

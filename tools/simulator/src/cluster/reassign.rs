@@ -34,8 +34,8 @@ pub async fn reassign(cluster: Rc<Cluster>) {
             Some(ErrorCode::None) if cancels => cluster.mark("a reassignment was cancelled"),
             Some(ErrorCode::None) => cluster.mark("a reassignment began"),
             Some(ErrorCode::NoReassignmentInProgress) if cancels => {}
-            // The topic is deleted, not all nodes are registered yet, or the response came from a
-            // deposed controller.
+            // The topic is deleted, not all nodes are registered yet, some are in maintenance, or the
+            // response came from a deposed controller.
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicaAssignment) => {
                 cluster.mark("a reassignment was rejected");
             }

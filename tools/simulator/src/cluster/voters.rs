@@ -61,6 +61,9 @@ pub async fn change_voters(cluster: Rc<Cluster>) {
             Some(ErrorCode::InvalidRequest) if !adds => {
                 cluster.mark("a voter needed for a live majority was not removed");
             }
+            Some(ErrorCode::PolicyViolation) if cluster.has(super::Feature::PlannedWork) => {
+                cluster.mark("the quorum did not come to need a node in maintenance");
+            }
             Some(error) if error.is_retriable() => {}
             error => {
                 let what = if adds { "added" } else { "removed" };

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::{Change, operator_holds};
+use cluster::{Change, check_spares_maintenance, operator_holds};
 use metadata::{
     FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId,
     RedundancyRecord,
@@ -222,6 +222,9 @@ fn plan(
     if image.reassignment_of(id).is_some_and(|moving| is_target(moving.to)) {
         return Ok((id, Plan::Keep));
     }
+    let min_insync_replicas = topic.config.min_insync_replicas as usize;
+    check_spares_maintenance(image, image.voters(from), &target, min_insync_replicas)
+        .map_err(|error| ApiError::new(ErrorCode::InvalidReplicaAssignment, error.to_string()))?;
     let moving = image.reassignment_of(id).map_or(&[][..], |moving| image.voters(moving.to));
     let is_added = |node: &NodeId| !image.voters(from).contains(node) && !moving.contains(node);
     room.add(target.iter().copied().filter(is_added))?;
