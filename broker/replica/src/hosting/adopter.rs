@@ -9,7 +9,7 @@ use metadata::{Image, PartitionId, PartitionPlacement, Topic};
 use crate::apply::handover_stages::HandoverStages;
 use crate::hooks::observers::Observers;
 use crate::hosting::log_opener::LogOpener;
-use crate::hosting::reassigned_replicas::ReassignedReplicas;
+use crate::hosting::reassigned_replicas::{ReassignedReplicas, RemovedReplica};
 use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
@@ -27,13 +27,13 @@ pub(crate) struct Adopter {
 
 impl Adopter {
     /// Opens or updates a partition. Returns it if this shard no longer owns it.
-    pub fn adopt(&self, image: &Image, topic: &Topic, index: i32) -> Option<Rc<Partition>> {
+    pub fn adopt(&self, image: &Image, topic: &Topic, index: i32) -> Option<RemovedReplica> {
         let placement = image.placement(topic, index)?;
         if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
             let stays = self.stays_as_adding_replica(image, placement.id);
             return match stays || self.awaits_departure(image, &placement) {
                 true => None,
-                false => self.reassigned.leave(placement.id),
+                false => self.reassigned.leave(image, placement.id),
             };
         }
         if self.handovers.is_arriving(placement.id) {

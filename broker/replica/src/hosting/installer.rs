@@ -25,7 +25,7 @@ use crate::hosting::adopter::Adopter;
 use crate::hosting::groups::GroupHost;
 use crate::hosting::handover::Handover;
 use crate::hosting::log_opener::LogOpener;
-use crate::hosting::reassigned_replicas::ReassignedReplicas;
+use crate::hosting::reassigned_replicas::{ReassignedReplicas, RemovedReplica};
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::partitions::traffic::TrafficCounters;
@@ -91,7 +91,7 @@ impl ImageInstaller {
 
     /// Creates, reconfigures and drops partitions from one image to the next. Returns those that
     /// were reassigned away from this shard, and those that were deleted.
-    fn follow_topics(&self, delta: &ImageDelta<'_>) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
+    fn follow_topics(&self, delta: &ImageDelta<'_>) -> (Vec<RemovedReplica>, Vec<Rc<Partition>>) {
         let image = delta.image;
         self.handover.expect_arrivals(delta);
         let adopt =

@@ -19,10 +19,11 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use local_store::log::{
-    Corruption, Log, LogState, LogStore, Proof, RenameReason, marked_segments_in,
+    Corruption, Log, LogError, LogState, LogStore, Proof, RenameReason, marked_segments_in,
 };
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
@@ -44,6 +45,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The directories that are created concurrently, so that their syncs share journal commits.
 const DIRS_AT_ONCE: usize = 64;
+
+/// A replica that has left the shard, and whose directory awaits removal.
+pub(crate) struct RemovedReplica {
+    partition: Rc<Partition>,
+    /// Committed batches that were not flushed, if an unclean election may have continued without
+    /// them. They belong in the stray directory, because the next checkpoint releases the WAL.
+    unflushed: Vec<Bytes>,
+}
+
+impl RemovedReplica {
+    async fn flush(&self) -> Result<(), LogError> {
+        if self.unflushed.is_empty() {
+            return Ok(());
+        }
+        let aborted = self.partition.state.borrow().transactions().aborted_among(&self.unflushed);
+        self.partition.log.append(&self.unflushed, &aborted).await?;
+        self.partition.log.sync().await.map(drop)
+    }
+}
 
 /// Opens and removes the replicas that reassignments move.
 pub struct ReassignedReplicas {
@@ -142,13 +162,18 @@ impl ReassignedReplicas {
     }
 
     /// Drops a partition that is placed elsewhere now.
-    pub(crate) fn leave(&self, id: PartitionId) -> Option<Rc<Partition>> {
+    pub(crate) fn leave(&self, image: &Image, id: PartitionId) -> Option<RemovedReplica> {
         let partition = self.partitions.remove(id)?;
+        let mut unflushed = Vec::new();
+        if image.unclean.has_affected(id.topic) && partition.files.are_usable() {
+            let state = partition.state.borrow();
+            unflushed.extend(state.tail().iter_unflushed().map(|batch| batch.bytes.clone()));
+        }
         self.logs.close(std::slice::from_ref(&partition));
         if self.membership.is_member() {
             self.partitions.begin_removal(id);
         }
-        Some(partition)
+        Some(RemovedReplica { partition, unflushed })
     }
 
     /// Removes the directories of removed replicas in the background, so as not to delay the image.
@@ -159,7 +184,7 @@ impl ReassignedReplicas {
     ///
     /// During a recovery from a lost majority no other node has the data, so the directories are
     /// kept under another name.
-    pub(crate) fn delete_removed_replicas(self: &Rc<Self>, left: Vec<Rc<Partition>>) {
+    pub(crate) fn delete_removed_replicas(self: &Rc<Self>, left: Vec<RemovedReplica>) {
         if !left.is_empty() {
             let is_last_copy = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
             self.spawn(Class::Background, |this| async move {
@@ -168,10 +193,12 @@ impl ReassignedReplicas {
         }
     }
 
-    async fn forget_and_delete(&self, left: Vec<Rc<Partition>>, is_last_copy: bool) {
+    async fn forget_and_delete(&self, left: Vec<RemovedReplica>, is_last_copy: bool) {
         if !self.membership.is_member() {
             return;
         }
+        self.flush_removed(&left).await;
+        let left: Vec<Rc<Partition>> = left.into_iter().map(|it| it.partition).collect();
         while !self.checkpointer.is_settled() {
             sleep(POLL_INTERVAL).await;
         }
@@ -190,6 +217,22 @@ impl ReassignedReplicas {
         self.remove_logs(&left, is_last_copy).await;
         for partition in left {
             self.partitions.end_removal(partition.id);
+        }
+    }
+
+    async fn flush_removed(&self, left: &[RemovedReplica]) {
+        if left.iter().all(|removed| removed.unflushed.is_empty()) {
+            return;
+        }
+        let _lock = self.maintenance.acquire(1).await;
+        for removed in left {
+            if let Err(error) = removed.flush().await {
+                tracing::warn!(
+                    partition = removed.partition.name(),
+                    %error,
+                    "failed to keep the last records of a replica that an unclean election replaced"
+                );
+            }
         }
     }
 
@@ -252,7 +295,7 @@ impl ReassignedReplicas {
         let replacement = self.empty_from(partition, start);
         if !self.partitions.still_has(partition) {
             let dir = partition.log.dir().to_path_buf();
-            return Err(local_store::log::LogError::Deleted { dir }.into());
+            return Err(LogError::Deleted { dir }.into());
         }
         self.partitions.insert(replacement.clone());
         self.logs.close(std::slice::from_ref(partition));
@@ -314,10 +357,12 @@ impl Sharded for ReassignedReplicas {
 mod tests {
     use std::sync::atomic::Ordering;
 
-    use metadata::{MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId};
+    use metadata::{
+        MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId, UncleanRecord,
+    };
     use runtime::fs;
 
-    use crate::fixture::{TOPIC, on_a_shard};
+    use crate::fixture::{TOPIC, on_a_shard, reassigned_away};
 
     #[test]
     fn an_adding_replica_does_not_continue_files_that_no_checkpoint_lists() {
@@ -369,6 +414,27 @@ mod tests {
                 let left = listed.iter().find(|entry| entry.name.starts_with(&name));
                 assert!(left.is_some_and(|left| left.name.ends_with(suffix)), "{listed:?}");
             }
+        });
+    }
+
+    #[test]
+    fn a_replica_that_an_unclean_election_replaced_keeps_its_unflushed_records() {
+        on_a_shard(|bench| async move {
+            bench.join_a_cluster();
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let dir = bench.shard.partitions.get(id).unwrap().log.dir().to_path_buf();
+            bench.write_value(0, 1_000, b"only here").await;
+            let version = metadata::FormatVersion::V9;
+            bench.change(&[MetadataRecord::FinalizeFormat { version }]).await;
+            let mut records = reassigned_away();
+            records.push(MetadataRecord::Unclean(UncleanRecord::Ended { topic: TOPIC }));
+            bench.change(&records).await;
+            bench.run_until(|| bench.shard.partitions.removing() == 0).await;
+            let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();
+            let stray = listed.iter().find(|it| it.name.starts_with("t-0.")).expect("a stray");
+            let segment = dir.with_file_name(&stray.name).join("00000000000000000000.log");
+            let bytes = fs::read(&segment).await.unwrap();
+            assert!(bytes.windows(9).any(|it| it == b"only here"), "{bytes:?}");
         });
     }
 }
