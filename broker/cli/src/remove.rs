@@ -27,12 +27,19 @@ pub struct Args {
     /// The node.id of the node to remove
     node: i32,
     #[command(flatten)]
-    options: PlanOptions,
+    flags: RemovalFlags,
+}
+
+/// The flags that `cluster remove` and `cluster replace` share.
+#[derive(Debug, clap::Args)]
+pub struct RemovalFlags {
+    #[command(flatten)]
+    pub options: PlanOptions,
     /// Seconds to wait for the node to be stopped (default: no limit)
     #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
+    pub timeout: Option<u64>,
     #[command(flatten)]
-    connect: Connect,
+    pub connect: Connect,
 }
 
 /// The removal of one node.
@@ -48,10 +55,10 @@ pub struct Removal {
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let Args { node, options, timeout, .. } = *args;
-    let output = args.connect.output;
+    let Args { node, flags: RemovalFlags { options, timeout, ref connect } } = *args;
+    let output = connect.output;
     let removal = Removal { node, successor: None, options, timeout, output };
-    let mut client = removal.connect(&args.connect)?;
+    let mut client = removal.connect(connect)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
     // A controller that is not a voter appears in no list; only unregistering it reveals it.
     if !removal.is_known(&mut client)?

@@ -9,12 +9,11 @@ use anyhow::{Result, bail};
 use client::{Client, Voter};
 use serde_json::json;
 
-use crate::cluster::{PlanOptions, execute};
-use crate::command::Connect;
+use crate::cluster::execute;
 use crate::health_report::HealthReport;
 use crate::majority::check_voters;
 use crate::output::{done, note};
-use crate::remove::{Removal, note_weak_quorum};
+use crate::remove::{Removal, RemovalFlags, note_weak_quorum};
 use crate::voter::candidate;
 
 #[derive(Debug, clap::Args)]
@@ -24,22 +23,17 @@ pub struct Args {
     /// The node.id of the running node that takes its place
     new: i32,
     #[command(flatten)]
-    options: PlanOptions,
-    /// Seconds to wait for the old node to be stopped (default: no limit)
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
-    #[command(flatten)]
-    connect: Connect,
+    flags: RemovalFlags,
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let Args { old, new, options, timeout, .. } = *args;
-    let output = args.connect.output;
+    let Args { old, new, flags: RemovalFlags { options, timeout, ref connect } } = *args;
+    let output = connect.output;
     if old == new {
         bail!("node {old} cannot replace itself; start the new node with another node.id");
     }
     let removal = Removal { node: old, successor: Some(new), options, timeout, output };
-    let mut client = removal.connect(&args.connect)?;
+    let mut client = removal.connect(connect)?;
     // Everything is checked before the first change.
     let voters = client.voters()?;
     let old_voter = voters.iter().copied().find(|voter| voter.id == old);

@@ -16,6 +16,10 @@ const FIRST_LEADER_TERM: Term = Term(2);
 pub struct EpochBase(pub i64);
 
 impl EpochBase {
+    /// The leader epochs that a partition skips when it continues without its group's majority,
+    /// which may have held elections that the survivor has not seen.
+    pub const EPOCHS_SKIPPED: i32 = 1000;
+
     /// For a partition that is created in `term`: its first epoch is 0, as in Kafka. In a group
     /// that has had no election yet, that is the epoch of the first leader.
     pub fn create(term: Term) -> EpochBase {

@@ -5,8 +5,6 @@
 //! must name exactly `__cluster_metadata-0`, as in `KafkaRaftClient.handleDescribeQuorumRequest`.
 
 use cluster::{QuorumReport, ReplicaReport};
-use context::Sharded;
-use metadata::METADATA_SHARD;
 use protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -39,11 +37,7 @@ pub async fn handle(ctx: RequestContext, request: DescribeQuorumRequest) -> Desc
     if !asks_for_metadata(&request.topics) {
         return reject(&request.topics, ErrorCode::UnknownTopicOrPartition, version);
     }
-    match cluster
-        .shard()
-        .on(METADATA_SHARD, |there| async move { there.cluster.quorum.describe_quorum().await })
-        .await
-    {
+    match cluster.quorum_report().await {
         Some(report) => describe(&report, version),
         None => reject(&request.topics, ErrorCode::NotLeaderOrFollower, version),
     }

@@ -7,8 +7,7 @@ use cluster::{
     Change, LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters,
     disable_maintenance, enable_maintenance, move_leader, operator_holds,
 };
-use context::Sharded;
-use metadata::{Image, METADATA_SHARD, NodeId, PartitionId};
+use metadata::{Image, NodeId, PartitionId};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult as Entry, DescribeConfigsResult,
@@ -183,10 +182,7 @@ fn node_id(name: &str) -> Outcome<NodeId> {
 }
 
 async fn metadata_voters(cluster: &Cluster<'_>) -> Outcome<MetadataVoters> {
-    let report = cluster
-        .shard()
-        .on(METADATA_SHARD, |there| async move { there.cluster.quorum.describe_quorum().await })
-        .await;
+    let report = cluster.quorum_report().await;
     let message = "no majority of the metadata voters responds; start the offline ones";
     Ok(report.ok_or(ApiError::new(ErrorCode::NotController, message))?.metadata_voters())
 }

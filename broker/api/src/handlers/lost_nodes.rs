@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster::unclean::{RecoveryError, recover, stranded};
 use cluster::{Choice, RecoveryPlan, Survivor, TransactionFate, regaining_partitions};
-use context::Sharded;
-use metadata::{Image, METADATA_SHARD, NodeId, PartitionId, Redundancy};
+use metadata::{Image, NodeId, PartitionId, Redundancy};
 use protocol::ErrorCode;
 use protocol::messages::ElectLeadersResponse;
 use protocol::recovery::{Recovery, set_report};
@@ -38,10 +37,7 @@ async fn run(cluster: &Cluster<'_>, recovery: Recovery) -> Result<String, Failur
     let lost: BTreeSet<NodeId> = recovery.lost_nodes.iter().copied().map(NodeId).collect();
     let image = cluster.image();
     stranded(&image, &lost).map_err(failure)?;
-    let describe = cluster
-        .shard()
-        .on(METADATA_SHARD, |there| async move { there.cluster.quorum.describe_quorum().await });
-    let quorum = describe.await.ok_or(RecoveryError::NoQuorum).map_err(failure)?;
+    let quorum = cluster.quorum_report().await.ok_or(RecoveryError::NoQuorum).map_err(failure)?;
     // A fenced node cannot become a voter before the change is committed.
     let voter = quorum.voters.iter().find(|voter| lost.contains(&voter.node));
     if let Some(voter) = voter.filter(|_| recovery.executes) {

@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::{Change, ChangeError};
-use metadata::Image;
+use cluster::{Change, ChangeError, QuorumReport};
+use context::Sharded;
+use metadata::{Image, METADATA_SHARD};
 use security::{Operation, Resource, ResourceType, SecurityImage, SecurityRecord};
 
 use super::{Authorized, CommitError, Denied, RequestContext};
@@ -72,6 +73,13 @@ impl Cluster<'_> {
     /// The services of this shard.
     pub fn shard(&self) -> &Rc<ApiShard> {
         &self.0.shard
+    }
+
+    /// The metadata quorum as its leader sees it; `None` if no leader responds.
+    pub async fn quorum_report(&self) -> Option<QuorumReport> {
+        let describe =
+            |there: Rc<ApiShard>| async move { there.cluster.quorum.describe_quorum().await };
+        self.0.shard.on(METADATA_SHARD, describe).await
     }
 
     /// Runs `decide` against the latest image and commits its records.

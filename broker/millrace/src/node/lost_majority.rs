@@ -46,9 +46,6 @@ const MARKER: &str = "goes-on-alone";
 const NAMED_MAX: usize = 20;
 /// Producer ids to skip, because the lost nodes may have allocated them.
 const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;
-/// Leader epochs to skip for a partition whose source group this node does not know, because that
-/// group's leaders may have used them.
-const EPOCHS_SKIPPED: i32 = 1000;
 
 /// A summary of the node's data, from which an operator decides whether to recover.
 #[derive(Debug)]
@@ -355,7 +352,7 @@ fn factor_records(image: &Image, auto_finalize: bool) -> Vec<MetadataRecord> {
 /// The partition's record in the target group of its reassignment.
 fn taken_over(image: &Image, moving: &ReassignmentState, epoch: i32) -> PartitionRecord {
     let term = Term(image.groups.get(&moving.to).map_or(0, |to| to.term));
-    let epoch_base = EpochBase::adopt(epoch.saturating_add(EPOCHS_SKIPPED), term).0;
+    let epoch_base = EpochBase::adopt(epoch.saturating_add(EpochBase::EPOCHS_SKIPPED), term).0;
     PartitionRecord { group: moving.to, epoch_base }
 }
 

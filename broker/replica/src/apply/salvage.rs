@@ -28,9 +28,6 @@ use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 
-/// The other replicas may have held elections without this one, and used this many leader epochs.
-const EPOCHS_SKIPPED: i32 = 1000;
-
 /// Completes the replicas that unclean elections have chosen.
 pub struct Salvager {
     pub(crate) images: Images,
@@ -47,9 +44,17 @@ impl Salvager {
     /// For each partition of a group, the batches in its Raft log that continue it after its high
     /// watermark. Changes nothing.
     pub fn uncommitted(&self, group: RaftGroupId) -> BTreeMap<PartitionId, Vec<Bytes>> {
+        self.continuing_batches(group, &self.raft.uncommitted_payloads(group))
+    }
+
+    fn continuing_batches(
+        &self,
+        group: RaftGroupId,
+        payloads: &[Bytes],
+    ) -> BTreeMap<PartitionId, Vec<Bytes>> {
         let mut found: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
-        for payload in self.raft.uncommitted_payloads(group) {
-            for item in entry::items(&payload).flatten().filter(|it| it.kind == ItemKind::Batch) {
+        for payload in payloads {
+            for item in entry::items(payload).flatten().filter(|it| it.kind == ItemKind::Batch) {
                 found.entry(item.partition).or_default().push(item.body);
             }
         }
@@ -98,8 +103,9 @@ impl Salvager {
         let mut batches = BTreeMap::new();
         let mut runs: BTreeMap<PartitionId, Vec<Run>> = BTreeMap::new();
         for group in groups.into_iter().filter(|_| !Mutant::UncommittedNotSalvaged.is_on()) {
-            batches.append(&mut self.uncommitted(group));
-            for run in self.raft.uncommitted_payloads(group).iter().filter_map(Run::of) {
+            let payloads = self.raft.uncommitted_payloads(group);
+            batches.append(&mut self.continuing_batches(group, &payloads));
+            for run in payloads.iter().filter_map(Run::of) {
                 runs.entry(run.partition).or_default().push(run);
             }
         }
@@ -141,7 +147,8 @@ impl Salvager {
         let record = topic.and_then(|topic| topic.partitions.get(partition.id.index as usize));
         let own = record.zip(self.raft.status(state.group()));
         let own = own.and_then(|(it, status)| EpochBase(it.epoch_base).leader_epoch(status.term));
-        let skipped = state.known_epoch().max(own.unwrap_or(0)).saturating_add(EPOCHS_SKIPPED);
+        let skipped =
+            state.known_epoch().max(own.unwrap_or(0)).saturating_add(EpochBase::EPOCHS_SKIPPED);
         skipped.max(state.epochs().latest().map_or(0, |latest| latest.epoch))
     }
 }
