@@ -18,6 +18,8 @@ use crate::output::{json, list, note, print_line, table};
 use crate::progress;
 use crate::remove::replace_voters;
 
+const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The node.id of each node that is lost for good
@@ -146,6 +148,21 @@ fn loss(row: &Value) -> String {
     format!("{corruption}{rest}")
 }
 
+/// A transaction coordinator that continues from a survivor retires all its transactional ids.
+fn forgotten_ids(plan: &Value) -> Option<String> {
+    let is_elected = |row: &&Value| {
+        row["topic"] == TRANSACTION_STATE_TOPIC
+            && (row["outcome"] == "continues" || row["outcome"] == "recreated")
+    };
+    let elected = rows(plan, "partitions").iter().filter(is_elected).count();
+    (elected > 0).then(|| {
+        format!(
+            "{elected} partitions of {TRANSACTION_STATE_TOPIC} forget all their transactional ids; \
+             restart the producers that then get INVALID_PRODUCER_ID_MAPPING"
+        )
+    })
+}
+
 fn show(plan: &Value, nodes: &str) -> Result<()> {
     let (partitions, transactions) = (rows(plan, "partitions"), rows(plan, "transactions"));
     let cells = |row: &Value, keys: &[&str]| Vec::from_iter(keys.iter().map(|key| cell(&row[key])));
@@ -180,6 +197,9 @@ fn show(plan: &Value, nodes: &str) -> Result<()> {
             "decided",
         ];
         table(&columns, transactions.iter().map(|row| cells(row, &keys)))?;
+    }
+    if let Some(sentence) = forgotten_ids(plan) {
+        print_line(sentence);
     }
     print_line(format!("nodes {nodes} can never rejoin with their data directories"));
     Ok(())
@@ -230,5 +250,22 @@ fn summarize(report: &Value, nodes: &str) {
     }
     if count(report, "lost") > 0 {
         note("delete the topics without a surviving replica, or repeat with --recreate-empty");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_plan_warns_of_the_coordinators_that_forget_their_transactional_ids() {
+        let row = |topic, outcome| json!({ "topic": topic, "outcome": outcome });
+        let mut rows = vec![row("t", "continues"), row(TRANSACTION_STATE_TOPIC, "lost")];
+        assert_eq!(forgotten_ids(&json!({ "partitions": rows })), None);
+        rows.push(row(TRANSACTION_STATE_TOPIC, "continues"));
+        let sentence = forgotten_ids(&json!({ "partitions": rows })).expect("a warning");
+        assert!(sentence.starts_with("1 partitions of __transaction_state forget"), "{sentence}");
     }
 }
