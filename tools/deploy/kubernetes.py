@@ -8,13 +8,25 @@ from typing import Any
 from containers import volume
 from control_plane import NODE, start_cluster
 from helm import CHART, SCRAM, TLS, write_secrets
-from host import REPOSITORY, WORK, Failure, eventually, expect, expect_failure, expect_records, lines, run, sh
+from host import (
+    REPOSITORY,
+    WORK,
+    Failure,
+    eventually,
+    expect,
+    expect_failure,
+    expect_mention,
+    expect_records,
+    lines,
+    run,
+    sh,
+)
 from runtimes import image, runtime
 
 NAME = "kafka-millrace"
 ZONE = "topology.kubernetes.io/zone"
 RELEASE_0_2 = "b4192baa"
-VOLUMES = 5
+VOLUMES = 6
 
 
 def kubectl(*arguments: str, stdin: str = "") -> str:
@@ -86,13 +98,27 @@ def prepare_namespace() -> None:
 
 def rack_checks() -> Iterator[str]:
     kubectl("annotate", "node", NODE, f"{ZONE}=an-annotation")
-    install("kafka", CHART, {**TLS, **SCRAM, "rack": {"nodeLabel": ZONE}, "serviceAccount": {"create": True}})
+    install("kafka", CHART, {**TLS, **SCRAM})
+    wait_for_rollout()
+    yield "the pods form a cluster, with TLS, SCRAM and restricted pod security"
+
+    upgrade(f"rack.nodeLabel={ZONE}", "serviceAccount.create=true")
     message = f"node {NODE} has no label {ZONE}"
-    eventually(lambda: expect(message in kubectl("logs", f"{NAME}-0", "--container=rack"), True))
+    eventually(lambda: expect_mention(kubectl("logs", f"{NAME}-2", "--container=rack"), message))
+    replace_pod(0)
+    yield "a missing zone halts the update that adds racks, and a pod without a rack still restarts"
+
+    install("zoned", CHART, {"replicas": 1, "rack": {"nodeLabel": ZONE}, "serviceAccount": {"create": True}})
+    eventually(lambda: expect_mention(kubectl("logs", "zoned-millrace-0", "--container=rack"), message))
     kubectl("label", "node", NODE, f"{ZONE}=zone-a")
+    wait_for_rollout("zoned-millrace")
+    expect_mention(admin("cluster", "nodes", pod="zoned-millrace-0"), "zone-a")
+    helm("uninstall", "zoned")
+    kubectl("wait", "--for=delete", "--timeout=550s", "pod/zoned-millrace-0")
+    kubectl("delete", "pvc", "data-zoned-millrace-0")
     wait_for_rollout()
     expect(of_nodes("rack"), ["zone-a"] * 3)
-    yield "pods wait for their node's zone and then form a cluster, with TLS, SCRAM and restricted pod security"
+    yield "that update and a new installation continue once the node has a zone"
 
     kubectl("label", "--overwrite", "node", NODE, f"{ZONE}=zone-b")
     replace_pod(1)

@@ -46,11 +46,8 @@ or 3, so adding brokers restarts no pod. Secrets appear only as placeholders.
 {{- end }}
 {{- end }}
 
-{{- if (.Values.rack).nodeLabel }}
-{{- if hasKey .Values.config "broker.rack" }}
+{{- if and (.Values.rack).nodeLabel (hasKey .Values.config "broker.rack") }}
 {{- fail "config: rack.nodeLabel sets broker.rack; remove one of them" }}
-{{- end }}
-{{- $_ := set $keys "broker.rack" "${directory:/etc/millrace/rack:name}" }}
 {{- end }}
 
 {{- range $key, $value := .Values.config }}

@@ -101,6 +101,11 @@ spec:
             - name: KAFKA_ADVERTISED_LISTENERS
               value: CLIENT://{{ $host }}:9092,CONTROLLER://{{ $host }}:9093
                 {{- if .Values.external.addresses }},EXTERNAL://${file:/etc/millrace/config/external.properties:$(KAFKA_NODE_ID)}{{ end }}
+            {{- if $rackLabel }}
+            # Not in the ConfigMap, which pods of the previous revision read too. They lack this file.
+            - name: KAFKA_BROKER_RACK
+              value: ${directory:/etc/millrace/rack:name}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
