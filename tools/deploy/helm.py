@@ -15,6 +15,7 @@ from runtimes import image
 CHART = REPOSITORY / "deploy/helm/millrace"
 ADMIN_PASSWORD = "a;b,c=d $e"
 ADMIN = ("sh", "/etc/millrace/config/admin")
+HOOK_FAILURE = "/var/lib/millrace/.maintenance-failure"
 TLS = {"tls": {"secretName": "certificates"}}
 SCRAM = {"scram": {"secretName": "passwords"}}
 
@@ -206,7 +207,7 @@ def failed_hook_checks(network: Network) -> Iterator[str]:
         pod.stop()
     yield "a pod of a cluster whose format version has no maintenance mode restarts without it"
 
-    release = Release(network, "hooks", SCRAM)
+    release = Release(network, "hooks", {**SCRAM, "maintenance": {"waitSeconds": 3}})
     pods = release.start_all()
     release.run_pre_stop_hook(pods[2])
     pods[2].stop()
@@ -215,7 +216,20 @@ def failed_hook_checks(network: Network) -> Iterator[str]:
     pods[1:] = [release.start(1), release.start(2)]
     release.wait_until_ready(*pods)
     eventually(lambda: expect(in_maintenance(pods[0]), []))
-    yield "the hook of a second pod fails because of the majority, and both return without maintenance"
+    expect("majority" in pods[1].execute("cat", HOOK_FAILURE), True)
+    yield "the hook of a second pod gives up and keeps the reason, and both return without maintenance"
+
+    def maintenance(verb: str, node: int) -> None:
+        eventually(lambda: pods[0].execute(*ADMIN, "cluster", "maintenance", verb, str(node)))
+
+    maintenance("enable", 2)
+    expect_failure("node 2 is in maintenance", lambda: release.run_pre_stop_hook(pods[1]))
+    maintenance("disable", 2)
+    maintenance("enable", 1)
+    restart(release, pods, 1)
+    expect(in_maintenance(pods[1]), [1])
+    maintenance("disable", 1)
+    yield "a pod whose hook was rejected does not end a maintenance that an operator began afterwards"
 
     eventually(lambda: release.run_pre_stop_hook(pods[2]))
     password = WORK / "passwords/admin-password"

@@ -7,9 +7,10 @@ from typing import Any
 
 from containers import volume
 from control_plane import NODE, start_cluster
-from helm import CHART, SCRAM, TLS, write_secrets
+from helm import CHART, HOOK_FAILURE, SCRAM, TLS, write_secrets
 from host import (
     REPOSITORY,
+    TIMEOUT_S,
     WORK,
     Failure,
     eventually,
@@ -67,6 +68,12 @@ def of_all(kind: str, field: str) -> list[str]:
     return kubectl("get", kind, "-l", "app.kubernetes.io/name=millrace", "-o", f"jsonpath={{.items[*]{field}}}").split()
 
 
+def failed_hooks() -> set[str]:
+    """The uids of the pods whose preStop hook has failed."""
+    uids = "jsonpath={.items[*].involvedObject.uid}"
+    return set(kubectl("get", "events", "--field-selector=reason=FailedPreStopHook", "-o", uids).split())
+
+
 def replace_pod(ordinal: int) -> None:
     kubectl("delete", "pod", f"{NAME}-{ordinal}")
     eventually(lambda: kubectl("wait", "--for=condition=Ready", "--timeout=5s", f"pod/{NAME}-{ordinal}"))
@@ -98,11 +105,11 @@ def prepare_namespace() -> None:
 
 def rack_checks() -> Iterator[str]:
     kubectl("annotate", "node", NODE, f"{ZONE}=an-annotation")
-    install("kafka", CHART, {**TLS, **SCRAM})
+    install("kafka", CHART, {**TLS, **SCRAM, "maintenance": {"waitSeconds": 0}})
     wait_for_rollout()
     yield "the pods form a cluster, with TLS, SCRAM and restricted pod security"
 
-    upgrade(f"rack.nodeLabel={ZONE}", "serviceAccount.create=true")
+    upgrade(f"rack.nodeLabel={ZONE}", "serviceAccount.create=true", f"maintenance.waitSeconds={TIMEOUT_S}")
     message = f"node {NODE} has no label {ZONE}"
     eventually(lambda: expect_mention(kubectl("logs", f"{NAME}-2", "--container=rack"), message))
     replace_pod(0)
@@ -145,11 +152,26 @@ def maintenance_checks(produced: list[str]) -> Iterator[str]:
     wait_for_rollout()
     expect(set(before) & set(of_all("pods", ".metadata.uid")), set())
     expect(of_nodes("maintenance"), [False] * 3)
-    expect(kubectl("get", "events", "--field-selector=reason=FailedPreStopHook", "-o", "name"), "")
+    expect(set(before) & failed_hooks(), set())
     expect_records(admin("consume", "orders"), *produced)
     yield "a rolling update takes each node through maintenance mode, and loses nothing"
 
-    admin("cluster", "maintenance", "enable", "1")
+    before = of_all("pods", ".metadata.uid")
+    kubectl("cordon", NODE)
+    kubectl("delete", "pod", f"{NAME}-2")
+    kubectl("delete", "pod", f"{NAME}-1", "--wait=false")
+    eventually(lambda: expect_mention(kubectl("exec", f"{NAME}-1", "--", "cat", HOOK_FAILURE), "no majority"))
+    produced.append(lines("during-wait", 100))
+    admin("produce", "orders", stdin=produced[-1])
+    kubectl("uncordon", NODE)
+    eventually(lambda: expect(set(before) & set(of_all("pods", ".metadata.uid")), {before[0]}))
+    eventually(lambda: expect(of_all("pods", ".status.containerStatuses[0].ready"), ["true"] * 3))
+    expect(of_nodes("maintenance"), [False] * 3)
+    expect(set(before) & failed_hooks(), set())
+    expect_failure("No such file", lambda: kubectl("exec", f"{NAME}-1", "--", "cat", HOOK_FAILURE))
+    yield "a pod that is deleted while another is down keeps serving until that one has returned"
+
+    eventually(lambda: admin("cluster", "maintenance", "enable", "1"))
     replace_pod(1)
     expect(of_nodes("maintenance"), [False, True, False])
     admin("cluster", "maintenance", "disable", "1")

@@ -45,6 +45,8 @@ serviceAccount:
 maintenance:
   # Whether a node is in maintenance mode from before its pod stops until it has caught up again.
   enabled: true
+  # How long a pod delays its stop while the cluster cannot spare its node.
+  waitSeconds: 120
 
 scaleCheck:
   # Whether to reject lowering `replicas` below `voters`, or past a node that has replicas or a vote.

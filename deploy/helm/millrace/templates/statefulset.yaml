@@ -3,6 +3,7 @@
 {{- /* `helm upgrade --reuse-values` omits the values that an earlier chart did not have. */}}
 {{- $rackLabel := (.Values.rack).nodeLabel }}
 {{- $maintenance := ne (toString (.Values.maintenance).enabled) "false" }}
+{{- $waitSeconds := .Values.maintenance | default dict | dig "waitSeconds" 120 | int }}
 {{- $scheme := eq (get .Values.config "millrace.http.tls" | toString) "true" | ternary "HTTPS" "HTTP" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -41,7 +42,7 @@ spec:
       {{- end }}
       {{- include "millrace.podSettings" . | nindent 6 }}
       # A stopping node transfers its leaderships and flushes its partitions, after the preStop hook.
-      terminationGracePeriodSeconds: {{ $maintenance | ternary 240 180 }}
+      terminationGracePeriodSeconds: {{ $maintenance | ternary (add 240 $waitSeconds) 180 }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "millrace.selector" . | fromYaml)) }}
@@ -123,7 +124,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [sh, /etc/millrace/config/maintenance, enter]
+                command: [sh, /etc/millrace/config/maintenance, enter, {{ quote $waitSeconds }}]
           {{- end }}
           # Ends the maintenance that the previous pod began, so it stays when that is turned off.
           # A postStart hook would delay the pod's DNS name, without which the node cannot join.
