@@ -229,6 +229,11 @@ def scale_checks() -> Iterator[str]:
     admin("cluster", "health", "--wait", "300")
     yield "a drained node is scaled away"
 
+    kubectl("scale", f"statefulset/{NAME}", "--replicas=2")
+    expect_failure("while voters is 3", lambda: upgrade("replicas=2"))
+    kubectl("scale", f"statefulset/{NAME}", "--replicas=3")
+    yield "an upgrade is checked even if `kubectl scale` has already stopped the pods"
+
 
 def released_chart_checks() -> Iterator[str]:
     sh("mkdir released; git -C $1 archive $2:deploy/helm/millrace | tar -x -C released", REPOSITORY, RELEASE_0_2)

@@ -3,11 +3,15 @@ Compares the values with what is installed. `lookup` finds nothing in `helm temp
 checks pass there.
 */}}
 
-{{/* Not empty if this upgrade deletes a pod. The StatefulSet is absent while volumes are grown. */}}
+{{/*
+Not empty if this upgrade drops a node. The annotation counts those whose pods `kubectl scale` has
+already stopped. The StatefulSet is absent while volumes are grown.
+*/}}
 {{- define "millrace.isShrinking" -}}
 {{- $name := include "millrace.name" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if gt (int .spec.replicas) (int $.Values.replicas) }}true{{ end }}
+{{- $released := dig "metadata" "annotations" "millrace/replicas" "0" . }}
+{{- if gt (max .spec.replicas $released) (int $.Values.replicas) }}true{{ end }}
 {{- else }}
 {{- if .Release.IsUpgrade }}
 {{- if lookup "v1" "Pod" .Release.Namespace (printf "%s-%d" $name (int .Values.replicas)) }}true{{ end }}

@@ -12,6 +12,8 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "millrace.labels" . | nindent 4 }}
+  annotations:
+    millrace/replicas: {{ int .Values.replicas | quote }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
