@@ -264,6 +264,7 @@ def checks() -> Iterator[str]:
     invalid: list[tuple[str, Manifest]] = [
         ("image.repository", {"image": {}}),
         ("replica", {"replica": 3}),
+        ("size", {"storage": {"size": "200GB"}}),
         ("one address for each", {"external": {"addresses": ["a:1"]}}),
         ("the chart sets node.id", {"config": {"node.id": 1}}),
         ("needs an account", {"rack": {"nodeLabel": "zone"}}),

@@ -190,6 +190,7 @@ def storage_checks() -> Iterator[str]:
     pods = of_all("pods", ".metadata.uid")
     upgrade("storage.size=1024Mi")
     expect_failure("cannot shrink", lambda: upgrade("storage.size=1G"))
+    expect_failure("storage.className cannot change", lambda: upgrade("storage.className=other"))
     commands = printed_growth_commands("2Gi")
     expect(json.loads(helm("status", "kafka", "-o", "json"))["info"]["status"], "deployed")
     guide = (REPOSITORY / "docs/operate/kubernetes.md").read_text().replace("200Gi", "2Gi")

@@ -30,7 +30,12 @@ already stopped. The StatefulSet is absent while volumes are grown.
 {{- define "millrace.checkStorage" -}}
 {{- $name := include "millrace.name" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $installed := (first .spec.volumeClaimTemplates).spec.resources.requests.storage | toString }}
+{{- $claim := (first .spec.volumeClaimTemplates).spec }}
+{{- $class := $claim.storageClassName | default "" }}
+{{- if ne $class ($.Values.storage.className | default "") }}
+{{- fail (printf "storage.className cannot change, because volumes keep their class; set it to %q" $class) }}
+{{- end }}
+{{- $installed := $claim.resources.requests.storage | toString }}
 {{- $size := $.Values.storage.size }}
 {{- $growth := sub (include "millrace.bytes" $size) (include "millrace.bytes" $installed) }}
 {{- $kubectl := printf "kubectl --namespace %s" $.Release.Namespace }}
