@@ -47,6 +47,8 @@ pub(crate) enum SourceError {
     OtherCluster { address: String, expected: String, found: String },
     #[error("the source does not list broker {0}")]
     UnknownBroker(i32),
+    #[error("the source's brokers do not agree on {0} yet")]
+    Disagreement(String),
     #[error("{0}")]
     Settings(String),
 }

@@ -48,10 +48,37 @@ pub(crate) async fn read_access(
     pool: &Pool,
     own_cluster_id: &str,
 ) -> Result<SourceAccess, SourceError> {
-    let (kinds, prefix) = (pool.source.settings.copies, pool.source.settings.prefix.clone());
+    let kinds = pool.source.settings.copies;
     let responses = pool.with_any(async |it| Responses::read(it, kinds).await).await?;
+    Ok(validate_off_shard(pool, own_cluster_id, responses).await)
+}
+
+/// Like [`read_access`], but fails unless every broker has the same rules. Nothing in a response
+/// shows which broker lags.
+pub(crate) async fn read_agreed_access(
+    pool: &Pool,
+    own_cluster_id: &str,
+) -> Result<SourceAccess, SourceError> {
+    let access = read_access(pool, own_cluster_id).await?;
+    pool.with_each(async |it| {
+        let responses = Responses::read(it, access.kinds).await?;
+        match validate_off_shard(pool, own_cluster_id, responses).await.entries == access.entries {
+            true => Ok(()),
+            false => Err(SourceError::Disagreement("the access rules".to_owned())),
+        }
+    })
+    .await?;
+    Ok(access)
+}
+
+async fn validate_off_shard(
+    pool: &Pool,
+    own_cluster_id: &str,
+    responses: Responses,
+) -> SourceAccess {
+    let (kinds, prefix) = (pool.source.settings.copies, pool.source.settings.prefix.clone());
     let is_loop = pool.source.cluster_id() == own_cluster_id;
-    Ok(compute(move || responses.validate(kinds, &prefix, is_loop)).await)
+    compute(move || responses.validate(kinds, &prefix, is_loop)).await
 }
 
 impl Responses {

@@ -8,7 +8,7 @@ mod login;
 mod pool;
 mod topics;
 
-pub(crate) use access::{SourceAccess, read_access};
+pub(crate) use access::{SourceAccess, read_access, read_agreed_access};
 pub(crate) use cluster::Source;
 pub(crate) use connection::Connection;
 pub(crate) use groups::{GroupOffset, SourceGroup, read_groups};

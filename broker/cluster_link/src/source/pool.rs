@@ -4,7 +4,7 @@
 //! cancellation closes it.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Connection, Source, SourceTopics};
 use crate::error::SourceError;
@@ -50,7 +50,39 @@ impl Pool {
         exchange(&mut self.source.connect_to_any().await?).await
     }
 
-    /// The metadata of the named topics, or of all.
+    /// Runs `exchange` with every broker in turn, also with those that only a later one lists.
+    pub(crate) async fn with_each(
+        &self,
+        mut exchange: impl AsyncFnMut(&mut Connection) -> Result<(), SourceError>,
+    ) -> Result<(), SourceError> {
+        // Renews the list of brokers.
+        self.topics(Some(&[])).await?;
+        let (mut listed, mut asked) = (BTreeSet::new(), BTreeSet::new());
+        loop {
+            listed.extend(self.source.broker_ids());
+            let Some(&broker) = listed.difference(&asked).next() else { return Ok(()) };
+            let mut connection = self.take(broker).await?;
+            exchange(&mut connection).await?;
+            self.put(broker, connection);
+            asked.insert(broker);
+        }
+    }
+
+    /// Like [`Pool::topics`], with every topic and partition that any broker knows. One broker's
+    /// metadata may lag, but a leader knows each partition for which it has acknowledged a record.
+    pub(crate) async fn topics_of_all_brokers(
+        &self,
+        names: Option<&[&str]>,
+    ) -> Result<SourceTopics, SourceError> {
+        let mut all = SourceTopics::default();
+        self.with_each(async |it| {
+            all.merge(SourceTopics::read(&self.source, it, names).await?).await
+        })
+        .await?;
+        Ok(all)
+    }
+
+    /// The metadata of the named topics, or of all, as one broker has it.
     pub(crate) async fn topics(&self, names: Option<&[&str]>) -> Result<SourceTopics, SourceError> {
         self.with_any(async |it| SourceTopics::read(&self.source, it, names).await).await
     }

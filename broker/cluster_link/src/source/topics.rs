@@ -54,6 +54,16 @@ impl SourceTopic {
         SourceTopic { id, is_internal: topic.is_internal, replicas, leaders }
     }
 
+    /// Adds the partitions and the later leaders that another broker knows.
+    fn merge(&mut self, other: SourceTopic) {
+        self.leaders.resize(self.leaders.len().max(other.leaders.len()), None);
+        for (known, leader) in self.leaders.iter_mut().zip(other.leaders) {
+            if leader.map(|it| it.epoch) > known.map(|it| it.epoch) {
+                *known = leader;
+            }
+        }
+    }
+
     /// Whether this is another incarnation than the one with id `known`.
     pub(crate) fn replaces(&self, known: TopicId) -> bool {
         self.id != known && self.id != TopicId::ZERO && known != TopicId::ZERO
@@ -61,6 +71,7 @@ impl SourceTopic {
 }
 
 /// A Metadata response: each topic or its error code.
+#[derive(Default)]
 pub(crate) struct SourceTopics(BTreeMap<String, Result<SourceTopic, i16>>);
 
 impl SourceTopics {
@@ -87,6 +98,32 @@ impl SourceTopics {
             yield_if_slice_used().await;
         }
         Ok(SourceTopics(topics))
+    }
+
+    /// Adds the response of another broker.
+    pub(super) async fn merge(&mut self, other: SourceTopics) -> Result<(), SourceError> {
+        for (name, found) in other.0 {
+            self.add(name, found)?;
+            yield_if_slice_used().await;
+        }
+        Ok(())
+    }
+
+    /// A broker that fails to describe a topic may know more of it, so its error prevails.
+    fn add(&mut self, name: String, found: Result<SourceTopic, i16>) -> Result<(), SourceError> {
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        let known = self.0.entry(name.clone()).or_insert(Err(unknown));
+        match (known, found) {
+            (Ok(known), Ok(topic)) if topic.replaces(known.id) => {
+                let what = format!("the id of topic {}", excerpt(&name));
+                return Err(SourceError::Disagreement(what));
+            }
+            (Ok(known), Ok(topic)) => known.merge(topic),
+            (Err(code), _) if *code != unknown => {}
+            (_, Err(code)) if code == unknown => {}
+            (known, found) => *known = found,
+        }
+        Ok(())
     }
 
     /// A topic, or a sentence that says why it is unavailable.
@@ -198,4 +235,38 @@ pub(crate) async fn list_offsets(
         SourceError::check(code, || format!("ListOffsets of {name}-{index}")).map(|()| offset)
     };
     Ok(partitions.iter().map(offset_of).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A topic with these leader epochs; -1 stands for no leader.
+    fn topic(id: u8, epochs: &[i32]) -> SourceTopic {
+        let leader = |epoch: &i32| (*epoch >= 0).then_some(Leader { broker: 1, epoch: *epoch });
+        let leaders = epochs.iter().map(leader).collect();
+        SourceTopic { id: TopicId([id; 16]), is_internal: false, replicas: 1, leaders }
+    }
+
+    #[test]
+    fn the_responses_of_brokers_add_up_in_any_order() {
+        let unknown = Err(ErrorCode::UnknownTopicOrPartition.code());
+        let mut responses = [unknown, Ok(topic(1, &[4, 2])), Ok(topic(1, &[3, -1, 0]))];
+        for _ in 0..responses.len() {
+            let mut all = SourceTopics::default();
+            responses.iter().for_each(|it| all.add("t".into(), it.clone()).unwrap());
+            assert_eq!(all.get("t").unwrap().leaders, topic(1, &[4, 2, 0]).leaders);
+            responses.rotate_left(1);
+        }
+    }
+
+    #[test]
+    fn another_id_or_an_error_of_one_broker_is_not_overruled() {
+        let mut all = SourceTopics::default();
+        all.add("t".into(), Ok(topic(1, &[0]))).unwrap();
+        assert!(all.add("t".into(), Ok(topic(2, &[0]))).is_err());
+        all.add("t".into(), Err(ErrorCode::LeaderNotAvailable.code())).unwrap();
+        all.add("t".into(), Ok(topic(1, &[0]))).unwrap();
+        assert!(all.get("t").unwrap_err().contains("LEADER_NOT_AVAILABLE"));
+    }
 }

@@ -9,7 +9,7 @@ use runtime::task::{compute, yield_if_slice_used};
 
 use super::access_plan::{AccessRules, Remainder};
 use crate::LinkShard;
-use crate::source::{Pool, SourceAccess, read_access};
+use crate::source::{Pool, SourceAccess, read_access, read_agreed_access};
 
 /// The result of syncing access rules.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(crate) struct SyncedAccess {
     pub has_more: bool,
 }
 
-/// With `is_final` it does not trust this node's image to show that nothing differs.
+/// With `is_final` it trusts neither one broker of the source nor this node's image to be current.
 pub(crate) async fn sync_access(
     shard: &LinkShard,
     pool: &Pool,
@@ -34,7 +34,11 @@ pub(crate) async fn sync_access(
     let Some(link) = link.filter(|_| pool.source.settings.copies.has_access()) else {
         return synced;
     };
-    let source = match read_access(pool, &image.cluster_id).await {
+    let read = match is_final {
+        true => read_agreed_access(pool, &image.cluster_id).await,
+        false => read_access(pool, &image.cluster_id).await,
+    };
+    let source = match read {
         Ok(source) => Arc::new(source),
         // With no kind read, the plan only removes the members of roles that are barred by now.
         Err(error) => {

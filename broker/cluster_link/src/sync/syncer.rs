@@ -150,7 +150,8 @@ impl Syncer {
         has_more || access.has_more
     }
 
-    /// Creates and updates mirror topics. With `is_final` it reads the configs of all.
+    /// Creates and updates mirror topics. With `is_final` it asks every broker of the source for
+    /// its topics, and reads the configs of all.
     pub(crate) async fn sync_topics(
         &self,
         shard: &LinkShard,
@@ -164,7 +165,11 @@ impl Syncer {
         }
         let mirrors = image.links.mirrors_of(&self.name);
         let mirrors = mirrors.filter(|(_, mirror)| mirror.state == MirrorState::Mirroring);
-        let source = match self.pool.topics(names.as_deref()).await {
+        let read = match is_final {
+            true => self.pool.topics_of_all_brokers(names.as_deref()).await,
+            false => self.pool.topics(names.as_deref()).await,
+        };
+        let source = match read {
             Ok(source) => source,
             Err(error) => {
                 if let SourceError::OtherCluster { .. } = error {

@@ -412,6 +412,8 @@ impl Cluster {
 }
 
 #[cfg(test)]
+mod link_tests;
+#[cfg(test)]
 mod planned_work_tests;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,8 @@ mod admin;
 mod contents;
 mod reversal;
 mod site_writer;
+#[cfg(test)]
+pub mod stale_broker;
 mod workload;
 
 pub use reversal::is_compacted_site;
