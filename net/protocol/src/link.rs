@@ -40,6 +40,8 @@ pub const STOPPED: &str = "stopped";
 pub const LOST: &str = "lost";
 /// In a reversal: `TOPIC PARTITION FIRST LAST`, offsets that the source copied and has deleted since.
 pub const EXPIRED: &str = "expired";
+/// In a `planned` or `refused` reversal: the error with which it would fail, whatever loss it allows.
+pub const OBSTACLE: &str = "obstacle";
 
 /// A resource name that no link can have. With a cluster id as its key, DescribeConfigs returns the
 /// readable topics that were promoted from that cluster: a [`TOPIC`] `NAME ID SOURCE_ID

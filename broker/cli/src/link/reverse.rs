@@ -40,6 +40,10 @@ impl Reverse {
             let report = until_possible(self.timeout, step, |reason| {
                 format!("link {name} is not reversed: {reason}. Run the command again")
             })?;
+            if let Some(obstacle) = &report.obstacle {
+                print(name, &report, definition.connect.output, None)?;
+                bail!("link {name} cannot be reversed: {obstacle}");
+            }
             let sentence = match report.state {
                 ReversalState::Stopped => {
                     note("the topics are read-only now; comparing them again");
@@ -92,6 +96,7 @@ fn print(name: &str, report: &Reversal, output: Output, sentence: Option<String>
             "topics": report.topics.iter().map(topic).collect::<Vec<_>>(),
             "lost": report.lost.iter().map(range_json).collect::<Vec<_>>(),
             "expired": report.expired.iter().map(range_json).collect::<Vec<_>>(),
+            "obstacle": report.obstacle,
         }));
     }
     if !report.topics.is_empty() {

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
-use protocol::link::{DIGEST, EXPIRED, LOST, STATE, STOPPED, TOPIC};
+use protocol::link::{DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC};
 
 use super::comparison::Difference;
 use super::survey::Pair;
@@ -33,6 +33,8 @@ pub struct Report {
     topics: Vec<String>,
     pub(super) lost: Vec<String>,
     expired: Vec<String>,
+    /// Why the reversal could not finish, if this step does not try to.
+    pub(super) obstacle: Option<String>,
 }
 
 impl Report {
@@ -48,6 +50,7 @@ impl Report {
             topics: paired.chain(kept.iter().map(|name| format!("{name} keep"))).collect(),
             lost: ranges(pairs, |it| &it.lost),
             expired: ranges(pairs, |it| &it.expired),
+            obstacle: None,
         }
     }
 
@@ -89,7 +92,7 @@ impl Report {
         let lists = [(TOPIC, self.topics), (LOST, self.lost), (EXPIRED, self.expired)];
         let lists =
             lists.into_iter().flat_map(|(key, all)| all.into_iter().map(move |it| (key, it)));
-        head.into_iter().chain(lists)
+        head.into_iter().chain(self.obstacle.map(|it| (OBSTACLE, it))).chain(lists)
     }
 }
 

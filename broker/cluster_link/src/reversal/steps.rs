@@ -268,14 +268,26 @@ impl Reversal {
     pub fn decide(self, image: &Image) -> Change<Result<Report, LinkError>> {
         let Reversal { link, replaced, id, pairs, replacements, rules, shared, mut report } = self;
         let step = Step { image, link: &link, pairs: &pairs };
+        let start = || match id {
+            Some(_) => step.check_stopped(id).map(|()| Vec::new()),
+            None => step.stop(replaced.as_deref()),
+        };
         let records = match report.state {
-            State::Planned | State::Refused => Ok(Vec::new()),
             State::Reversed if pairs.is_empty() => Ok(Vec::new()),
-            // What would prevent the finish is found before the producers are stopped.
-            State::Stopped => {
-                step.stop(replaced.as_deref()).and_then(|it| step.finish(replacements).map(|_| it))
+            // The same checks as in a real run, which the report then accompanies.
+            State::Planned | State::Refused => {
+                match start().and_then(|_| step.finish(replacements)) {
+                    Err(LinkError::Invalid(obstacle)) => {
+                        report.obstacle = Some(obstacle);
+                        Ok(Vec::new())
+                    }
+                    other => other.map(|_| Vec::new()),
+                }
             }
-            State::Unconfirmed => step.check_stopped(id).map(|()| Vec::new()),
+            // What would prevent the finish is found before the producers are stopped.
+            State::Stopped | State::Unconfirmed => {
+                start().and_then(|records| step.finish(replacements).map(|_| records))
+            }
             State::Reversed => step
                 .check_stopped(id)
                 .and_then(|()| step.finish(replacements))

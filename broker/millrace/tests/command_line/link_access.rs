@@ -129,3 +129,29 @@ fn a_reversal_learns_nothing_about_a_topic_that_its_user_may_not_read() {
         &format!("{reverse} --topics secret !> a user that may read the topics"),
     ]);
 }
+
+#[test]
+fn a_dry_run_fails_like_the_reversal_while_diverged_schemas_are_protected() {
+    let (old, new) = (Shell::start(&[]), Shell::start(&[]));
+    old.transcript(&["echo '\"int\"' | millrace schema register a - => id 1"]);
+    new.transcript(&[
+        &format!("{} --copy schemas => created", create_from(&old)),
+        "millrace link promote l => promoted 1 topic(s)",
+    ]);
+    let reverse =
+        format!("millrace link reverse back --source {} --copy schemas", new.node.address);
+    let protected = "topic _schemas must be deleted and copied again. Topic _schemas holds";
+    old.transcript(&[
+        "echo '\"long\"' | millrace schema register b - => id 2",
+        &format!("{reverse} --dry-run !> {protected}"),
+        &format!("{reverse} --dry-run !> _schemas replace never copied to the source"),
+        &format!("{reverse} !> {protected}"),
+        &format!("{reverse} --allow-data-loss !> {protected}"),
+        "millrace link status == no links",
+    ]);
+    old.output("millrace cluster config set 'millrace.protected.topics=!_schemas'");
+    old.transcript(&[
+        &format!("{reverse} --dry-run => dry run: nothing was changed"),
+        &format!("{reverse} --allow-data-loss => reversed link back"),
+    ]);
+}

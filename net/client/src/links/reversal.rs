@@ -1,6 +1,6 @@
 //! The options and the report of one step of a link's reversal.
 
-use protocol::link::{DIGEST, EXPIRED, LOST, STATE, STOPPED, TOPIC};
+use protocol::link::{DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 
 /// How far [`super::Links::reverse`] may go.
@@ -45,6 +45,8 @@ pub struct Reversal {
     pub lost: Vec<OffsetRange>,
     /// The offsets that the source copied and has deleted since.
     pub expired: Vec<OffsetRange>,
+    /// The error with which a planned or refused reversal would fail, such as a protected topic.
+    pub obstacle: Option<String>,
 }
 
 /// Offsets of a partition, both inclusive.
@@ -78,6 +80,7 @@ impl Reversal {
             topics: values(TOPIC).map(topic).collect::<Option<_>>()?,
             lost: values(LOST).map(OffsetRange::parse).collect::<Option<_>>()?,
             expired: values(EXPIRED).map(OffsetRange::parse).collect::<Option<_>>()?,
+            obstacle: values(OBSTACLE).next().map(str::to_owned),
         })
     }
 }
