@@ -108,7 +108,7 @@ async fn prepare(
     let pool = Pool::new(Source::new(settings, existing.map(|it| &*it.source_cluster_id)));
     let promoted = read_promoted(&pool, &image.cluster_id).await?;
     link.source_cluster_id = pool.source.cluster_id().to_owned();
-    let rules = AccessRules::new(shard, name);
+    let rules = AccessRules::new(shard, name, &pool.source.settings.prefix);
     let shared = shared_access(&pool, &image, &rules).await?;
     let mut pairs = pair_up(&image, name, &pool.source.settings, promoted)?;
     let replacements = NewTopics::empty(shard);

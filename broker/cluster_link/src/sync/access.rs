@@ -16,8 +16,8 @@ use crate::source::{Pool, SourceAccess, read_access, read_agreed_access};
 pub(crate) struct SyncedAccess {
     /// Why this cluster may still differ from the source.
     pub problem: Option<String>,
-    /// Describes entries that can never be copied.
-    pub notice: Option<String>,
+    /// Describe entries that are left out.
+    pub notices: Vec<String>,
     /// Further changes wait for the next round.
     pub has_more: bool,
 }
@@ -46,10 +46,14 @@ pub(crate) async fn sync_access(
             Arc::new(SourceAccess::default())
         }
     };
-    synced.notice = (source.invalid > 0).then(|| {
+    synced.notices.extend((source.invalid > 0).then(|| {
         format!("{} ACLs, role members or quotas of the source are invalid here", source.invalid)
-    });
-    let rules = AccessRules::new(shard, name);
+    }));
+    let rules = AccessRules::new(shard, name, &pool.source.settings.prefix);
+    if source.kinds.roles && !rules.prefix.is_empty() {
+        let (rules, image, source) = (rules.clone(), image.clone(), source.clone());
+        synced.notices.extend(compute(move || rules.notice(&image, &source)).await);
+    }
     let decide = move |image: &Image| {
         let now = image.links.get(&link.name);
         let Change { records, response } =

@@ -3,14 +3,14 @@
 //! It changes or removes only the entries that it owns (`metadata::AccessEntry`). It may use half of
 //! each of the cluster's limits, so that a source cannot leave the operators here without room.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
+use context::excerpt;
 use metadata::{AccessEntry, Image, LinkRecord, MetadataRecord};
-use security::{
-    AclFilter, Operation, Permission, Principal, ResourceType, SecurityImage, SecurityRecord,
-};
+use security::{Permission, Principal, SecurityImage, SecurityRecord};
 
+use super::barred_roles::BarredRoles;
 use crate::LinkShard;
 use crate::source::SourceAccess;
 
@@ -23,6 +23,8 @@ const ROLES_PER_MEMBER_MAX: usize = 50;
 #[derive(Clone)]
 pub(crate) struct AccessRules {
     pub link: String,
+    /// The link's topic prefix.
+    pub prefix: String,
     pub super_users: BTreeSet<Principal>,
     pub bytes_max: usize,
 }
@@ -36,11 +38,12 @@ pub(super) enum Remainder {
 }
 
 impl AccessRules {
-    pub(crate) fn new(shard: &LinkShard, link: &str) -> AccessRules {
+    pub(crate) fn new(shard: &LinkShard, link: &str, prefix: &str) -> AccessRules {
         let node = &shard.context.node;
         let authorizer = node.config.access.authorizer.as_ref();
         AccessRules {
             link: link.to_owned(),
+            prefix: prefix.to_owned(),
             super_users: authorizer.map(|it| it.super_users.clone()).unwrap_or_default(),
             bytes_max: node.memory.access_state_bytes_max() / 2,
         }
@@ -54,7 +57,8 @@ impl AccessRules {
         source: impl IntoIterator<Item = SecurityRecord>,
     ) -> Vec<SecurityRecord> {
         let barred = self.barred_roles(image.security());
-        let is_barred = |record: &SecurityRecord| matches!(record, SecurityRecord::AddRoleMember { role, .. } if barred.contains(role));
+        let is_barred =
+            |it: &SecurityRecord| AccessEntry::of(it).is_some_and(|it| barred.bars(&it));
         let equal = source.into_iter().filter(|it| AccessEntry::is_repeated(image, it));
         equal.filter(|it| !is_barred(it)).take(CHANGES_MAX).collect()
     }
@@ -87,14 +91,32 @@ impl AccessRules {
         change
     }
 
+    /// Names a role whose members are not copied because of the prefix.
+    pub(super) fn notice(&self, image: &Image, source: &SourceAccess) -> Option<String> {
+        let role = self.barred_roles(image.security()).first_beyond_prefix(source)?;
+        Some(format!(
+            "the members of {} are not copied, because it has ACLs here on topics without the \
+             prefix {}",
+            excerpt(role.as_str()),
+            excerpt(&self.prefix)
+        ))
+    }
+
     fn differences(&self, image: &Image, source: &SourceAccess) -> Vec<SecurityRecord> {
         let barred = self.barred_roles(image.security());
-        let is_barred = |entry: &AccessEntry| matches!(entry, AccessEntry::Member { role, .. } if barred.contains(role));
-        let is_revoked =
-            |entry: &AccessEntry| source.covers(entry) && !source.entries.contains_key(entry);
-        let removed = image.links.owned_by(&self.link).filter(|it| is_revoked(it) || is_barred(it));
+        // One more than fit, so that an excess is reported.
+        let denials = barred.denials_of_members(source, ENTRIES_OF_A_KIND_MAX + 1).into_iter();
+        let denials =
+            denials.map(|acl| (AccessEntry::Acl(acl.clone()), SecurityRecord::CreateAcl(acl)));
+        let denials: Vec<_> = denials.collect();
+        let copied = source.entries.iter().filter(|(entry, _)| !barred.bars(entry));
+        let wanted: BTreeMap<_, _> =
+            copied.chain(denials.iter().map(|(entry, record)| (entry, record))).collect();
+        let is_revoked = |entry: &AccessEntry| source.covers(entry) && !wanted.contains_key(entry);
+        let owned = image.links.owned_by(&self.link);
+        let removed = owned.filter(|it| is_revoked(it) || barred.bars(it));
         let mut records: Vec<_> = removed.map(AccessEntry::removal).collect();
-        for (entry, record) in source.entries.iter().filter(|(entry, _)| !is_barred(entry)) {
+        for (entry, record) in wanted {
             let is_own = || image.links.owner_of(entry) == Some(&*self.link);
             if entry.stored_in(image.security()).is_none_or(|it| it != *record && is_own()) {
                 records.push(record.clone());
@@ -104,31 +126,8 @@ impl AccessRules {
         records
     }
 
-    /// The principals that can administer this cluster, or are denied something on it. A link gives
-    /// such a role no members: the source could make an administrator, or lock one out.
-    fn barred_roles(&self, security: &SecurityImage) -> BTreeSet<Principal> {
-        let mut found = self.super_users.clone();
-        for kind in [ResourceType::Cluster, ResourceType::User] {
-            let (resource_type, permission) = (Some(kind), Some(Permission::Allow));
-            let filter = AclFilter { resource_type, permission, ..AclFilter::default() };
-            security.acls().visit_matching(&filter, |acl| {
-                let harmless = [
-                    Operation::Describe,
-                    Operation::DescribeConfigs,
-                    Operation::Create,
-                    Operation::IdempotentWrite,
-                ];
-                if !harmless.contains(&acl.operation) {
-                    found.insert(acl.principal);
-                }
-            });
-        }
-        let (resource_type, permission) = (Some(ResourceType::Cluster), Some(Permission::Deny));
-        let filter = AclFilter { resource_type, permission, ..AclFilter::default() };
-        security.acls().visit_matching(&filter, |acl| {
-            found.insert(acl.principal);
-        });
-        found
+    fn barred_roles(&self, security: &SecurityImage) -> BarredRoles {
+        BarredRoles::of(security, &self.super_users, &self.prefix)
     }
 
     fn has_room(&self, security: &SecurityImage, record: &SecurityRecord) -> bool {
@@ -165,7 +164,7 @@ fn stage(record: &SecurityRecord) -> u8 {
 #[cfg(test)]
 mod tests {
     use metadata::{FormatVersion, Link, NodeId};
-    use security::{Acl, EntityName, PatternType, QuotaEntity};
+    use security::{Acl, EntityName, Operation, PatternType, QuotaEntity, ResourceType};
 
     use super::*;
     use crate::settings::Copies;
@@ -187,7 +186,7 @@ mod tests {
 
     fn rules() -> AccessRules {
         let super_users = [Principal::role("root")].into();
-        AccessRules { link: "l".into(), super_users, bytes_max: usize::MAX }
+        AccessRules { link: "l".into(), prefix: String::new(), super_users, bytes_max: usize::MAX }
     }
 
     fn rule(name: &str, permission: Permission) -> Acl {
@@ -287,6 +286,43 @@ mod tests {
         let change = rules.plan(&image, &SourceAccess::default());
         image.apply_all(&change.records).unwrap();
         assert_eq!(image.security().to_records(), [member("r")]);
+    }
+
+    #[test]
+    fn with_a_prefix_a_role_with_an_acl_on_other_topics_has_no_copied_members() {
+        let rules = AccessRules { prefix: "far.".into(), ..rules() };
+        for (pattern_type, name, permission, is_copied) in [
+            (PatternType::Literal, "far.t", Permission::Allow, true),
+            (PatternType::Prefixed, "far.", Permission::Allow, true),
+            (PatternType::Literal, "own", Permission::Allow, false),
+            (PatternType::Literal, "own", Permission::Deny, false),
+            (PatternType::Literal, "*", Permission::Allow, false),
+            (PatternType::Prefixed, "far", Permission::Allow, false),
+        ] {
+            let mut image = image();
+            let has_member = |image: &Image| image.security().to_records().contains(&member("ops"));
+            sync(&rules, &mut image, &[member("ops")]);
+            assert!(has_member(&image));
+            let acl = Acl { pattern_type, ..rule(name, permission) };
+            set(&mut image, &[SecurityRecord::CreateAcl(acl)]);
+            sync(&rules, &mut image, &[member("ops")]);
+            assert_eq!(has_member(&image), is_copied, "{pattern_type:?} {name} {permission:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_left_out_is_still_denied_what_its_role_is() {
+        let (mut image, rules) = (image(), AccessRules { prefix: "far.".into(), ..rules() });
+        let of_role = rule("far.t", Permission::Deny);
+        let of_user = Acl { principal: Principal::user("u"), ..of_role.clone() };
+        let source = [SecurityRecord::CreateAcl(of_role), member("ops")];
+        set(&mut image, &[allow("own")]);
+        for _ in 0..2 {
+            sync(&rules, &mut image, &source);
+            assert!(image.security().acls().contains(&of_user));
+        }
+        sync(&rules, &mut image, &source[..1]);
+        assert!(!image.security().acls().contains(&of_user));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod access;
 mod access_plan;
+mod barred_roles;
 mod configs;
 mod group_offsets;
 mod new_topics;

@@ -135,7 +135,7 @@ impl Syncer {
             }
             Err(error) => (vec![error.to_string()], false),
         };
-        notices.splice(0..0, access.problem.into_iter().chain(access.notice));
+        notices.splice(0..0, access.problem.into_iter().chain(access.notices));
         notices.truncate(NOTICES_MAX);
         // A problem that lasts for only one round is a failover.
         let lasting = notices.iter().find(|it| self.notices.borrow().contains(it));

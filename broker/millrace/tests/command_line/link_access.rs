@@ -62,6 +62,26 @@ fn access_rules_follow_the_source_until_the_promotion_and_local_ones_stay() {
 }
 
 #[test]
+fn with_a_prefix_a_copied_role_grants_nothing_on_the_topics_of_this_cluster() {
+    let (source, shell) = (Shell::start(&AUTHORIZER), Shell::start(&AUTHORIZER));
+    source.output(
+        "set -e; millrace role add traders mallory; millrace role add readers alice; \
+         millrace acl add --allow Role:readers --operation read --topic orders",
+    );
+    shell.output("millrace acl add --allow Role:traders --operation write --topic own");
+    let create = format!("{} --copy acls,roles --topic-prefix dc1.", create_from(&source));
+    shell.transcript(&[&format!("{create} => created")]);
+    wait_for(&shell, "millrace role list", "alice");
+    assert_lists(&shell, &["dc1.orders"], &["mallory"]);
+    wait_for(&shell, "millrace link status l", "the members of Role:traders are not copied");
+    shell.transcript(&[
+        "millrace acl add --allow Role:readers --operation read --topic own => own",
+        "millrace link promote l => promoted",
+    ]);
+    assert_lists(&shell, &["dc1.orders"], &["alice", "mallory"]);
+}
+
+#[test]
 fn a_link_cannot_copy_what_its_creator_or_its_source_user_may_not() {
     let (source, shell) = (Shell::start(&AUTHORIZER), Shell::start(&AUTHORIZER));
     let open = Shell::start(&[]);
