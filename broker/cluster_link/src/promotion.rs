@@ -12,8 +12,8 @@ use cluster::{Change, Method, PeerCall};
 use context::excerpt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    FormatVersion, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState, OriginRecord,
-    PartitionId, PartitionPoint, PromotionPoint, TopicId,
+    BatchSummary, FormatVersion, Image, Link, LinkRecord, MetadataRecord, Mirror, MirrorState,
+    OriginRecord, PartitionId, PartitionPoint, PromotionPoint, TopicId,
 };
 use runtime::Mutant;
 use runtime::time::{timeout, wall_clock_ms};
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::{as_change, known_link};
 use crate::progress::{self, Progress};
-use crate::reversal::reject_unfinished;
+use crate::reversal::{read_last_batches, reject_unfinished};
 use crate::source::{Bound, Pool, SourceTopic, list_offsets};
 use crate::sync::{SkipCause, Skipped, Syncer, call_syncer, sync_access};
 use crate::{LinkError, LinkShard};
@@ -39,6 +39,7 @@ pub struct Promotion {
     drained: Option<BTreeMap<TopicId, usize>>,
     /// How far the partitions had copied, as far as their leaders responded.
     progress: BTreeMap<PartitionId, Progress>,
+    last_batches: BTreeMap<PartitionId, BatchSummary>,
     now_ms: i64,
 }
 
@@ -69,11 +70,12 @@ pub fn prepare_promotion<'a>(
             }
         };
         let image = shard.images.current();
-        let mut mirrors = unpromoted(&image, link, &topics)?;
-        // The source of a failed mirror may have other records at the copied offsets.
-        mirrors.retain(|_, it| has_points(&image) && it.state == MirrorState::Mirroring);
-        let progress = progress::collect(shard, link, mirrors.into_keys()).await;
-        Ok(Promotion { link: link.to_owned(), topics, drained, progress, now_ms: wall_clock_ms() })
+        let mirrors = unpromoted(&image, link, &topics)?.into_keys().filter(|_| has_points(&image));
+        let progress = progress::collect(shard, link, mirrors).await;
+        let stable = progress.iter().map(|(id, it)| (*id, it.last_stable_offset)).collect();
+        let last_batches = read_last_batches(shard, stable).await;
+        let (link, now_ms) = (link.to_owned(), wall_clock_ms());
+        Ok(Promotion { link, topics, drained, progress, last_batches, now_ms })
     })
 }
 
@@ -107,23 +109,23 @@ impl Promotion {
             let mirror = Mirror { state: MirrorState::Promoted, ..mirror.clone() };
             records.push(MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror }));
             records.push(MetadataRecord::Origin(OriginRecord::Promote { topic }));
-            records.extend(point.map(MetadataRecord::Link));
+            records.extend(point.into_iter().map(MetadataRecord::Link));
         }
         records
             .extend((link != *before).then_some(MetadataRecord::Link(LinkRecord::SetLink(link))));
         Ok(records)
     }
 
-    /// The record from which a reversal finds where the two logs part.
+    /// The records from which a reversal finds where the two logs part.
     fn point(
         &self,
         image: &Image,
         link: &Link,
         topic: TopicId,
         mirror: &Mirror,
-    ) -> Result<Option<LinkRecord>, LinkError> {
+    ) -> Result<Vec<LinkRecord>, LinkError> {
         let Some(found) = image.topic_by_id(topic).filter(|_| has_points(image)) else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
         let of_partition = |index| match self.progress.get(&PartitionId { topic, index }) {
             Some(it) => {
@@ -139,7 +141,12 @@ impl Promotion {
             promoted_at_ms: self.now_ms,
             partitions: partitions.collect::<Result<_, _>>()?,
         };
-        Ok(Some(LinkRecord::SetPromotionPoint { topic, point }))
+        let last_batch = |index| self.last_batches.get(&PartitionId { topic, index }).copied();
+        let batches = (0..found.partitions.len() as i32).map(last_batch).collect();
+        Ok(vec![
+            LinkRecord::SetPromotionPoint { topic, point },
+            LinkRecord::SetLastBatches { topic, batches },
+        ])
     }
 }
 

@@ -58,8 +58,8 @@ pub use ids::{
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
 pub use links::{
-    AccessEntry, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState, PartitionPoint,
-    PromotionPoint,
+    AccessEntry, BatchSummary, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState,
+    PartitionPoint, PromotionPoint, RecordChecksum,
 };
 pub use nodes::{Peering, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};

@@ -3,7 +3,7 @@
 //! The progress of a mirror is not metadata: it is the end of each partition's log.
 //!
 //! Invariants: every mirror belongs to a link and to a live topic, every promotion point to a live
-//! topic, and every owned entry to a link.
+//! topic, all last batches to a promotion point, and every owned entry to a link.
 
 mod access_entry;
 mod promotion_point;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::access_entry::AccessEntry;
 pub(crate) use self::access_entry::apply_security;
-pub use self::promotion_point::{PartitionPoint, PromotionPoint};
+pub use self::promotion_point::{BatchSummary, PartitionPoint, PromotionPoint, RecordChecksum};
 use crate::ids::TopicId;
 use crate::image::Image;
 
@@ -51,6 +51,13 @@ pub enum LinkRecord {
         link: String,
         /// The entry.
         entry: AccessEntry,
+    },
+    /// Adds to a topic's promotion point the last committed batch that each partition had copied.
+    SetLastBatches {
+        /// The topic in this cluster.
+        topic: TopicId,
+        /// By index; `None` if the partition had none, or it could not be read.
+        batches: Vec<Option<BatchSummary>>,
     },
 }
 
@@ -115,6 +122,7 @@ pub struct Links {
     links: OrdMap<String, Arc<Link>>,
     mirrors: OrdMap<TopicId, Arc<Mirror>>,
     promotion_points: OrdMap<TopicId, Arc<PromotionPoint>>,
+    last_batches: OrdMap<TopicId, Arc<[Option<BatchSummary>]>>,
     /// The name of the link that created each entry.
     owners: OrdMap<AccessEntry, Arc<str>>,
 }
@@ -167,6 +175,11 @@ impl Links {
         self.promotion_points.iter().map(|(topic, point)| (*topic, &**point))
     }
 
+    /// The last committed batch that a partition had copied at its promotion, if that is known.
+    pub fn last_batch(&self, topic: TopicId, index: usize) -> Option<BatchSummary> {
+        *self.last_batches.get(&topic)?.get(index)?
+    }
+
     /// The link that created an entry, unless an operator has set it since.
     pub fn owner_of(&self, entry: &AccessEntry) -> Option<&str> {
         self.owners.get(entry).map(|link| &**link)
@@ -185,7 +198,12 @@ impl Links {
 
     pub(crate) fn forget_topic(&mut self, topic: TopicId) {
         self.mirrors.remove(&topic);
+        self.forget_promotion(topic);
+    }
+
+    fn forget_promotion(&mut self, topic: TopicId) {
         self.promotion_points.remove(&topic);
+        self.last_batches.remove(&topic);
     }
 
     /// The records of the owners, which must follow the security records in a snapshot.
@@ -198,7 +216,7 @@ impl Links {
     }
 
     pub(crate) fn to_records(&self) -> impl Iterator<Item = LinkRecord> {
-        let Links { links, mirrors, promotion_points, owners: _ } = self;
+        let Links { links, mirrors, promotion_points, last_batches, owners: _ } = self;
         let points = promotion_points.iter().map(|(topic, point)| LinkRecord::SetPromotionPoint {
             topic: *topic,
             point: (**point).clone(),
@@ -208,7 +226,11 @@ impl Links {
             topic: *topic,
             mirror: (**mirror).clone(),
         });
-        links.chain(mirrors).chain(points)
+        let batches = last_batches.iter().map(|(topic, batches)| LinkRecord::SetLastBatches {
+            topic: *topic,
+            batches: batches.to_vec(),
+        });
+        links.chain(mirrors).chain(points).chain(batches)
     }
 }
 
@@ -231,14 +253,21 @@ impl LinkRecord {
                 }
                 image.links.mirrors.insert(*topic, Arc::new(mirror.clone()));
                 if mirror.state == MirrorState::Mirroring {
-                    image.links.promotion_points.remove(topic);
+                    image.links.forget_promotion(*topic);
                 }
             }
             LinkRecord::SetPromotionPoint { topic, point } => {
                 if image.topic_by_id(*topic).is_none() {
                     return Err(format!("topic {topic} does not exist"));
                 }
+                image.links.forget_promotion(*topic);
                 image.links.promotion_points.insert(*topic, Arc::new(point.clone()));
+            }
+            LinkRecord::SetLastBatches { topic, batches } => {
+                if !image.links.promotion_points.contains_key(topic) {
+                    return Err(format!("topic {topic} has no promotion point"));
+                }
+                image.links.last_batches.insert(*topic, batches.as_slice().into());
             }
             LinkRecord::OwnAccess { link, entry } => {
                 if image.links.get(link).is_none() {
@@ -276,6 +305,9 @@ impl fmt::Display for LinkRecord {
             }
             LinkRecord::SetPromotionPoint { topic, .. } => {
                 write!(f, "recorded the offsets at which topic {topic} was promoted")
+            }
+            LinkRecord::SetLastBatches { topic, .. } => {
+                write!(f, "recorded the last batches that topic {topic} had copied")
             }
             LinkRecord::OwnAccess { link, .. } => write!(f, "link {link} copied an access rule"),
         }

@@ -78,9 +78,9 @@ impl MetadataRecord {
                     }
                     MirrorState::Reversing { .. } => FormatVersion::V9,
                 },
-                LinkRecord::SetPromotionPoint { .. } | LinkRecord::OwnAccess { .. } => {
-                    FormatVersion::V9
-                }
+                LinkRecord::SetPromotionPoint { .. }
+                | LinkRecord::OwnAccess { .. }
+                | LinkRecord::SetLastBatches { .. } => FormatVersion::V9,
             },
             Self::Redundancy(
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },

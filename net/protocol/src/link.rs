@@ -36,16 +36,17 @@ pub const ALLOW_DATA_LOSS: &str = "allow.data.loss";
 pub const DIGEST: &str = "digest";
 /// In a reversal: `true` while it keeps the topics read-only without mirroring them.
 pub const STOPPED: &str = "stopped";
-/// In a reversal: `TOPIC PARTITION FIRST LAST`, offsets with records that the source lacks.
+/// In a reversal: `TOPIC PARTITION FIRST LAST`, offsets with records that the source lacks. A
+/// partition may have several.
 pub const LOST: &str = "lost";
 /// In a reversal: `TOPIC PARTITION FIRST LAST`, offsets that the source copied and has deleted since.
 pub const EXPIRED: &str = "expired";
-/// In a `planned` or `refused` reversal: the error with which it would fail, whatever loss it allows.
+/// In a `planned` or `refused` reversal: why it would fail even with [`ALLOW_DATA_LOSS`].
 pub const OBSTACLE: &str = "obstacle";
 
 /// A resource name that no link can have. With a cluster id as its key, DescribeConfigs returns the
 /// readable topics that were promoted from that cluster: a [`TOPIC`] `NAME ID SOURCE_ID
-/// MAY_LACK_TOMBSTONES`, followed by a [`PARTITION`] `END STABLE` for each partition.
+/// MAY_LACK_TOMBSTONES`, followed by a [`PARTITION`] `END STABLE [LAST_BATCH]` for each partition.
 pub const PROMOTIONS: &str = "/promotions";
 /// Another such name. Each key `TOPIC_ID PARTITION OFFSET BYTES` returns a summary of the batches
 /// there (`broker/cluster_link/src/reversal/listing.rs`), or null if it is not available now.

@@ -83,7 +83,7 @@ fn refusal(name: &str, report: &Reversal) -> String {
     format!(
         "{} partition(s) hold records that the source never copied. Save them with `millrace \
          consume`, and run the command again with --allow-data-loss. {state}",
-        report.lost.len()
+        report.lost.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).count()
     )
 }
 

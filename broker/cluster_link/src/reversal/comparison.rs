@@ -1,86 +1,80 @@
-//! Finds the first committed record of a partition that the source lacks. Pure.
+//! Finds the committed records of a partition that the source lacks. Pure.
 //!
-//! Below the promotion point the source's log is a copy of ours, so one batch is compared there, to
-//! notice a log that lost its tail and was written again. From the point on, a batch counts as
-//! copied only if the source has the identical one. Whatever is not proved copied counts as lost.
-//!
-//! If the source has trimmed or compacted that one batch away, only a later identical batch proves
-//! the records before it. Without one they count as lost as soon as the reversal would delete them.
+//! Below the promotion point the source's log is a copy of ours, unless we have lost our tail and
+//! written those offsets again. A data batch there that is the same on both sides therefore proves
+//! everything before it. The comparison begins at the last copied batch, and goes back in growing
+//! steps until it has such a proof. From the point on, a batch counts as copied only if the source
+//! has the same one. Whatever is not proved copied counts as lost.
 
 use std::ops::Range;
 
-use metadata::PartitionPoint;
+use metadata::BatchSummary;
 
-use super::listing::{Listing, READ_BYTES_MAX, Summary};
+use super::findings::{Fate, Findings, without};
+use super::listing::{Listing, READ_BYTES_MAX};
+use super::promoted::PromotedPartition;
+use super::summary::{Relation, relation};
 
 const FIRST_READ_BYTES: u32 = 16 << 10;
 /// The rest of a partition counts as lost after so many listings.
 const ROUNDS_MAX: u32 = 32;
+/// Each pass goes back this many times further than the one before.
+const STRIDE_FACTOR: i64 = 4;
 
 /// The comparison of one partition with its promoted copy.
 pub(super) struct Comparison {
-    point: PartitionPoint,
+    point: PromotedPartition,
     is_compacted: bool,
-    /// Everything before it is compared.
-    offset: i64,
     rounds: u32,
+    /// How far the next pass goes back.
+    stride: i64,
+    pass: Pass,
+}
+
+/// One walk towards the end of our log.
+#[derive(Default)]
+struct Pass {
+    start: i64,
+    /// Everything from `start` up to it is compared.
+    offset: i64,
     /// The end of the last batch that the source has too.
     same_end: i64,
-    /// From here on, nothing shows that what the source has removed were our records.
-    unproved_start: Option<i64>,
     has_other_batches: bool,
+    findings: Findings,
 }
 
 /// How a partition differs from the source's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Difference {
-    /// From the first record that the source may lack to the end of our log; empty if there is none.
-    pub lost: Range<i64>,
-    /// The first record that the source is known to lack is in a transaction that has not ended.
+    /// The offsets with committed records that the source may lack, in order.
+    pub lost: Vec<Range<i64>>,
+    /// The first record that the source may lack is in a transaction that has not ended.
     pub is_open: bool,
-    /// Offsets that we still have, and that the source has deleted.
-    pub expired: Range<i64>,
+    /// The other offsets that we still have, and that the source has deleted.
+    pub expired: Vec<Range<i64>>,
     /// The source's log continues ours, so a mirror can append to it.
     pub is_continued: bool,
     /// The source's log is longer.
     pub is_behind: bool,
-    /// From here on the source may have compacted other records than ours away.
-    pub unproved_start: Option<i64>,
 }
 
-impl Difference {
-    /// Counts the unproved records as lost, for a topic that is to be deleted.
-    pub(super) fn lose_unproved(&mut self) {
-        if let Some(start) = self.unproved_start {
-            self.lost.start = self.lost.start.min(start);
-        }
+impl Pass {
+    fn at(offset: i64) -> Pass {
+        Pass { start: offset.max(0), offset: offset.max(0), ..Pass::default() }
     }
 }
 
-enum Verdict {
-    Fine,
-    Lost,
-    /// The logs differ below the promotion point.
-    PointIsWrong,
-}
-
 impl Comparison {
-    pub(super) fn new(point: PartitionPoint, is_compacted: bool) -> Comparison {
-        let offset = (point.stable.min(point.end) - 1).max(0);
-        Comparison {
-            point,
-            is_compacted,
-            offset,
-            rounds: 0,
-            same_end: 0,
-            unproved_start: None,
-            has_other_batches: false,
-        }
+    pub(super) fn new(point: PromotedPartition, is_compacted: bool) -> Comparison {
+        // The promotion may have aborted any transaction after the stable offset.
+        let last_stable = point.stable.min(point.end) - 1;
+        let pass = Pass::at(point.last_batch.map_or(last_stable, |it| it.last.min(last_stable)));
+        Comparison { point, is_compacted, rounds: 0, stride: STRIDE_FACTOR, pass }
     }
 
     /// The offset and the bytes to list next.
     pub(super) fn next_read(&self) -> (i64, u32) {
-        (self.offset, READ_BYTES_MAX.min(FIRST_READ_BYTES << (2 * self.rounds.min(4))))
+        (self.pass.offset, READ_BYTES_MAX.min(FIRST_READ_BYTES << (2 * self.rounds.min(4))))
     }
 
     /// Whether the source has yet to abort the transactions that were open at the promotion.
@@ -90,221 +84,98 @@ impl Comparison {
 
     /// Compares our next listing with the source's from the same offset. `None` asks for another.
     pub(super) fn step(&mut self, ours: &Listing, theirs: &Listing) -> Option<Difference> {
+        self.rounds += 1;
+        let has_ended = self.walk(ours, theirs) || self.pass.offset >= ours.stable;
+        let Pass { start, offset, has_other_batches, .. } = self.pass;
+        let is_last_round = self.rounds >= ROUNDS_MAX;
+        if self.pass.findings.proved_end > 0 || start <= ours.start {
+            return (has_ended || is_last_round).then(|| self.finish(ours, theirs));
+        }
+        if is_last_round {
+            self.pass = Pass::at(ours.start);
+            return Some(self.finish(ours, theirs));
+        }
+        // No later batch can prove what precedes this pass.
+        if has_ended || has_other_batches || offset >= self.point.end {
+            self.pass = Pass::at(start - self.stride);
+            self.stride = self.stride.saturating_mul(STRIDE_FACTOR);
+        }
+        None
+    }
+
+    /// Advances the pass. Returns whether it has stopped at a committed batch where the logs part.
+    fn walk(&mut self, ours: &Listing, theirs: &Listing) -> bool {
         let known_end = if theirs.next >= theirs.stable { i64::MAX } else { theirs.next };
-        (self.offset, self.rounds) = (ours.next, self.rounds + 1);
+        (self.pass.start, self.pass.offset) = (self.pass.start.min(ours.from), ours.next);
         for batch in &ours.batches {
-            if batch.base >= known_end {
-                self.offset = batch.base;
-                break;
-            }
-            match self.compare(batch, ours, theirs) {
-                Verdict::Fine => {}
-                Verdict::Lost => return Some(self.difference(batch.base, ours, theirs)),
-                Verdict::PointIsWrong => {
-                    *self = Comparison::new(PartitionPoint::default(), self.is_compacted);
-                    return None;
-                }
+            let is_known = batch.base < known_end;
+            if !is_known || !self.compare(batch, ours, theirs) {
+                self.pass.offset = batch.base;
+                return is_known;
             }
         }
-        let is_over = self.offset >= ours.stable || self.rounds >= ROUNDS_MAX;
-        is_over.then(|| self.difference(self.offset.min(ours.stable), ours, theirs))
+        false
     }
 
-    fn compare(&mut self, batch: &Summary, ours: &Listing, theirs: &Listing) -> Verdict {
+    /// Notes the fate of a batch. Returns false instead if the logs part there.
+    fn compare(&mut self, batch: &BatchSummary, ours: &Listing, theirs: &Listing) -> bool {
         let was_copied = batch.last < self.point.end.min(theirs.end);
-        let copy = theirs.batches.iter().find(|it| it.last >= batch.base && it.base <= batch.last);
-        let is_same = |copy: &Summary| {
-            // Each side compacts at its own time, and a mirror rebuilds its first batch.
-            let may_be_rewritten = match copy.base == batch.base {
-                true => copy.is_compacted || batch.is_compacted,
-                false => copy.base.max(batch.base) <= ours.start.max(theirs.start),
-            };
-            let is_identical = (copy.base, copy.fingerprint) == (batch.base, batch.fingerprint);
-            copy.last == batch.last && (is_identical || (was_copied && may_be_rewritten))
+        let overlaps = |it: &&BatchSummary| it.last >= batch.base && it.base <= batch.last;
+        let relation_to = |other| relation(batch, other, ours.start.max(theirs.start));
+        let copy = theirs.batches.iter().find(overlaps);
+        let found = match copy {
+            Some(copy) => relation_to(copy),
+            None if batch.last < theirs.start || self.is_compacted => Relation::Unknown,
+            None => Relation::Different,
         };
-        // Before the first match, an invisible batch stands for the unlisted records before it too.
-        if copy.is_none() && was_copied && (batch.is_visible || self.same_end == 0) {
-            self.unproved_start = self.unproved_start.or(Some(self.same_end));
+        let found = match (found, self.point.last_batch.as_ref().filter(overlaps)) {
+            (Relation::Unknown, _) if !was_copied => Relation::Different,
+            (Relation::Unknown, Some(last_batch)) => relation_to(last_batch),
+            (found, _) => found,
+        };
+        let pass = &mut self.pass;
+        pass.has_other_batches |= found == Relation::Different;
+        if found == Relation::Same {
+            pass.same_end = batch.last + 1;
         }
-        let is_kept = match copy {
-            Some(copy) if is_same(copy) => {
-                self.same_end = batch.last + 1;
-                if batch.is_visible && copy.fingerprint == batch.fingerprint {
-                    self.unproved_start = None;
-                }
-                // The promotion may have aborted a transaction that was committed here.
-                copy.is_visible
-            }
-            None if was_copied && batch.last < theirs.start => true,
-            // Compaction also removes the records of a transaction that the promotion aborted.
-            None if was_copied && self.is_compacted => {
-                !batch.is_transactional || batch.base < self.point.stable
-            }
-            _ if was_copied => return Verdict::PointIsWrong,
-            _ => {
-                self.has_other_batches = true;
-                false
-            }
+        // A marker proves nothing: after a lost tail its coordinator may write an equal one again.
+        if !batch.is_visible {
+            return true;
+        }
+        // The promotion may have aborted a transaction that was committed here.
+        let may_be_aborted = batch.is_transactional && batch.base >= self.point.stable;
+        let fate = match found {
+            Relation::Different => return false,
+            _ if copy.map_or(may_be_aborted, |it| !it.is_visible) => Fate::Lost,
+            Relation::Same => Fate::Copied,
+            Relation::Unknown => Fate::Unproved,
         };
-        if batch.is_visible && !is_kept { Verdict::Lost } else { Verdict::Fine }
+        // After the point, a producer may have sent the same batch to both sites.
+        if found == Relation::Same && was_copied && !pass.has_other_batches {
+            pass.findings.proved_end = batch.last + 1;
+        }
+        pass.findings.add(batch.base..batch.last + 1, fate);
+        true
     }
 
-    fn difference(&self, first_lost: i64, ours: &Listing, theirs: &Listing) -> Difference {
-        let unproved_start = self.unproved_start.map(|start| start.max(ours.start));
-        // Even a topic that continues in place follows the source's log start.
-        let trimmed = unproved_start.filter(|start| *start < theirs.start);
-        let first_lost = trimmed.map_or(first_lost, |start| start.min(first_lost));
-        let lost = first_lost.max(ours.start)..ours.end;
-        let is_prefix = ours.end <= self.point.end.min(theirs.end) || self.same_end == ours.end;
+    /// Counts everything after the pass as lost.
+    fn finish(&mut self, ours: &Listing, theirs: &Listing) -> Difference {
+        let pass = &mut self.pass;
+        pass.findings.add(pass.offset.min(ours.stable)..ours.end, Fate::Lost);
+        let lost = pass.findings.lost(ours.start);
+        let is_prefix = ours.end <= self.point.end.min(theirs.end) || pass.same_end == ours.end;
         Difference {
-            is_open: !lost.is_empty() && lost.start >= ours.stable,
-            expired: ours.start..theirs.start.min(lost.start).max(ours.start),
+            is_open: lost.first().is_some_and(|it| it.start >= ours.stable),
+            expired: without(ours.start..theirs.start.min(ours.end), &lost),
             is_continued: lost.is_empty()
-                && !self.has_other_batches
+                && !pass.has_other_batches
                 && is_prefix
                 && (theirs.start <= ours.end || ours.end == 0),
             is_behind: theirs.end > ours.end,
-            unproved_start,
             lost,
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A log with one batch per offset, of which two are listed at a time. A lowercase letter is a
-    /// plain record, an uppercase one a committed transactional record, and `!` before it makes that
-    /// aborted. `#` is a marker, `.` a gap, `_` a deleted offset, and `|` the last stable offset.
-    fn list(log: &str, offset: i64) -> Listing {
-        let (mut batches, mut start, mut stable, mut end) = (Vec::new(), 0, None, 0);
-        let mut is_aborted = false;
-        for symbol in log.chars() {
-            match symbol {
-                '!' => is_aborted = true,
-                '|' => stable = Some(end),
-                '_' => (start, end) = (end + 1, end + 1),
-                '.' => end += 1,
-                _ => {
-                    batches.push(Summary {
-                        base: end,
-                        last: end,
-                        fingerprint: symbol.into(),
-                        is_visible: !std::mem::take(&mut is_aborted) && symbol != '#',
-                        is_transactional: !symbol.is_lowercase(),
-                        is_compacted: false,
-                    });
-                    end += 1;
-                }
-            }
-        }
-        let stable = stable.unwrap_or(end);
-        let from = offset.min(stable - 1).max(start);
-        let next = (from + 2).min(stable).max(from);
-        batches.retain(|it| (from..next).contains(&it.base));
-        Listing { start, stable, end, from, next, is_read_only: false, batches }
-    }
-
-    fn compare(ours: &str, theirs: &str, (stable, end): (i64, i64)) -> Difference {
-        let is_compacted = ours.contains('.') || theirs.contains('.');
-        let mut comparison = Comparison::new(PartitionPoint { end, stable }, is_compacted);
-        loop {
-            let ours = list(ours, comparison.next_read().0);
-            if let Some(difference) = comparison.step(&ours, &list(theirs, ours.from)) {
-                return difference;
-            }
-        }
-    }
-
-    #[test]
-    fn a_log_that_the_source_continues_is_kept() {
-        for (ours, theirs, point) in [
-            ("", "", (0, 0)),
-            ("", "__x", (0, 0)),
-            ("abc", "abc", (3, 3)),
-            ("abc", "abcxy", (3, 3)),
-            // Batches were copied after the point was read, or no point was read.
-            ("abcde", "abcdexy", (1, 1)),
-            ("abcde", "abcdexy", (0, 0)),
-            // We lost a tail that the source had copied.
-            ("a", "abcx", (3, 3)),
-            ("abc", "a..x", (3, 3)),
-            ("a..", "abcx", (3, 3)),
-            ("abc", "__cx", (3, 3)),
-            ("A#!B#", "A#!B#x", (2, 3)),
-        ] {
-            let difference = compare(ours, theirs, point);
-            assert!(difference.is_continued && difference.lost.is_empty(), "{ours} {theirs}");
-        }
-    }
-
-    #[test]
-    fn the_loss_begins_at_the_first_committed_record_that_the_source_lacks() {
-        for (ours, theirs, point, lost) in [
-            ("abcde", "abc", (3, 3), 3..5),
-            ("abcde", "abcxyz", (3, 3), 3..5),
-            ("abcde", "abcdx", (1, 1), 4..5),
-            // The promotion aborted a transaction that we committed.
-            ("aBc#", "a!Bc#x", (1, 3), 1..4),
-            ("aBc#", "a.c#x", (1, 3), 1..4),
-            ("a!B#c", "axy", (1, 1), 3..4),
-            // We lost our tail, and wrote other records at offsets that had been copied.
-            ("apq", "abcx", (3, 3), 1..3),
-            // Nothing shows that the source ever had them.
-            ("abc", "____x", (1, 1), 0..3),
-            ("apq", "___x", (3, 3), 0..3),
-            ("ab", "___x", (2, 2), 0..2),
-            ("abc", "a..x", (1, 1), 1..3),
-        ] {
-            let difference = compare(ours, theirs, point);
-            assert_eq!(
-                (difference.lost, difference.is_continued),
-                (lost, false),
-                "{ours} {theirs}"
-            );
-            assert!(!difference.is_open);
-        }
-    }
-
-    #[test]
-    fn a_log_that_differs_without_a_committed_record_loses_nothing_but_is_not_continued() {
-        for (ours, theirs, point) in
-            [("a!B#", "axy", (1, 1)), ("a#", "a", (1, 1)), ("a..", "axy", (1, 1))]
-        {
-            let difference = compare(ours, theirs, point);
-            assert!(difference.lost.is_empty() && !difference.is_continued, "{ours} {theirs}");
-        }
-        assert_eq!(compare("_bc", "__cx", (3, 3)).expired, 1..2);
-    }
-
-    #[test]
-    fn a_replacement_loses_what_the_source_compacted_away_unless_a_later_batch_matches() {
-        for (ours, theirs, point, lost) in [
-            ("apq", "a..x", (3, 3), 0..3),
-            ("apq", "a..x", (1, 3), 1..3),
-            ("abc", "a.cx", (1, 3), 3..3),
-            ("abcd", "a..dx", (3, 3), 4..4),
-        ] {
-            let mut difference = compare(ours, theirs, point);
-            assert!(difference.lost.is_empty(), "{ours} {theirs}");
-            difference.lose_unproved();
-            assert_eq!(difference.lost, lost, "{ours} {theirs}");
-        }
-    }
-
-    #[test]
-    fn an_open_transaction_counts_as_lost_even_if_its_records_were_copied() {
-        let difference = compare("a|Bc", "a!Bc#", (1, 3));
-        assert_eq!((difference.lost, difference.is_open), (1..3, true));
-        let comparison = Comparison::new(PartitionPoint { end: 3, stable: 1 }, false);
-        assert!(comparison.must_wait(&list("a|Bc", 0)));
-        assert!(!comparison.must_wait(&list("a!Bc#|X", 0)));
-    }
-
-    #[test]
-    fn what_the_rounds_did_not_reach_counts_as_lost() {
-        let log = "a".repeat(100);
-        assert_eq!(compare(&log, &log, (0, 0)).lost, i64::from(2 * ROUNDS_MAX)..100);
-    }
-}
+mod tests;

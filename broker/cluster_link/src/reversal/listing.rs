@@ -11,18 +11,18 @@ use std::time::Duration;
 
 use cluster::{Method, PeerCall};
 use futures_util::future::{LocalBoxFuture, join_all};
-use metadata::{FormatVersion, LeaderEpoch, Offset, PartitionId, RaftGroupId, Topic};
+use metadata::{BatchSummary, FormatVersion, LeaderEpoch, Offset, PartitionId, RaftGroupId, Topic};
 use protocol::link::BATCHES;
-use record::{AbortFilter, mirrored};
+use record::{AbortFilter, Decompressor, mirrored};
 use replica::{Read, ReadLimits, ReadPart};
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
+use super::summary::{self, summarize};
 use super::text::{Words, describe, id_text, malformed};
 use crate::error::SourceError;
-use crate::mirroring::is_compacted;
 use crate::source::Pool;
 use crate::{LinkError, LinkShard};
 
@@ -51,18 +51,7 @@ pub(crate) struct Listing {
     pub(super) from: i64,
     pub(super) next: i64,
     pub(super) is_read_only: bool,
-    pub(super) batches: Vec<Summary>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Summary {
-    pub base: i64,
-    pub last: i64,
-    pub fingerprint: u32,
-    /// It is neither aborted nor a marker.
-    pub is_visible: bool,
-    pub is_transactional: bool,
-    pub is_compacted: bool,
+    pub(super) batches: Vec<BatchSummary>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -119,7 +108,7 @@ impl ListingCall {
         let (_, start, stable, is_read_only) = led().filter(|now| leads && now.0 == group)?;
         let from = query.offset.min(stable - 1).max(start);
         let read = read(shard, id, from, query.bytes_max.min(READ_BYTES_MAX) as usize).await?;
-        Listing::of(&read, start, from, is_read_only)
+        Listing::of(&read, start, from, is_read_only).await
     }
 }
 
@@ -145,26 +134,20 @@ async fn read(shard: &LinkShard, id: PartitionId, from: i64, bytes_max: usize) -
 }
 
 impl Listing {
-    fn of(read: &Read, start: i64, from: i64, is_read_only: bool) -> Option<Listing> {
+    async fn of(read: &Read, start: i64, from: i64, is_read_only: bool) -> Option<Listing> {
         let (stable, end) = (read.last_stable_offset.0, read.high_watermark.0);
         let mut listing =
             Listing { start, stable, end, from, next: from, is_read_only, batches: Vec::new() };
         let aborted = read.aborted.iter().map(|it| (it.producer_id, it.first_offset));
-        let mut filter = AbortFilter::new(aborted);
+        let (mut filter, mut decompressor) = (AbortFilter::new(aborted), Decompressor::default());
         for batch in read.records.iter().flat_map(|it| record::batches(it)).take(BATCHES_MAX) {
             let batch = batch.ok()?;
             let (header, is_visible) = (&batch.header, filter.is_visible(&batch));
             listing.next = header.next_offset();
             if !mirrored::is_gap(header, batch.bytes()) {
-                listing.batches.push(Summary {
-                    base: header.base_offset,
-                    last: header.last_offset(),
-                    fingerprint: mirrored::fingerprint(&batch),
-                    is_visible,
-                    is_transactional: header.is_transactional(),
-                    is_compacted: is_compacted(header),
-                });
+                listing.batches.push(summarize(&batch, is_visible, &mut decompressor));
             }
+            yield_if_slice_used().await;
         }
         if listing.next == from {
             if read.is_loading || read.has_more {
@@ -177,17 +160,6 @@ impl Listing {
 
     fn parse(text: &str) -> Option<Listing> {
         let mut words = Words::of(text, ' ');
-        let summary = |text| {
-            let mut words = Words::of(text, ':');
-            Some(Summary {
-                base: words.offset()?,
-                last: words.offset()?,
-                fingerprint: words.parse()?,
-                is_visible: words.parse()?,
-                is_transactional: words.parse()?,
-                is_compacted: words.parse()?,
-            })
-        };
         Some(Listing {
             start: words.offset()?,
             stable: words.offset()?,
@@ -195,7 +167,7 @@ impl Listing {
             from: words.offset()?,
             next: words.offset()?,
             is_read_only: words.parse()?,
-            batches: words.0.map(summary).collect::<Option<_>>()?,
+            batches: words.0.map(summary::parse).collect::<Option<_>>()?,
         })
     }
 }
@@ -204,11 +176,7 @@ impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Listing { start, stable, end, from, next, is_read_only, batches } = self;
         write!(f, "{start} {stable} {end} {from} {next} {is_read_only}")?;
-        batches.iter().try_for_each(|it| {
-            let Summary { base, last, fingerprint, is_visible, is_transactional, is_compacted } =
-                it;
-            write!(f, " {base}:{last}:{fingerprint}:{is_visible}:{is_transactional}:{is_compacted}")
-        })
+        batches.iter().try_for_each(|it| write!(f, " {}", summary::to_text(it)))
     }
 }
 
@@ -302,12 +270,12 @@ mod tests {
         let queries = vec![Query { partition, offset: 2, bytes_max: 3 }];
         let call = postcard::to_allocvec(&ListingCall { reversal: Some(7), queries }).unwrap();
         assert_eq!(call, [&[1, 7, 1][..], &[9; 16], &[2, 4, 3]].concat());
-        let text = "1 5 6 2 4 true 2:3:77:true:false:true";
+        let text = "1 5 6 2 4 true 2:3:77:true:false:true:1:8:0:9";
         let listing = Listing::parse(text).unwrap();
         assert_eq!(listing.to_string(), text);
         let bytes = postcard::to_allocvec(&listing).unwrap();
-        assert_eq!(bytes, [2, 10, 12, 4, 8, 1, 1, 4, 6, 77, 1, 0, 1]);
-        for invalid in ["", "1 5 6 2 -4 true", "1 5 6 2 4 true 2:3"] {
+        assert_eq!(bytes, [2, 10, 12, 4, 8, 1, 1, 4, 6, 77, 1, 0, 1, 1, 1, 8, 0, 9]);
+        for invalid in ["", "1 5 6 2 -4 true", "1 5 6 2 4 true 2:3", &text[..text.len() - 2]] {
             assert_eq!(Listing::parse(invalid), None);
         }
     }

@@ -3,21 +3,26 @@
 //! It runs on the old site, and changes nothing on the new one, which is now the *source*.
 //!
 //! - `promoted.rs`: the source's record of what it had copied at the promotion;
-//! - `listing.rs`: summaries of batches, which both sites compute in the same way;
-//! - `comparison.rs`: what one partition holds that the source lacks;
+//! - `last_batches.rs`: the part of that record which the promotion reads from the logs;
+//! - `listing.rs`, `summary.rs`: summaries of batches, which both sites compute in the same way;
+//! - `comparison.rs`, `findings.rs`: what one partition holds that the source lacks;
 //! - `survey.rs`: runs the comparisons, and chooses what happens to each topic;
 //! - `steps.rs`, `changes.rs`: the two steps, and their metadata records;
 //! - `report.rs`: the response to the operator.
 
 mod changes;
 mod comparison;
+mod findings;
+mod last_batches;
 mod listing;
 mod promoted;
 mod report;
 mod steps;
+mod summary;
 mod survey;
 mod text;
 
+pub(crate) use last_batches::read_last_batches;
 pub(crate) use listing::ListingCall;
 pub use listing::describe_batches;
 pub use promoted::describe_promotions;

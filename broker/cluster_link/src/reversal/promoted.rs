@@ -1,10 +1,11 @@
 //! The topics that the source has promoted from the asking cluster: both ends of that request.
 
-use metadata::{Image, PartitionPoint, Topic, TopicId};
+use metadata::{BatchSummary, Image, Topic, TopicId};
 use protocol::link::{PARTITION, PROMOTIONS, TOPIC};
 use runtime::task::yield_if_slice_used;
 use runtime::time::wall_clock_ms;
 
+use super::summary;
 use super::text::{Words, describe, id_text, malformed};
 use crate::error::SourceError;
 use crate::source::Pool;
@@ -20,7 +21,16 @@ pub(super) struct PromotedTopic {
     /// before a mirror has caught up.
     pub may_lack_tombstones: bool,
     /// One for each partition that it has now.
-    pub partitions: Vec<PartitionPoint>,
+    pub partitions: Vec<PromotedPartition>,
+}
+
+/// What a partition had copied at its promotion, with the offsets of its `PartitionPoint`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct PromotedPartition {
+    pub end: i64,
+    pub stable: i64,
+    /// The last committed batch below `stable`, if it is known.
+    pub last_batch: Option<BatchSummary>,
 }
 
 /// The entries of the response to [`PROMOTIONS`].
@@ -41,7 +51,9 @@ pub async fn describe_promotions(
         entries.push((TOPIC, format!("{} {id} {original_id} {may_lack_tombstones}", topic.name)));
         entries.extend((0..topic.partitions.len()).map(|index| {
             let point = point.partitions.get(index).copied().unwrap_or_default();
-            (PARTITION, format!("{} {}", point.end, point.stable))
+            let last_batch = image.links.last_batch(topic.id, index);
+            let last_batch = last_batch.map(|it| format!(" {}", summary::to_text(&it)));
+            (PARTITION, format!("{} {}{}", point.end, point.stable, last_batch.unwrap_or_default()))
         }));
     }
     entries
@@ -74,8 +86,12 @@ fn add_entry(topics: &mut Vec<PromotedTopic>, key: &str, value: &str) -> Option<
             partitions: Vec::new(),
         });
     } else if key == PARTITION {
-        let point = PartitionPoint { end: words.offset()?, stable: words.offset()? };
-        topics.last_mut()?.partitions.push(point);
+        let (end, stable) = (words.offset()?, words.offset()?);
+        let last_batch = match words.0.next() {
+            Some(text) => Some(summary::parse(text)?),
+            None => None,
+        };
+        topics.last_mut()?.partitions.push(PromotedPartition { end, stable, last_batch });
     }
     Some(())
 }
@@ -92,12 +108,16 @@ mod tests {
         add_entry(&mut topics, TOPIC, "t 1 ff true").unwrap();
         assert_eq!(add_entry(&mut topics, PARTITION, "-1 0"), None);
         add_entry(&mut topics, PARTITION, "5 3").unwrap();
+        assert_eq!(add_entry(&mut topics, PARTITION, "5 3 1:2"), None);
+        add_entry(&mut topics, PARTITION, "5 3 1:2:7:true:false:false").unwrap();
+        let last_batch = summary::parse("1:2:7:true:false:false");
+        let point = PromotedPartition { end: 5, stable: 3, last_batch: None };
         let expected = PromotedTopic {
             name: "t".into(),
             id: TopicId(1u128.to_be_bytes()),
             original_id: TopicId(255u128.to_be_bytes()),
             may_lack_tombstones: true,
-            partitions: vec![PartitionPoint { end: 5, stable: 3 }],
+            partitions: vec![point, PromotedPartition { last_batch, ..point }],
         };
         assert_eq!(topics, [expected]);
     }

@@ -8,7 +8,7 @@ use protocol::link::{DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC};
 use super::comparison::Difference;
 use super::survey::Pair;
 
-/// The log names so many partitions that lost records.
+/// The log names so many ranges of lost records.
 const LOGGED_MAX: usize = 100;
 
 /// Where a request has left the reversal.
@@ -32,6 +32,7 @@ pub struct Report {
     pub(super) is_stopped: bool,
     topics: Vec<String>,
     pub(super) lost: Vec<String>,
+    partitions_with_losses: usize,
     expired: Vec<String>,
     /// Why the reversal could not finish, if this step does not try to.
     pub(super) obstacle: Option<String>,
@@ -44,11 +45,13 @@ impl Report {
             let action = if pair.needs_replacement() { "replace" } else { "continue" };
             format!("{} {action}", pair.ours.name)
         });
+        let differences = pairs.iter().flat_map(|pair| &pair.differences);
         Report {
             state: State::Planned,
             is_stopped,
             topics: paired.chain(kept.iter().map(|name| format!("{name} keep"))).collect(),
             lost: ranges(pairs, |it| &it.lost),
+            partitions_with_losses: differences.filter(|it| !it.lost.is_empty()).count(),
             expired: ranges(pairs, |it| &it.expired),
             obstacle: None,
         }
@@ -64,8 +67,8 @@ impl Report {
     /// Logs the records that a finished reversal has discarded.
     pub fn log_losses(&self, link: &str) {
         if self.state == State::Reversed && !self.lost.is_empty() {
-            let partitions = self.lost.len();
-            let offsets = self.lost[..partitions.min(LOGGED_MAX)].join(", ");
+            let partitions = self.partitions_with_losses;
+            let offsets = self.lost[..self.lost.len().min(LOGGED_MAX)].join(", ");
             tracing::warn!(
                 link,
                 partitions,
@@ -96,15 +99,14 @@ impl Report {
     }
 }
 
-fn ranges(pairs: &[Pair], of: fn(&Difference) -> &Range<i64>) -> Vec<String> {
+fn ranges(pairs: &[Pair], of: fn(&Difference) -> &[Range<i64>]) -> Vec<String> {
     let mut all = Vec::new();
     for pair in pairs {
-        let ranges = pair.differences.iter().map(of).enumerate().filter(|(_, it)| !it.is_empty());
-        all.extend(
-            ranges.map(|(index, it)| {
-                format!("{} {index} {} {}", pair.ours.name, it.start, it.end - 1)
-            }),
-        );
+        for (index, ranges) in pair.differences.iter().map(of).enumerate() {
+            let text =
+                |it: &Range<i64>| format!("{} {index} {} {}", pair.ours.name, it.start, it.end - 1);
+            all.extend(ranges.iter().map(text));
+        }
     }
     all
 }

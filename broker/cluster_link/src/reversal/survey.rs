@@ -94,9 +94,6 @@ impl Survey<'_> {
                 sleep(RETRY_PAUSE).await;
             }
         }
-        for pair in pairs.iter_mut().filter(|pair| pair.needs_replacement()) {
-            pair.differences.iter_mut().for_each(Difference::lose_unproved);
-        }
         Ok(())
     }
 

@@ -6,8 +6,8 @@ use security::{
 };
 
 use crate::{
-    AccessEntry, FormatVersion, Link, LinkRecord, MetadataRecord, Mirror, MirrorState,
-    OriginRecord, PartitionPoint, PromotionPoint, TopicId,
+    AccessEntry, BatchSummary, FormatVersion, Link, LinkRecord, MetadataRecord, Mirror,
+    MirrorState, OriginRecord, PartitionPoint, PromotionPoint, RecordChecksum, TopicId,
 };
 
 #[rustfmt::skip]
@@ -24,6 +24,8 @@ pub(super) fn link_history() -> Vec<(MetadataRecord, Vec<u8>)> {
     let mirror = Mirror { link: "r".into(), source_name: "t".into(), source_id, state };
     let partitions = vec![PartitionPoint { end: 3, stable: 2 }];
     let point = PromotionPoint { source_cluster_id: "c".into(), source_id, promoted_at_ms: 1, partitions };
+    let outer_records = Some([RecordChecksum { before_last: 1, checksum: 8 }, RecordChecksum { before_last: 0, checksum: 9 }]);
+    let last = BatchSummary { base: 0, last: 1, fingerprint: 7, is_visible: true, is_transactional: false, is_compacted: true, outer_records };
     let (role, member) = (Principal::role("r"), Principal::user("u"));
     let acl = Acl {
         resource_type: ResourceType::Topic,
@@ -40,6 +42,7 @@ pub(super) fn link_history() -> Vec<(MetadataRecord, Vec<u8>)> {
         (MetadataRecord::FinalizeFormat { version: FormatVersion::V9 }, b"\x09\x01\x13\x09"),
         (MetadataRecord::CreateTopic { topic, name: "linked".into(), partitions: vec![], configs: vec![] }, b"\x01\x01\x02LLLLLLLLLLLLLLLL\x06linked\x00\x00"),
         (MetadataRecord::Link(LinkRecord::SetPromotionPoint { topic, point }), b"\x09\x01\x19\x03LLLLLLLLLLLLLLLL\x01cSSSSSSSSSSSSSSSS\x02\x01\x06\x04"),
+        (MetadataRecord::Link(LinkRecord::SetLastBatches { topic, batches: vec![Some(last), None] }), b"\x09\x01\x19\x05LLLLLLLLLLLLLLLL\x02\x01\x00\x02\x07\x01\x00\x01\x01\x01\x08\x00\x09\x00"),
         (MetadataRecord::Link(LinkRecord::SetLink(link)), b"\x05\x01\x19\x00\x01r\x01c\x00\x00\x00"),
         (MetadataRecord::Origin(OriginRecord::Demote { topic, source: "s".into() }), b"\x09\x01\x16\x02LLLLLLLLLLLLLLLL\x01s"),
         (MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror }), b"\x09\x01\x19\x02LLLLLLLLLLLLLLLL\x01r\x01tSSSSSSSSSSSSSSSS\x03\x09"),

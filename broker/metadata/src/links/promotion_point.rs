@@ -29,3 +29,31 @@ pub struct PartitionPoint {
     /// The promotion aborted no transaction that began below it.
     pub stable: i64,
 }
+
+/// Identifies a batch across clusters, without its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchSummary {
+    /// Its first offset.
+    pub base: i64,
+    /// Its last offset.
+    pub last: i64,
+    /// A checksum of the whole batch that leaves out its producer.
+    pub fingerprint: u32,
+    /// It is neither aborted nor a marker.
+    pub is_visible: bool,
+    /// It belongs to a transaction.
+    pub is_transactional: bool,
+    /// Compaction has rewritten it, which changes the fingerprint.
+    pub is_compacted: bool,
+    /// The first and the last record that it still has; `None` if they cannot be decoded.
+    pub outer_records: Option<[RecordChecksum; 2]>,
+}
+
+/// Identifies a record, also in a batch that was rewritten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordChecksum {
+    /// Its distance from the batch's last offset, which no rewrite changes.
+    pub before_last: u32,
+    /// Covers its timestamp, key, value and headers.
+    pub checksum: u32,
+}

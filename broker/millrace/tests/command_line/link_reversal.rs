@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{Client, Links, ReversalOptions, ReversalState};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::links::{FAST, wait_for};
 use super::shell::Shell;
@@ -14,13 +14,17 @@ fn produce(topic: &str, values: &str) -> String {
     format!("printf '%s\\n' {values} | millrace produce {topic} --partition 0 2>/dev/null == ")
 }
 
+fn range(topic: &str, partition: i32, first: i64, last: i64) -> Value {
+    json!({"topic": topic, "partition": partition, "first_offset": first, "last_offset": last})
+}
+
 fn reverse_from(source: &Shell) -> String {
     format!("millrace link reverse back --source {} --topics '*' {FAST}", source.node.address)
 }
 
 /// Mirrors `old`, whose topic `orders` gets the records `a` and `b`, and promotes the mirror.
 fn promoted_copy_of(old: &Shell) -> Shell {
-    let new = Shell::start(&[]);
+    let new = Shell::start(&["log.cleaner.backoff.ms=100"]);
     old.transcript(&[
         "millrace topic create orders --partitions 1 --config min.insync.replicas=1 => created",
         &produce("orders", "a b"),
@@ -83,10 +87,9 @@ fn records_that_were_never_copied_are_reported_and_discarded_only_by_request() {
         &format!("{reverse} --allow-data-loss !> topic kept must be deleted and copied again"),
     ]);
     let reverse = reverse.replace("'*'", "'*,!kept'");
-    let range = |partition, first, last| json!({"topic": "orders", "partition": partition, "first_offset": first, "last_offset": last});
     let plan = old.json(&format!("{reverse} --dry-run"));
-    assert_eq!(plan["lost"], json!([range(0, 2, 4), range(1, 0, 0)]));
-    assert_eq!(plan["expired"], json!([range(0, 0, 0)]));
+    assert_eq!(plan["lost"], json!([range("orders", 0, 2, 4), range("orders", 1, 0, 0)]));
+    assert_eq!(plan["expired"], json!([range("orders", 0, 0, 0)]));
     old.transcript(&[
         &format!("{reverse} !> orders replace same continue"),
         &format!("{reverse} !> last orders 0 2 4 orders 1 0 0"),
@@ -188,4 +191,29 @@ fn a_compacted_topic_whose_tombstones_may_have_expired_is_copied_again() {
         reverse_from(&new)
     )]);
     wait_for(&old, "millrace consume aged recent --format '%k=%s '", "k=v k=v");
+}
+
+#[test]
+fn records_that_the_new_site_has_copied_and_removed_since_are_not_reported_as_lost() {
+    let old = Shell::start(&[]);
+    old.output(
+        "set -e; millrace topic create keyed --partitions 1 --config cleanup.policy=compact; \
+         for k in a b; do echo $k=1 | millrace produce keyed -k =; done",
+    );
+    let new = promoted_copy_of(&old);
+    new.output(
+        "set -e; for k in a b; do echo $k=2 | millrace produce keyed -k =; done; \
+         millrace topic alter keyed --config max.compaction.lag.ms=1; \
+         seq 3 | millrace produce orders; millrace topic trim orders --before 4",
+    );
+    wait_for(&new, "millrace consume keyed --count 1 --format 'first=%o'", "first=2");
+    let reverse = reverse_from(&new);
+    let plan = old.json(&format!("{reverse} --dry-run"));
+    assert_eq!(plan["lost"], json!([]));
+    assert_eq!(plan["expired"], json!([range("orders", 0, 0, 1)]));
+
+    old.output("set -e; echo c=1 | millrace produce keyed -k =; echo x | millrace produce orders");
+    let plan = old.json(&format!("{reverse} --dry-run"));
+    assert_eq!(plan["lost"], json!([range("keyed", 0, 2, 2), range("orders", 0, 2, 2)]));
+    old.transcript(&[&format!("{reverse} !> 2 partition(s) hold records")]);
 }

@@ -3,6 +3,7 @@
 //!
 //! Checks that both sites end with the same records, that every acknowledged record is among them
 //! unless a report listed it before it was discarded, and that the group's offset comes back.
+//! Without compaction and transactions, a report must also list no record that was copied.
 
 use super::admin::{failed_topics, insist, own_addresses, perform};
 use super::contents::{Completeness, Contents};
@@ -129,11 +130,16 @@ impl Hop<'_> {
         let ((), offset) = join(old.run(), operate).await;
         expected.extend(old.acknowledged.take());
         let lost = self.lost.take();
-        expected.retain(|it| {
-            !lost.iter().any(|(at, all)| *at == it.partition && all.contains(&it.offset))
-        });
+        let is_listed = |it: &mut Acknowledged| {
+            lost.iter().any(|(at, all)| *at == it.partition && all.contains(&it.offset))
+        };
+        let mut listed: Vec<_> = expected.extract_if(.., is_listed).collect();
+        // An open transaction or a batch that is compacted away can leave a copy without a proof.
+        if has_transactions || is_compacted_site(&cluster.plan, self.old) {
+            listed.clear();
+        }
         expected.extend(new.acknowledged.take());
-        self.check(expected, offset).await
+        self.check(expected, &listed, offset).await
     }
 
     async fn pause(&self, ms_max: u64) {
@@ -209,15 +215,22 @@ impl Hop<'_> {
         }
     }
 
-    /// Waits until the old site has caught up, and looks for every expected record in it.
-    async fn check(&self, expected: &[Acknowledged], offset: i64) -> Result<(), String> {
+    /// Waits until the old site has caught up, with all `expected` records and no `lost` one.
+    async fn check(
+        &self,
+        expected: &[Acknowledged],
+        lost: &[Acknowledged],
+        offset: i64,
+    ) -> Result<(), String> {
         for partition in 0..PARTITIONS {
             let mirror = self.caught_up(partition).await?;
-            let mut expected = expected.iter().filter(|it| it.partition == partition);
-            if let Some(it) =
-                expected.find(|it| mirror.value_at(it.offset) != Some(it.value.as_bytes()))
-            {
+            let is_here = |it: &&Acknowledged| it.partition == partition;
+            let has = |it: &Acknowledged| mirror.value_at(it.offset) == Some(it.value.as_bytes());
+            if let Some(it) = expected.iter().filter(is_here).find(|it| !has(it)) {
                 return Err(format!("the reversal of {} lost {it:?} without a report", self.old));
+            }
+            if let Some(it) = lost.iter().filter(is_here).find(|it| has(it)) {
+                return Err(format!("the reversal of {} reported the copied {it:?}", self.old));
             }
         }
         let (mut group, at) = (Coordinated::new(self.cluster, GROUP), [(self.old.to_owned(), 0)]);
