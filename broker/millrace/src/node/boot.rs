@@ -48,7 +48,8 @@ use crate::node::shard::Shard;
 #[derive(Default)]
 pub struct Recovered {
     groups: Vec<RecoveredGroup>,
-    logs: BTreeMap<String, LogCheckpoint>,
+    /// With the number of each stream.
+    logs: Vec<(u16, BTreeMap<String, LogCheckpoint>)>,
 }
 
 /// Messages between shards during startup.
@@ -143,7 +144,7 @@ async fn run_shard(
     let (boot, began) = (Boot { id, count, mailbox, node }, Instant::now());
     let (streams, drives) = boot.open().await?;
     let (start, found) = boot.recover(&streams).await?;
-    let (raft_groups, logs, took) = (found.groups.len(), found.logs.len(), began.elapsed());
+    let (raft_groups, logs, took) = (found.groups.len(), start.carried.len(), began.elapsed());
     tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
     let wal_options = boot.node.space().fit_wal(replica::wal_options(&boot.node.config));
@@ -237,7 +238,8 @@ impl Boot {
     async fn recover(&self, streams: &Streams) -> Result<(Start, Recovered), BootError> {
         let config = &self.node.config;
         let (own, mirror) = streams.read(&self.node, self.id.0).await?;
-        let RecoveredStream { mut groups, mut logs, metadata, mut reader } = own;
+        let RecoveredStream { mut groups, logs, metadata, mut reader } = own;
+        let (mut carried, mut logs) = (logs.clone(), vec![(self.id.0, logs)]);
         reader.make_durable().await?;
         let wal_file_bytes = self.node.space().fit_wal(replica::wal_options(config)).file_bytes;
         reader.shrink_files(wal_file_bytes).await?;
@@ -247,12 +249,13 @@ impl Boot {
                 other.reader.make_durable().await?;
                 other.reader.shrink_files(wal_file_bytes).await?;
                 groups.extend(other.groups);
+                logs.push((stream, other.logs.clone()));
                 for (name, log) in other.logs {
-                    keep_newer(&mut logs, name, log);
+                    keep_newer(&mut carried, name, log);
                 }
             }
         }
-        let start = Start { reader, mirror, carried: logs.clone(), metadata };
+        let start = Start { reader, mirror, carried, metadata };
         Ok((start, Recovered { groups, logs }))
     }
 
@@ -268,7 +271,7 @@ impl Boot {
             };
         }
         let mut groups = found.groups;
-        let mut logs: Vec<_> = found.logs.into_iter().collect();
+        let mut logs = found.logs;
         for _ in self.others() {
             match self.receive().await? {
                 (_, BootMessage::Recovered(other)) => {

@@ -156,15 +156,15 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let image = Arc::new(Image::empty(&identity.cluster_id, node, 1, defaults));
     let writer = AppliedMetadata::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
-    for (stream, dir) in super::drives::locate_streams(config).await? {
-        let stream = replica::read_stream(&dir, stream, config, DECODE_COLD_LOG).await?;
+    for (number, dir) in super::drives::locate_streams(config).await? {
+        let stream = replica::read_stream(&dir, number, config, DECODE_COLD_LOG).await?;
         if let Some(stored) = stream.metadata
             && stored.index > writer.applied_index()
         {
             writer.restore(&stored).map_err(BootError::Metadata)?;
         }
         found.extend(stream.groups);
-        logs.extend(stream.logs);
+        logs.push((number, stream.logs));
     }
     let groups = newest_of(found).groups;
     if let Some(metadata) = groups.iter().find(|group| group.raft_group == METADATA_GROUP) {

@@ -169,3 +169,30 @@ fn a_node_that_cannot_announce_itself_deletes_once_the_store_is_confirmed() {
     succeeds(&node, &["store", "confirm"]);
     eventually("the deletion", || logs(&site.path("bucket")).is_empty().then_some(()));
 }
+
+#[test]
+fn remote_segments_survive_crashes_around_a_change_of_the_shard_count() {
+    let mut site = Site::new();
+    // Only a stop, and a start with another shard count, write checkpoints.
+    site.settings.push("millrace.checkpoint.interval.ms=3600000".to_owned());
+    let settings = Vec::from_iter(site.settings.iter().map(String::as_str));
+    let start = |shards| Node::start(&site.path("node"), shards, &settings);
+    let node = start(2);
+    create(&node, "t", 4, &[COLD[0], COLD[2]]);
+    records::write(&node, "t", 0, 100, 10);
+    assert!(node.stop().success());
+
+    let node = start(1);
+    succeeds(&node, &["backup", "now"]);
+    node.kill();
+    // The second shard checkpoints the uploads. The first one keeps its entries without them, which
+    // have the same offsets.
+    start(2).kill();
+
+    let node = start(2);
+    let mut client = node.client();
+    let id = client.live_nodes().unwrap()[0].id;
+    let partitions = client::RemoteStore::of(&mut client).backups(id).unwrap().partitions;
+    let uploaded = partitions.iter().filter(|it| it.topic == "t").map(|it| it.uploaded_end);
+    assert_eq!(uploaded.sum::<Option<i64>>(), Some(100));
+}

@@ -7,8 +7,8 @@
 //!
 //! After a change of the shard count, this shard's stream may hold logs that another shard hosts
 //! now. They are carried along until every shard has written its own checkpoint, so a crash in
-//! between loses no log's state. Of two states of one log, the one that ends later wins, since logs
-//! only grow.
+//! between loses no log's state. The new shard counts a move between shards, so its entry wins
+//! (`startup/recovered_logs.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,5 +1,7 @@
 //! What checkpoints write and visit.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, LogCheckpoint};
@@ -10,7 +12,14 @@ use runtime::fs;
 use crate::checkpoint::log_state::within_segments;
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::format::checkpoint::{log_name, parse_log_name};
-use crate::startup::recovered_logs::newest_logs;
+use crate::startup::recovered_logs::{RecoveredLog, newest_logs};
+
+/// The newest logs, if each entry is in a stream of its own.
+fn newest_of(
+    entries: impl IntoIterator<Item = (String, LogCheckpoint)>,
+) -> BTreeMap<PartitionId, RecoveredLog> {
+    newest_logs((0..).zip(entries.into_iter().map(|entry| BTreeMap::from([entry]))))
+}
 
 async fn checkpoint(bench: &Bench) -> Checkpoint {
     bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
@@ -79,9 +88,10 @@ fn a_log_name_round_trips_and_the_later_of_two_states_wins() {
         let state = LogState { end_offset: end, ..LogState::new(0, 0) };
         (log_name(id), LogCheckpoint { state, blob: Bytes::new() })
     };
-    let newest = newest_logs([log(5), log(9), log(7), ("x".to_owned(), log(1).1)]);
+    let newest = newest_of([log(5), log(9), log(7), ("x".to_owned(), log(1).1)]);
     assert_eq!(newest.len(), 1);
-    assert_eq!(newest[&id].state.end_offset, 9);
+    assert_eq!((newest[&id].state.end_offset, newest[&id].sole_stream), (9, None));
+    assert_eq!(newest_of([("x".to_owned(), log(1).1), log(5)])[&id].sole_stream, Some(1));
 }
 
 #[test]
@@ -91,6 +101,6 @@ fn of_two_states_with_the_same_end_the_one_with_a_rolled_segment_wins() {
     let rolled = LogState { active: ActiveState::new(56, 0), closed_bytes: 15_900, ..before };
     let log = |state| (log_name(id), LogCheckpoint { state, blob: Bytes::new() });
     for all in [[log(before), log(rolled)], [log(rolled), log(before)]] {
-        assert_eq!(newest_logs(all)[&id].state, rolled);
+        assert_eq!(newest_of(all)[&id].state, rolled);
     }
 }

@@ -160,7 +160,6 @@ impl Handover {
         log: RecoveredLog,
     ) -> Rc<Partition> {
         let partition = self.logs.open_from(topic, placement, false, Some(log));
-        partition.state.borrow_mut().count_shard_move();
         self.partitions.insert(partition.clone());
         self.producers.bound_copied_producers(&partition);
         self.shard.metrics.shard_moves.add(1);
@@ -175,7 +174,8 @@ impl Handover {
         for id in ids {
             let Some(partition) = self.partitions.remove(*id) else { continue };
             let entry = log_checkpoint(&partition, partition.flush_log().synced_state());
-            logs.insert(*id, RecoveredLog { state: entry.state, extra: entry.blob.to_vec() });
+            let (extra, sole_stream) = (entry.blob.to_vec(), Some(self.shard.id.0));
+            logs.insert(*id, RecoveredLog { state: entry.state, extra, sole_stream });
             self.checkpointer.keep_log(*id, entry);
             let spill = self.spills.take(&partition).map(|spill| spill.log);
             let stage =

@@ -16,7 +16,7 @@ use local_store::checkpoint::{ChangeList, Tracked};
 use local_store::log::{
     LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason,
 };
-use metadata::{Extensions, PartitionId, PartitionPlacement, Topic};
+use metadata::{Extensions, FormatVersion, PartitionId, PartitionPlacement, Topic};
 use partition::{ColdLog, PartitionState, Purge, StoredLog};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -167,6 +167,12 @@ impl LogOpener {
         };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
+        // Another stream's entry outlives this shard's first checkpoint, and must lose against it.
+        if recovered.as_ref().is_some_and(|log| log.sole_stream != Some(self.shard.id.0))
+            && self.images.current().format_version() >= FormatVersion::V5
+        {
+            state.count_shard_move();
+        }
         // No request waits yet.
         let _ = state.observe_epoch(placement.leader_epoch);
         if leads {

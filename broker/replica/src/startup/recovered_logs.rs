@@ -22,6 +22,8 @@ pub struct RecoveredLog {
     pub state: LogState,
     /// The broker's part, see `PartitionExtra`.
     pub extra: Vec<u8>,
+    /// The stream whose checkpoint lists the log, unless several do.
+    pub sole_stream: Option<u16>,
 }
 
 /// The logs that a shard opens its partitions from.
@@ -45,9 +47,12 @@ impl RecoveredLogs {
     }
 }
 
-/// Whether `one` is a later state of the log than `other`. None of these fields ever decreases. The
-/// active segment counts because a time-based roll changes neither end nor start, and the old
-/// segment may be deleted as soon as the roll is checkpointed.
+/// Whether `one` is a later state of the log than `other`. The moves between shards decide, because
+/// much of an entry, such as its remote segments, changes without any offset.
+///
+/// The other fields never decrease, and order the entries from before format version 5. The active
+/// segment counts because a time-based roll changes neither end nor start, and the old segment may be
+/// deleted as soon as the roll is checkpointed.
 fn is_newer(one: &LogCheckpoint, other: &LogCheckpoint) -> bool {
     let age = |LogCheckpoint { state: log, blob }: &LogCheckpoint| {
         let moves = PartitionExtra::handovers_of(blob);
@@ -64,20 +69,24 @@ pub fn keep_newer(logs: &mut BTreeMap<String, LogCheckpoint>, name: String, log:
     }
 }
 
-/// The newest state of each log in several checkpoints.
+/// The newest state of each log in the checkpoints of several streams, given with their numbers.
 pub fn newest_logs(
-    all: impl IntoIterator<Item = (String, LogCheckpoint)>,
+    streams: impl IntoIterator<Item = (u16, BTreeMap<String, LogCheckpoint>)>,
 ) -> BTreeMap<PartitionId, RecoveredLog> {
-    let mut newest = BTreeMap::new();
-    for (name, log) in all {
-        keep_newer(&mut newest, name, log);
+    let (mut newest, mut sole_streams) = (BTreeMap::new(), BTreeMap::<_, Option<u16>>::new());
+    for (stream, logs) in streams {
+        for (name, log) in logs {
+            sole_streams.entry(name.clone()).and_modify(|it| *it = None).or_insert(Some(stream));
+            keep_newer(&mut newest, name, log);
+        }
     }
     let parse = |(name, log): (String, LogCheckpoint)| {
         let id = parse_log_name(&name);
         if id.is_none() {
             tracing::warn!("ignoring checkpointed log `{name}`: not a partition name");
         }
-        Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec() }))
+        let sole_stream = sole_streams[&name];
+        Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec(), sole_stream }))
     };
     newest.into_iter().filter_map(parse).collect()
 }
