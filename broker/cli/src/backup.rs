@@ -36,6 +36,9 @@ pub enum Command {
     /// Show for each topic how much a restore would lack
     #[command(after_help = examples!("millrace backup status", "millrace backup status -o json"))]
     Status {
+        /// Give up waiting for the leaders to check the store after this long
+        #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = position::duration)]
+        timeout: Duration,
         #[command(flatten)]
         connect: Connect,
     },
@@ -44,8 +47,17 @@ pub enum Command {
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Now { topics, timeout, connect } => now(&connect, &topics, timeout),
-        Command::Status { connect } => Survey::of(&mut connect.client()?)?.print(connect.output),
+        Command::Status { timeout, connect } => status(&connect, timeout),
     }
+}
+
+/// Makes the leaders look for objects that the store has lost.
+#[derive(Clone, Copy)]
+struct Check<'a> {
+    /// An earlier check does not count.
+    since: Instant,
+    /// All if it is empty.
+    topics: &'a [String],
 }
 
 /// The reports of all live nodes.
@@ -57,12 +69,17 @@ struct Survey {
 }
 
 impl Survey {
-    fn of(client: &mut Client) -> Result<Survey, ClientError> {
+    fn of(client: &mut Client, check: Option<Check<'_>>) -> Result<Survey, ClientError> {
         let topics = client.topics()?.into_iter().filter(|topic| !topic.internal);
         let topics = topics.map(|topic| (topic.name, vec![None; topic.partitions])).collect();
         let mut survey = Survey { topics, keys: BTreeSet::new() };
         for node in client.live_nodes()? {
-            let report = match RemoteStore::of(client).backups(node.id) {
+            let mut store = RemoteStore::of(client);
+            let report = match check {
+                Some(check) => store.checked_backups(node.id, check.since.elapsed(), check.topics),
+                None => store.backups(node.id),
+            };
+            let report = match report {
                 // Its partitions count as unknown.
                 Err(error) if error.is_transient() => continue,
                 report => report?,
@@ -84,6 +101,13 @@ impl Survey {
     /// `None` if no partition of the topic has reported.
     fn mode(&self, topic: &str) -> Option<BackupMode> {
         self.topics.get(topic)?.iter().flatten().map(|(_, it)| it.mode).max()
+    }
+
+    /// The topics of which a leader has yet to read the store.
+    fn unchecked(&self) -> BTreeSet<String> {
+        let is_pending = |(_, report): &(i32, PartitionBackup)| report.uploaded_end.is_none();
+        let topics = self.topics.iter().filter(|(_, all)| all.iter().flatten().any(is_pending));
+        topics.map(|(name, _)| name.clone()).collect()
     }
 
     fn secrets(&self) -> (&'static str, &'static str) {
@@ -112,7 +136,7 @@ impl Survey {
         }
     }
 
-    fn print(&self, format: Output) -> Result<()> {
+    fn print(&self, format: Output, unchecked: &BTreeSet<String>) -> Result<()> {
         let rows = self.topics.iter().map(|(name, partitions)| {
             let reports = || partitions.iter().map(|it| it.as_ref().map(|(_, report)| report));
             let lacking: Option<i64> = reports().map(|it| Some(it?.end - it?.uploaded_end?)).sum();
@@ -124,21 +148,45 @@ impl Survey {
         if format == Output::Json {
             let topic = |(name, mode, lacking, age_ms)| json!({"name": name, "mode": mode, "lacking_offsets": lacking, "age_ms": age_ms});
             let topics = Vec::from_iter(rows.map(topic));
-            return output::json(&json!({"topics": topics, "secrets": secrets}));
+            let report = json!({"topics": topics, "unchecked": unchecked, "secrets": secrets});
+            return output::json(&report);
         }
         let rows = rows.map(|(name, mode, lacking, age_ms)| {
             let age = age_ms.map_or("-".to_owned(), |ms| format!("{} s", (ms + 999) / 1000));
             vec![name.clone(), mode.to_owned(), number_or_dash(lacking), age]
         });
         output::table(&["topic", "mode", "lacking offsets", "age"], rows)?;
-        output::lines([sentence])
+        let warning = unchecked.first().map(|first| {
+            format!(
+                "the store was not checked for {} topic(s), such as {first}, so a restore may lack \
+                 more; see `millrace cluster health`",
+                unchecked.len()
+            )
+        });
+        output::lines(warning.as_deref().into_iter().chain([sentence]))
+    }
+}
+
+fn status(connect: &Connect, timeout: Duration) -> Result<()> {
+    let (mut client, since) = (connect.client()?, Instant::now());
+    loop {
+        let survey = Survey::of(&mut client, Some(Check { since, topics: &[] }))?;
+        let unchecked = survey.unchecked();
+        if unchecked.is_empty() {
+            return survey.print(connect.output, &unchecked);
+        }
+        if since.elapsed() >= timeout {
+            // While the store is down, the leaders still know what they have not uploaded.
+            return Survey::of(&mut client, None)?.print(connect.output, &unchecked);
+        }
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> {
     let (mut client, deadline) = (connect.client()?, Instant::now() + timeout);
-    let began_ms = position::now_ms();
-    let survey = Survey::of(&mut client)?;
+    let (began_ms, check) = (position::now_ms(), Check { since: Instant::now(), topics: selected });
+    let survey = Survey::of(&mut client, None)?;
     for topic in selected {
         if !survey.topics.contains_key(topic) {
             return Err(ClientError::NoTopic { topic: topic.clone() }.into());
@@ -157,7 +205,7 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     }
     // `_schemas` is backed up once the cluster has a directory in the store, which this waits for.
     until(deadline, || write_catalogs(&mut client))?;
-    let survey = Survey::of(&mut client)?;
+    let survey = Survey::of(&mut client, None)?;
     let is_selected = |topic: &&String| selected.is_empty() || selected.contains(topic);
     let (skipped, topics): (Vec<_>, Vec<_>) = (survey.topics.keys().filter(is_selected))
         .partition(|topic| survey.mode(topic) == Some(BackupMode::None));
@@ -165,7 +213,7 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     // are written, and the second uploads them.
     for _ in 0..2 {
         let mut ends = TopicOffsets::new();
-        until(deadline, || upload(&mut client, &topics, &mut ends))?;
+        until(deadline, || upload(&mut client, &topics, check, &mut ends))?;
     }
     until(deadline, || write_catalogs(&mut client))?;
     let time = position::show(began_ms);
@@ -209,13 +257,14 @@ fn until(
 fn upload(
     client: &mut Client,
     topics: &[&String],
+    check: Check<'_>,
     ends: &mut TopicOffsets,
 ) -> Result<Option<String>, ClientError> {
     // Unlike its report, a leader's response to ListOffsets is confirmed by a majority.
     for (partition, end) in Partitions::of(client).end_offsets()? {
         ends.entry(partition).or_insert(end);
     }
-    let (survey, mut pending) = (Survey::of(client)?, Vec::new());
+    let (survey, mut pending) = (Survey::of(client, Some(check))?, Vec::new());
     let mut requests = BTreeMap::<i32, Vec<_>>::new();
     for &topic in topics {
         for (index, report) in (0..).zip(survey.topics.get(topic).into_iter().flatten()) {
@@ -228,6 +277,9 @@ fn upload(
                 requests.entry(*node).or_default().push((topic.as_str(), index, end));
                 pending.push(match report.stable_end < end {
                     true => format!("an open transaction holds back {topic}-{index}"),
+                    false if report.uploaded_end.is_none() => {
+                        format!("the leader of {topic}-{index} has not checked the store")
+                    }
                     false => format!("{topic}-{index} is not uploaded up to offset {end}"),
                 });
             }

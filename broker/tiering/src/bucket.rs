@@ -148,6 +148,12 @@ impl Bucket {
         self.request("list", dir, |store| store.list(dir)).await
     }
 
+    /// See [`ObjectStore::list_objects`].
+    pub async fn list_objects(&self, dir: &str) -> Result<Vec<(String, u64)>, StoreError> {
+        self.verify_identity().await?;
+        self.request("list", dir, |store| store.list_objects(dir)).await
+    }
+
     /// Whether obsolete records still have to stay. This node may be a clone whose original needs
     /// them, and has been too slow to contest its claim.
     pub fn defers_deletions(&self) -> bool {

@@ -22,10 +22,12 @@ use std::rc::Rc;
 use context::{Images, ShardContext};
 use metadata::FormatVersion;
 use partition::PartitionState;
-use remote_log::{GenerationName, Layout, SegmentName, StoreError};
+use remote_log::{GenerationName, Layout, RemoteSegment, SegmentName, StoreError};
 use replica::{Partition, PartitionReader, Partitions, Raft};
+use runtime::time::Instant;
 use runtime::{Mutant, task};
 
+use crate::audit::stored_segments;
 use crate::bucket::Bucket;
 use crate::changes::Changes;
 use crate::duplicate::OwnRecords;
@@ -99,6 +101,12 @@ impl Collector {
         bucket: &Bucket,
         dir: &str,
     ) -> Result<bool, StoreError> {
+        let began = Instant::now();
+        // Only an audit shows that a missing part is still missing, or is back.
+        let was_missing = self.findings.missing(partition.id);
+        let is_audit = !was_missing.is_empty()
+            || self.schedule.backup(partition.id, leader_epoch, |it| it.audits.is_due)
+                == Some(true);
         bucket.confirm().await?;
         let names = bucket.list(dir).await?;
         let present: BTreeSet<_> = names.iter().filter_map(|it| SegmentName::parse(it)).collect();
@@ -155,6 +163,10 @@ impl Collector {
             outcome = outcome.and(bucket.keep(&name.dir(dir)).await);
             unknown_backups.push(*name);
         }
+        let whole = match is_audit {
+            true => whole_segments(partition, bucket, dir).await,
+            false => Ok(present),
+        };
         if !self.changes.leads_in(partition, leader_epoch) {
             return Ok(false);
         }
@@ -163,6 +175,7 @@ impl Collector {
             // Until the takeover's marker is gone, a new generation would be marked too.
             backup.listed = (!is_taken_over).then_some(own_backups);
             backup.surveyed.take_if(|_| is_taken_over);
+            backup.audits.collected((is_audit && whole.is_ok()).then_some(began));
         });
         if are_others_marked {
             self.schedule.note_others_marked(partition.id, leader_epoch);
@@ -171,7 +184,10 @@ impl Collector {
                 self.changes.commit_begin(partition, leader_epoch, 0).await;
             }
         }
-        let missing = self.rewind_absent(partition, leader_epoch, &present).await;
+        let missing = match &whole {
+            Ok(whole) => self.rewind_absent(partition, leader_epoch, whole).await,
+            Err(_) => was_missing,
+        };
         let finding = Finding { name: partition.name(), unknown, unknown_backups, missing };
         self.findings.set(partition.id, finding, &self.shard.node.problems);
         let is_deferred = !garbage.is_empty() && bucket.defers_deletions();
@@ -184,7 +200,7 @@ impl Collector {
         if is_taken_over && outcome.is_ok() {
             needless.push(Layout::marker(&Layout::unlisted(dir)));
         }
-        bucket.delete_dirs(&needless).await.and(outcome).map(|()| is_deferred)
+        bucket.delete_dirs(&needless).await.and(outcome).and(whole).map(|_| is_deferred)
     }
 
     /// Whether an unlisted segment holds no record that the partition lacks.
@@ -269,4 +285,22 @@ impl Collector {
         }
         Ok(())
     }
+}
+
+/// The listed segments whose parts have their full size in the store. Reads rebuild a lost index.
+async fn whole_segments(
+    partition: &Partition,
+    bucket: &Bucket,
+    dir: &str,
+) -> Result<BTreeSet<SegmentName>, StoreError> {
+    if partition.state.borrow().cold_end().is_none() {
+        return Ok(BTreeSet::new());
+    }
+    let stored = stored_segments(bucket, dir).await?;
+    let is_whole = |segment: &&RemoteSegment| {
+        stored.get(&segment.name).is_some_and(|it| it.bytes >= u64::from(segment.bytes))
+    };
+    let state = partition.state.borrow();
+    let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
+    Ok(listed.filter(is_whole).map(|it| it.name).collect())
 }

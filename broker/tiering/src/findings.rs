@@ -118,6 +118,11 @@ impl Findings {
         self.0.borrow().contains_key(&id)
     }
 
+    /// See [`Finding::missing`].
+    pub fn missing(&self, id: PartitionId) -> Vec<SegmentName> {
+        self.0.borrow().get(&id).map(|it| it.missing.clone()).unwrap_or_default()
+    }
+
     /// The first offset from `start` on that is in a missing segment.
     pub fn first_missing(&self, id: PartitionId, start: i64) -> Option<i64> {
         let all = self.0.borrow();

@@ -29,6 +29,7 @@
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
+//! | `audit.rs` | finds lost parts by their sizes in a listing |
 //! | `findings.rs` | reports unknown and missing segments |
 //! | `store.rs`, `bucket.rs` | requests to the store, with their metrics and log lines |
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
@@ -37,6 +38,7 @@
 //! | `catalog/` | owns the cluster's directory, and writes the catalogs for a restore |
 #![forbid(unsafe_code)]
 
+mod audit;
 mod backup;
 mod bucket;
 mod cache;
@@ -63,7 +65,7 @@ mod store;
 mod upload;
 mod window;
 
-pub use backup::{BackupStatus, Destination, backup_statuses, request_uploads};
+pub use backup::{AuditRequest, BackupStatus, Destination, backup_statuses, request_uploads};
 pub use catalog::{
     CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, secrets_key,
     unknown_objects, write_catalogs,

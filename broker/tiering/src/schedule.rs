@@ -117,9 +117,12 @@ impl Progress {
 
     /// A partition without records has no directory, unless another history has used the store.
     pub fn is_collection_due(&self, partition: &Partition, mark: Mark) -> bool {
+        let is_audit_due = self.backup.as_ref().is_some_and(|it| it.audits.is_due);
         match partition.state.borrow().is_untouched() {
             true => self.collected != Some(mark) && mark.confirmations > 0,
-            false => self.collected != Some(mark) || self.collect_at <= Instant::now(),
+            false => {
+                is_audit_due || self.collected != Some(mark) || self.collect_at <= Instant::now()
+            }
         }
     }
 }

@@ -36,7 +36,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Jobs in progress on a shard.
 const JOBS_MAX: usize = 4;
-/// A partition's directory is listed every so many task intervals even if nothing was dropped.
+/// A partition's directory is audited every so many task intervals.
 const INTERVALS_PER_LISTING: u32 = if cfg!(simulation) { 5 } else { 120 };
 
 /// Whether tiering was turned off and the remote segments are still listed.
@@ -99,6 +99,11 @@ impl Scheduler {
         interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
+    /// So many task intervals.
+    fn intervals(&self, count: u32) -> Duration {
+        self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX).saturating_mul(count)
+    }
+
     async fn run_check_loop(self: &Rc<Self>) {
         let (schedule, metrics) = (&self.schedule, &self.shard.metrics);
         loop {
@@ -151,6 +156,7 @@ impl Scheduler {
         let (age_ms, is_due) = self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
             let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
             backup.apply_interval(&state, policy, mark, age_ms);
+            backup.audits.repeat(self.intervals(INTERVALS_PER_LISTING), Instant::now());
             let is_due = backup.is_upload_due(&state, policy, mark)
                 || may_delete && backup.is_cleanup_due(&state, policy, mark);
             (age_ms, is_due)
@@ -353,7 +359,6 @@ impl Scheduler {
     }
 
     fn collected(&self, id: PartitionId, mark: Mark, is_deferred: bool) {
-        let interval = self.shard.node.config.remote.task_interval.max(CHECK_INTERVAL_MAX);
         self.schedule.update(id, |progress| {
             let last = progress.collected.replace(mark);
             let is_new_leader = last.is_none_or(|it| it.leader_epoch != mark.leader_epoch);
@@ -363,7 +368,7 @@ impl Scheduler {
                 || !progress.rewound.is_empty()
                 || self.findings.has(id);
             let intervals = if soon { 1 } else { INTERVALS_PER_LISTING };
-            progress.collect_at = Instant::now() + interval.saturating_mul(intervals);
+            progress.collect_at = Instant::now() + self.intervals(intervals);
         });
     }
 }

@@ -1,5 +1,7 @@
 //! The object store of tiered storage. Only Millrace serves these requests.
 
+use std::time::Duration;
+
 use protocol::StrBytes;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{
@@ -7,8 +9,8 @@ use protocol::messages::incremental_alter_configs_request::{
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
-    BACKUP, CATALOG, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT, OBJECTS_MAX,
-    OPERATION, PARTITION, RESOURCE_TYPE, STEWARD, USERS,
+    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT,
+    OBJECTS_MAX, OPERATION, PARTITION, RESOURCE_TYPE, STEWARD, TOPIC, USERS,
 };
 pub use protocol::store::{BackupMode, PartitionBackup};
 
@@ -47,14 +49,36 @@ impl<'a> RemoteStore<'a> {
 
     /// The directories of the segments and topics that a node reports as unknown.
     pub fn unknown_objects(&mut self, node: i32) -> Result<Vec<String>, ClientError> {
-        let entries = self.describe(node, "", "unknown objects")?;
+        let entries = self.describe(node, "", None, "unknown objects")?;
         Ok(entries.into_iter().map(|(_, dir)| dir).collect())
     }
 
     /// How much of the partitions that a node leads is in the store.
     pub fn backups(&mut self, node: i32) -> Result<NodeBackups, ClientError> {
+        self.describe_backups(node, None)
+    }
+
+    /// Like [`RemoteStore::backups`], but the node looks for lost objects of `topics`, or of all if that
+    /// is empty, unless it has done so `within` this time. Until it has, a partition has no uploaded end;
+    /// poll with the time since the first call.
+    pub fn checked_backups(
+        &mut self,
+        node: i32,
+        within: Duration,
+        topics: &[String],
+    ) -> Result<NodeBackups, ClientError> {
+        let keys = topics.iter().map(|topic| format!("{TOPIC}{topic}"));
+        let keys = keys.chain([format!("{CHECKED_WITHIN}{}", within.as_millis())]);
+        self.describe_backups(node, Some(keys.map(StrBytes::from_string).collect()))
+    }
+
+    fn describe_backups(
+        &mut self,
+        node: i32,
+        keys: Option<Vec<StrBytes>>,
+    ) -> Result<NodeBackups, ClientError> {
         let mut backups = NodeBackups::default();
-        for (key, value) in self.describe(node, BACKUP, "backups")? {
+        for (key, value) in self.describe(node, BACKUP, keys, "backups")? {
             match key.as_str() {
                 PARTITION => backups.partitions.extend(PartitionBackup::parse(&value)),
                 KEY_FINGERPRINT => backups.key_fingerprint = Some(value),
@@ -93,11 +117,13 @@ impl<'a> RemoteStore<'a> {
         &mut self,
         node: i32,
         name: &'static str,
+        keys: Option<Vec<StrBytes>>,
         subject: &str,
     ) -> Result<Vec<(String, String)>, ClientError> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(RESOURCE_TYPE)
-            .with_resource_name(StrBytes::from_static_str(name));
+            .with_resource_name(StrBytes::from_static_str(name))
+            .with_configuration_keys(keys);
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let mut entries = Vec::new();
         for result in retry(|| self.0.node(node)?.call(&request))?.results {

@@ -3,7 +3,8 @@
 //! IncrementalAlterConfigs performs the operation that [`OPERATION`] names; its other keys are the
 //! arguments. DescribeConfigs lists the unknown objects that the receiving node has found. Such a
 //! request has exactly one resource. With the name [`BACKUP`], it describes the backups of the
-//! partitions that the node leads instead.
+//! partitions that the node leads instead; its keys may then have the prefixes [`CHECKED_WITHIN`] and
+//! [`TOPIC`].
 
 use std::fmt;
 
@@ -35,6 +36,11 @@ pub const STEWARD: &str = "steward";
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
 pub const KEY_FINGERPRINT: &str = "key.fingerprint";
+/// Precedes a number of milliseconds. A partition whose objects were not checked within that time begins
+/// a check, and reports no uploaded end until it has ended.
+pub const CHECKED_WITHIN: &str = "checked.within.ms=";
+/// Precedes the name of a topic to which that check is limited; it may repeat.
+pub const TOPIC: &str = "topic=";
 /// The most arguments of a request, and the most objects in a response.
 pub const OBJECTS_MAX: usize = 10_000;
 

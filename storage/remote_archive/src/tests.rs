@@ -31,6 +31,13 @@ impl ObjectStore for Bucket {
         Box::pin(std::future::ready(Ok(names)))
     }
 
+    fn list_objects(&self, dir: &str) -> Response<Vec<(String, u64)>> {
+        let object = |(key, bytes): (&String, &Bytes)| {
+            Some((key.strip_prefix(dir)?.strip_prefix('/')?.to_owned(), bytes.len() as u64))
+        };
+        Box::pin(std::future::ready(Ok(self.0.iter().filter_map(object).collect())))
+    }
+
     fn put(&self, key: &str, _: Vec<Bytes>) -> Response<()> {
         panic!("a restore wrote {key}")
     }
@@ -206,10 +213,12 @@ fn overlapping_uploads_make_up_for_the_parts_that_each_lacks() {
     let (one, other) = (Bucket::of("a.|1.a|A."), Bucket::of("a.|1.aA|."));
     for lost in 2..7 {
         for (lacking, intact) in [(&one, &other), (&other, &one)] {
-            let (mut bucket, mut target) = (lacking.without(&[], &[lost]), Vec::new());
-            bucket.0.extend(intact.0.clone());
-            assert_eq!(bucket.restore(&mut target, false).unwrap(), "");
-            assert_eq!(target, batches("a.1.aA."), "without offset {lost}");
+            let mut truncated = lacking.clone();
+            truncated.0.get_mut(&lacking.keys(".log")[lost]).unwrap().truncate(10);
+            for mut bucket in [lacking.without(&[], &[lost]), truncated] {
+                bucket.0.extend(intact.0.clone());
+                assert_eq!(bucket.restored(), batches("a.1.aA."), "without offset {lost}");
+            }
         }
     }
 }

@@ -116,15 +116,21 @@ fn overlapping(names: &[SegmentName]) -> BTreeSet<SegmentName> {
     found
 }
 
-/// Keeps an orphan that was being deleted from taking the place of the upload that was committed.
+/// Keeps an orphan that was being deleted, or an upload with a missing or truncated part, from taking
+/// the place of a whole one.
 fn lose_deleted_parts(
     store: &dyn ObjectStore,
     dir: &str,
     index: &mut SegmentIndex,
 ) -> Result<(), ArchiveError> {
-    let present = part_numbers(&list(store, &index.name.dir(dir))?);
-    for block in index.blocks.iter_mut().filter(|it| present.binary_search(&it.part).is_err()) {
-        block.bytes = 0;
+    let (name, own_dir) = (index.name, index.name.dir(dir));
+    let objects = wait(&own_dir, store.list_objects(&own_dir))?.into_iter();
+    let sizes =
+        BTreeMap::from_iter(objects.map(|(key, bytes)| (format!("{own_dir}/{key}"), bytes)));
+    for block in &mut index.blocks {
+        if sizes.get(&name.part_key(dir, block.part)).is_none_or(|it| *it < block.range().end) {
+            block.bytes = 0;
+        }
     }
     Ok(())
 }

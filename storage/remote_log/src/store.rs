@@ -28,6 +28,8 @@ pub trait ObjectStore: Debug + Send + Sync {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Bytes>;
     /// The names of the objects and directories directly in `dir`, which need not exist.
     fn list(&self, dir: &str) -> Response<Vec<String>>;
+    /// The objects at any depth below `dir`: the key of each, relative to `dir`, and its size.
+    fn list_objects(&self, dir: &str) -> Response<Vec<(String, u64)>>;
     /// Deletes everything below `dir`, including the remains of interrupted writes.
     fn delete_dir(&self, dir: &str) -> Response<()>;
     /// Whether the store checksums what it holds and repairs it, as object stores do.

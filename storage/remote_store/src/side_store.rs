@@ -185,6 +185,20 @@ impl ObjectStore for SideStore {
         })
     }
 
+    fn list_objects(&self, dir: &str) -> Response<Vec<(String, u64)>> {
+        let dir = dir.to_owned();
+        self.run(|backend, progress| async move {
+            let (dir, mut objects) = (backend.path(&dir), Vec::new());
+            let (mut listed, prefix) = (backend.store.list(Some(&dir)), format!("{dir}/"));
+            while let Some(object) = listed.try_next().await? {
+                let key: &str = object.location.as_ref();
+                objects.extend(key.strip_prefix(&prefix).map(|key| (key.to_owned(), object.size)));
+                progress.note();
+            }
+            Ok(objects)
+        })
+    }
+
     fn delete_dir(&self, dir: &str) -> Response<()> {
         let dir = dir.to_owned();
         self.run(|backend, progress| async move {
@@ -233,7 +247,9 @@ mod tests {
         assert_eq!(get("a/b/d", None), Err(StoreError::NotFound));
         std::fs::write(dir.path().join("new/a/b/d#1"), "interrupted").unwrap();
         assert_eq!(store.wait(store.list("a")), Ok(vec!["b".to_owned()]));
+        assert_eq!(store.wait(store.list_objects("a")), Ok(vec![("b/c".to_owned(), 5)]));
         store.wait(store.delete_dir("a/b")).unwrap();
+        assert_eq!(store.wait(store.list_objects("a/b")), Ok(Vec::new()));
         assert_eq!(store.wait(store.list("a")), Ok(Vec::new()));
     }
 }

@@ -3,6 +3,7 @@
 //! They can delete records of any topic, so every change needs ALTER on the cluster.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use context::Sharded;
 use protocol::ErrorCode;
@@ -14,13 +15,14 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
-    BACKUP, BackupMode, CATALOG, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT,
-    OBJECTS_MAX, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE, STEWARD, USERS,
+    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE,
+    KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE,
+    STEWARD, TOPIC, USERS,
 };
 use security::Operation;
 use tiering::{
-    BackupStatus, CatalogWriter, CustodyError, Destination, backup_statuses, confirm_store,
-    remove_unknown_objects, request_uploads, unknown_objects, write_catalogs,
+    AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, backup_statuses,
+    confirm_store, remove_unknown_objects, request_uploads, unknown_objects, write_catalogs,
 };
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
@@ -55,9 +57,7 @@ pub async fn describe(
     requested: &DescribeConfigsResource,
 ) -> DescribeConfigsResponse {
     let found: Outcome<_> = match ctx.cluster(Operation::DescribeConfigs) {
-        Ok(cluster) => {
-            Ok(entries(&cluster.shard().router().service(), &requested.resource_name).await)
-        }
+        Ok(cluster) => entries(&cluster.shard().router().service(), requested).await,
         Err(denied) => Err(denied.into()),
     };
     let entry = |(key, value): &(&str, String)| {
@@ -72,11 +72,35 @@ pub async fn describe(
     DescribeConfigsResponse::default().with_results(vec![result])
 }
 
-async fn entries(catalog: &Rc<CatalogWriter>, name: &str) -> Vec<(&'static str, String)> {
-    if name != BACKUP {
-        let dirs = unknown_objects(catalog).await.into_iter().take(OBJECTS_MAX);
-        return dirs.map(|dir| (OBJECT, dir)).collect();
+async fn entries(
+    catalog: &Rc<CatalogWriter>,
+    requested: &DescribeConfigsResource,
+) -> Outcome<Vec<(&'static str, String)>> {
+    match requested.resource_name.as_str() {
+        BACKUP => Ok(backups(catalog, audit_request(requested)?).await),
+        _ => {
+            let dirs = unknown_objects(catalog).await.into_iter().take(OBJECTS_MAX);
+            Ok(dirs.map(|dir| (OBJECT, dir)).collect())
+        }
     }
+}
+
+fn audit_request(requested: &DescribeConfigsResource) -> Outcome<Option<AuditRequest>> {
+    let values = |prefix: &'static str| {
+        let keys = requested.configuration_keys.iter().flatten();
+        keys.filter_map(move |key| key.as_str().strip_prefix(prefix))
+    };
+    let Some(text) = values(CHECKED_WITHIN).next() else { return Ok(None) };
+    let age_ms =
+        text.parse().map_err(|_| invalid("The age of a check is a number of milliseconds."))?;
+    let topics = values(TOPIC).map(str::to_owned).collect();
+    Ok(Some(AuditRequest { age_max: Duration::from_millis(age_ms), topics }))
+}
+
+async fn backups(
+    catalog: &Rc<CatalogWriter>,
+    audit: Option<AuditRequest>,
+) -> Vec<(&'static str, String)> {
     let partition = |status| {
         let BackupStatus { topic, index, destination, uploaded_end, stable_end, end, age_ms } =
             status;
@@ -89,7 +113,7 @@ async fn entries(catalog: &Rc<CatalogWriter>, name: &str) -> Vec<(&'static str, 
         (PARTITION, backup.to_string())
     };
     let key = catalog.key_fingerprint().map(|it| (KEY_FINGERPRINT, it));
-    backup_statuses(catalog).await.into_iter().map(partition).chain(key).collect()
+    backup_statuses(catalog, audit).await.into_iter().map(partition).chain(key).collect()
 }
 
 /// Performs one of the operations of `protocol::store`.

@@ -18,13 +18,13 @@ use crate::share_groups::transactions::Producer;
 pub const RARELY: [(&str, &str); 2] = [(config::BACKUP_KEY, "3600000"), ("retention.ms", "-1")];
 
 /// The directories of the generations in a site's store that have records.
-fn generations(site: &Site) -> BTreeSet<PathBuf> {
+pub fn generations(site: &Site) -> BTreeSet<PathBuf> {
     let dirs =
         logs(&site.path("bucket")).into_iter().map(|it| it.ancestors().nth(2).unwrap().to_owned());
     dirs.filter(|it| it.file_name().unwrap().to_str().unwrap().starts_with("backup-")).collect()
 }
 
-fn status(node: &Node, topic: &str) -> Value {
+pub fn status(node: &Node, topic: &str) -> Value {
     let status: Value =
         serde_json::from_str(&succeeds(node, &["backup", "status", "-o", "json"])).unwrap();
     status["topics"].as_array().unwrap().iter().find(|it| it["name"] == topic).unwrap().clone()
@@ -37,7 +37,7 @@ pub fn restored(site: &Site, name: &str, flags: &[&str]) -> (Node, String) {
     (new, output)
 }
 
-fn write_and_back_up(node: &Node, numbers: std::ops::Range<i64>) {
+pub fn write_and_back_up(node: &Node, numbers: std::ops::Range<i64>) {
     write(&mut node.connect(), numbers);
     succeeds(node, &["backup", "now"]);
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod bad_items;
 mod lifecycle;
+mod lost_objects;
 mod ownership;
 mod point_in_time;
 mod restore;

@@ -1,14 +1,16 @@
 //! The operator's commands for backups (`millrace backup`). Any shard may call them, and they cover
 //! the partitions that this node leads.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::PartitionId;
 use runtime::task::yield_if_needed;
-use runtime::time::wall_clock_ms;
+use runtime::time::{Instant, wall_clock_ms};
 
 use super::policy::{Destination, Policy};
 use crate::catalog::{CatalogWriter, CustodyError};
@@ -34,13 +36,33 @@ pub struct BackupStatus {
     pub age_ms: Option<i64>,
 }
 
-/// The status of each partition, except those of internal topics.
-pub async fn backup_statuses(shard: &Rc<CatalogWriter>) -> Vec<BackupStatus> {
-    let list = |there: Rc<CatalogWriter>| async move { statuses(&there.scheduler).await };
-    join_all(shard.shards().map(|to| shard.on(to, list))).await.concat()
+/// Asks for statuses that rest on a recent audit of the store. A partition without one begins one, and
+/// has no uploaded end until then.
+#[derive(Debug)]
+pub struct AuditRequest {
+    /// The greatest time since the audit began.
+    pub age_max: Duration,
+    /// The topics to audit; all if it is empty.
+    pub topics: BTreeSet<String>,
 }
 
-async fn statuses(scheduler: &Scheduler) -> Vec<BackupStatus> {
+/// The status of each partition, except those of internal topics.
+pub async fn backup_statuses(
+    shard: &Rc<CatalogWriter>,
+    audit: Option<AuditRequest>,
+) -> Vec<BackupStatus> {
+    let (audit, now) = (audit.map(Arc::new), Instant::now());
+    let list = move |there: Rc<CatalogWriter>| async move {
+        statuses(&there.scheduler, audit.as_deref(), now).await
+    };
+    join_all(shard.shards().map(|to| shard.on(to, list.clone()))).await.concat()
+}
+
+async fn statuses(
+    scheduler: &Scheduler,
+    audit: Option<&AuditRequest>,
+    now: Instant,
+) -> Vec<BackupStatus> {
     let mut statuses = Vec::new();
     for partition in scheduler.partitions.owned() {
         yield_if_needed().await;
@@ -64,8 +86,22 @@ async fn statuses(scheduler: &Scheduler) -> Vec<BackupStatus> {
         };
         // Not part of the progress, where it would make an upload due that cannot succeed.
         let lost = scheduler.findings.first_missing(id, state.earliest_offset());
-        let (uploaded_end, age_ms) =
-            if lost.is_some() { (lost, None) } else { (uploaded_end, age_ms) };
+        let may_have_uploads = state.cold_end().is_some()
+            || policy.destination == Destination::Backup
+                && state.earliest_offset() < state.high_watermark();
+        let is_selected =
+            |it: &&AuditRequest| it.topics.is_empty() || it.topics.contains(&*topic.name);
+        let awaits_audit =
+            audit.filter(is_selected).filter(|_| may_have_uploads).is_some_and(|audit| {
+                let epoch = state.leader_epoch();
+                scheduler.schedule.backup(id, epoch, |it| it.audits.require(audit.age_max, now))
+                    != Some(true)
+            });
+        let (uploaded_end, age_ms) = match lost {
+            _ if awaits_audit => (None, None),
+            Some(_) => (lost, None),
+            None => (uploaded_end, age_ms),
+        };
         statuses.push(BackupStatus {
             topic: topic.name.to_string(),
             index: id.index,

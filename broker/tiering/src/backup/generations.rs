@@ -1,6 +1,11 @@
 //! The generations of a partition that match its log, and the decisions about them. Pure.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use remote_log::{BackupNote, GenerationName, SegmentName};
+
+use crate::audit::StoredSegment;
 
 /// A compacted partition is uploaded again when its backup exceeds twice its size by this much.
 const REWRITE_BYTES_MIN: u64 = if cfg!(simulation) { 2_048 } else { 1 << 20 };
@@ -18,7 +23,7 @@ pub(crate) struct Generation {
     pub first_end: i64,
     /// The end of its last complete segment, and that segment's note.
     pub tip: Option<(i64, BackupNote)>,
-    /// The store has lost some of its segments.
+    /// The store has lost some of its objects.
     pub has_holes: bool,
 }
 
@@ -68,6 +73,24 @@ pub(crate) fn reach(start: i64, segments: impl IntoIterator<Item = SegmentName>)
     segments.iter().fold(start, extend)
 }
 
+/// The uploads that have an index, with the size of their parts, by descending end and leader epoch.
+pub(crate) fn indexed(stored: &BTreeMap<SegmentName, StoredSegment>) -> Vec<(SegmentName, u64)> {
+    let indexed = stored.iter().filter(|(_, it)| it.has_index);
+    let mut indexed = Vec::from_iter(indexed.map(|(name, it)| (*name, it.bytes)));
+    indexed.sort_by_key(|(name, _)| Reverse((name.end_offset, name.leader_epoch)));
+    indexed
+}
+
+/// Follows [`indexed`] uploads from the first of them back to the one that holds `start`. Returns that
+/// one and the size of all on the way, unless one is missing.
+pub(crate) fn chain_back(indexed: &[(SegmentName, u64)], start: i64) -> Option<(SegmentName, u64)> {
+    let precede = |(later, sum): (SegmentName, u64), (name, bytes): (SegmentName, u64)| {
+        let is_next = later.base_offset > start && name.end_offset == later.base_offset;
+        if is_next { (name, sum + bytes) } else { (later, sum) }
+    };
+    indexed.iter().copied().reduce(precede).filter(|(first, _)| first.base_offset <= start)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,6 +105,29 @@ mod tests {
         };
         let segments = [(10, 12), (0, 10), (10, 20), (25, 30)].map(name);
         assert_eq!([0, 15, 22, 25].map(|start| reach(start, segments)), [20, 20, 22, 30]);
+    }
+
+    #[test]
+    fn a_chain_skips_rivals_and_interrupted_uploads_and_ends_at_a_gap() {
+        let upload = |(base_offset, end_offset, leader_epoch, has_index)| {
+            let name = SegmentName { base_offset, end_offset, leader_epoch, id: 0 };
+            (name, StoredSegment { has_index, bytes: (end_offset - base_offset) as u64 })
+        };
+        let uploads = [
+            (0, 5, 0, true),
+            (5, 10, 0, false),
+            (10, 20, 0, true),
+            (20, 26, 0, true),
+            (20, 24, 1, true),
+            (24, 30, 1, true),
+            (30, 40, 1, false),
+        ];
+        let indexed = indexed(&BTreeMap::from(uploads.map(upload)));
+        let chain = |start| chain_back(&indexed, start).map(|(it, bytes)| (it.base_offset, bytes));
+        assert_eq!(
+            [24, 23, 10, 9].map(chain),
+            [Some((24, 6)), Some((20, 10)), Some((10, 20)), None]
+        );
     }
 
     #[test]

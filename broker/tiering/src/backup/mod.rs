@@ -33,7 +33,7 @@ mod survey;
 mod writer;
 
 pub(crate) use cleanup::Cleanup;
-pub use commands::{BackupStatus, backup_statuses, request_uploads};
+pub use commands::{AuditRequest, BackupStatus, backup_statuses, request_uploads};
 pub use policy::Destination;
 pub(crate) use policy::Policy;
 pub(crate) use progress::{BackupProgress, Job};

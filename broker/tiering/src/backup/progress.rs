@@ -10,6 +10,7 @@ use replica::Partition;
 use super::coverage::Coverage;
 use super::generations::Generation;
 use super::policy::{Destination, Policy};
+use crate::audit::Audits;
 use crate::bucket::Bucket;
 use crate::schedule::Mark;
 use crate::state::RemoteState;
@@ -35,6 +36,7 @@ pub(crate) struct Begun {
 pub(crate) struct BackupProgress {
     pub leader_epoch: i32,
     pub coverage: Coverage,
+    pub audits: Audits,
     /// Uploads are due until they reach this offset.
     pub wanted_end: i64,
     /// The generations without a marker in the last listing, until they are surveyed.
@@ -59,6 +61,7 @@ impl BackupProgress {
         BackupProgress {
             leader_epoch,
             coverage: Coverage::new(now_ms),
+            audits: Audits::default(),
             wanted_end: 0,
             listed: None,
             number_max: 0,

@@ -1,19 +1,22 @@
-//! Reads a partition's generations from the store, and marks those that do not match its log.
+//! Reads a partition's generations from the store, finds lost objects in them, and marks those that do
+//! not match its log.
 //!
 //! After an unclean recovery, or on a node that was started from an older copy of its directory, the
 //! store may have other records at the same offsets. Extending such a generation would mix two
 //! histories, and replacing it would delete the only copy of the other one.
 
-use std::cmp::Reverse;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use record::BatchHeader;
-use remote_log::{BackupNote, GenerationName, SegmentName, StoreError};
+use remote_log::{BackupNote, GenerationName, SegmentIndex, SegmentName, StoreError};
 use replica::{PartitionReader, ReadError};
+use runtime::time::wall_clock_ms;
 
-use super::generations::{Generation, reach};
+use super::generations::{Generation, chain_back, indexed};
+use super::policy::Policy;
 use super::progress::Job;
+use crate::audit::stored_segments;
 use crate::collect::Collector;
 use crate::schedule::{Mark, Schedule};
 
@@ -64,8 +67,13 @@ impl Surveyor {
                 self.schedule.collect_soon(id);
             }
         }
+        let state = job.partition.state.borrow();
+        let policy = Policy::of(&state, &self.collector.images.current());
         let surveyed = self.schedule.backup(id, epoch, |it| {
             (it.generations, it.trusted, it.surveyed) = (generations, trusted, Some(mark));
+            it.audits.surveyed();
+            // If the last segments are lost, the next upload must not rely on their coverage.
+            it.observe(&state, policy, mark, wall_clock_ms());
         });
         Ok(surveyed.is_some())
     }
@@ -102,24 +110,51 @@ impl Surveyor {
 }
 
 async fn read(job: Job<'_>, name: GenerationName) -> Result<Generation, StoreError> {
-    let (mut generation, mut segments) = (Generation::new(name), segments_of(job, name).await?);
-    generation.set_segments(&segments);
-    segments.sort_unstable_by_key(|it| Reverse((it.end_offset, it.leader_epoch)));
-    for &segment in &segments {
-        let decode = |bytes: Bytes| BackupNote::decode(&bytes, segment).ok();
-        let key = segment.index_key(&name.dir(job.dir));
-        if let Some(note) = job.bucket.read_valid(&key, None, decode).await? {
+    let (mut generation, dir) = (Generation::new(name), name.dir(job.dir));
+    let stored = stored_segments(job.bucket, &dir).await?;
+    generation.set_segments(&Vec::from_iter(stored.keys().copied()));
+    let indexed = indexed(&stored);
+    for (nth, &(segment, _)) in indexed.iter().enumerate() {
+        if let Some((note, _)) = read_note(job, &dir, segment).await? {
             generation.tip = Some((segment.end_offset, note));
+            let start = job.partition.state.borrow().earliest_offset();
+            generation.has_holes = segment.end_offset > start
+                && !is_whole(job, &dir, chain_back(&indexed[nth..], start), note).await?;
             break;
         }
     }
-    let start = job.partition.state.borrow().earliest_offset();
-    generation.has_holes = Some(reach(start, segments)) < generation.end();
     if generation.has_holes {
         tracing::warn!(
             partition = job.partition.name(),
-            "the object store has lost segments of a backup; uploading the partition again"
+            "the object store has lost objects of a backup; uploading the partition again"
         );
     }
     Ok(generation)
+}
+
+/// Whether the parts of a chain have the size that was uploaded. Each note counts all bytes up to its
+/// segment, so the indexes at both ends are enough.
+async fn is_whole(
+    job: Job<'_>,
+    dir: &str,
+    chain: Option<(SegmentName, u64)>,
+    last: BackupNote,
+) -> Result<bool, StoreError> {
+    let Some((first, stored_bytes)) = chain else { return Ok(false) };
+    let before = read_note(job, dir, first).await?.map(|(_, bytes_before)| bytes_before);
+    Ok(before.is_some_and(|before| before.saturating_add(stored_bytes) == last.bytes))
+}
+
+/// A segment's note, and the bytes that were uploaded to its generation before the segment.
+async fn read_note(
+    job: Job<'_>,
+    dir: &str,
+    segment: SegmentName,
+) -> Result<Option<(BackupNote, u64)>, StoreError> {
+    let decode = |bytes: Bytes| {
+        let note = BackupNote::decode(&bytes, segment).ok()?;
+        let blocks = SegmentIndex::decode(&bytes, segment).ok()?.blocks;
+        Some((note, note.bytes.checked_sub(blocks.iter().map(|it| u64::from(it.bytes)).sum())?))
+    };
+    job.bucket.read_valid(&segment.index_key(dir), None, decode).await
 }

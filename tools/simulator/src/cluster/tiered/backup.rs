@@ -2,7 +2,7 @@
 //!
 //! At the end, `millrace backup now` must finish. A restore must then give what consumers read, no
 //! deleted key and no aborted record, and whole transactions at any point in time. No leader may have
-//! taken its own backup for another history's.
+//! taken its own backup for another history's. The same holds after the store has lost objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,15 +13,18 @@ use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use protocol::store::{BACKUP, CATALOG, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE};
+use protocol::store::{
+    BACKUP, CATALOG, CHECKED_WITHIN, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE,
+};
 use record::{BatchHeader, EndTxnMarker};
 use remote_archive::{ArchiveError, PointInTime};
-use runtime::time::{sleep, timeout};
+use runtime::time::{Instant, sleep, timeout};
 
 use super::contents::{Contents, Isolation, offset_of};
 use super::damage::Objects;
 use super::restore::{self, Expected};
 use super::site::Written;
+use super::store::Weather;
 use super::workload::is_tiered;
 use crate::cluster::client::Client;
 use crate::cluster::features::Feature;
@@ -33,6 +36,8 @@ use crate::shared::text;
 
 const TOPIC_RESOURCE: i8 = 2;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// Several periodic audits.
+const AUDIT_TIME: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The config that backs a topic up. Tiered topics get it too, and upload their open segments.
@@ -75,13 +80,16 @@ async fn alter(
     client.send_request(node, &request).await.is_ok_and(|it| it.responses[0].error_code == 0)
 }
 
-/// What `millrace backup now` does for one partition. Returns its end.
-async fn upload(client: &mut Client, at: &TopicPartition) -> i64 {
-    let end = offset_of(client, at, LATEST).await;
-    let resource = DescribeConfigsResource::default().with_resource_type(RESOURCE_TYPE);
-    let describe = DescribeConfigsRequest::default()
-        .with_resources(vec![resource.with_resource_name(text(BACKUP))]);
+/// What `millrace backup now` does for one partition, which `checks` the store. Returns its end.
+async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i64 {
+    let (began, end) = (Instant::now(), offset_of(client, at, LATEST).await);
     loop {
+        let within = format!("{CHECKED_WITHIN}{}", began.elapsed().as_millis());
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(RESOURCE_TYPE)
+            .with_resource_name(text(BACKUP))
+            .with_configuration_keys(checks.then(|| vec![text(&within)]));
+        let describe = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let (leader, wanted) = (client.leader(at).await, format!("{} {} {end}", at.0, at.1));
         alter(client, leader, (RESOURCE_TYPE, ""), &[(OPERATION, BACKUP), (PARTITION, &wanted)])
             .await;
@@ -109,12 +117,22 @@ pub async fn check(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     partitions.retain(|at| config(plan, &at.0).is_some());
     for at in &partitions {
-        let end = timeout(UPLOAD_TIMEOUT, upload(&mut Client::new(cluster), at)).await;
-        let late = |_| format!("{at:?} was not backed up: {}", cluster.last_missing.take());
-        let end = end.map_err(late)?;
-        if !is_tiered(plan, &at.0) {
-            check_partition(cluster, at, end).await?;
+        back_up_and_check(cluster, at, true).await?;
+    }
+    let local = Vec::from_iter(partitions.iter().filter(|at| !is_tiered(plan, &at.0)));
+    if let Some(at) = cluster.pick(&local)
+        && lose_objects(cluster, at)
+    {
+        let is_requested = cluster.below(2) == 0;
+        if !is_requested {
+            cluster.store.state().weather = Weather::Flaky;
+            sleep(AUDIT_TIME).await;
+            cluster.store.state().weather = Weather::Healthy;
+            sleep(AUDIT_TIME).await;
         }
+        let checked = back_up_and_check(cluster, at, is_requested).await;
+        checked.map_err(|error| format!("after the store has lost objects, {error}"))?;
+        cluster.mark("a backup lost objects and was repaired");
     }
     let objects = cluster.store.state().objects.clone();
     let topics = BTreeSet::from_iter(
@@ -122,6 +140,34 @@ pub async fn check(cluster: &Rc<Cluster>) -> Result<(), String> {
     );
     check_point_in_time(cluster, &objects, &topics)
         .map_err(|error| format!("a restore to a point in time: {error}"))
+}
+
+async fn back_up_and_check(
+    cluster: &Rc<Cluster>,
+    at: &TopicPartition,
+    checks: bool,
+) -> Result<(), String> {
+    let end = timeout(UPLOAD_TIMEOUT, upload(&mut Client::new(cluster), at, checks)).await;
+    let late = |_| format!("{at:?} was not backed up: {}", cluster.last_missing.take());
+    let end = end.map_err(late)?;
+    match is_tiered(&cluster.plan, &at.0) {
+        true => Ok(()),
+        false => check_partition(cluster, at, end).await,
+    }
+}
+
+/// Removes an object, a segment or a generation of a backup. Returns false if there is none.
+fn lose_objects(cluster: &Cluster, at: &TopicPartition) -> bool {
+    let mut objects = cluster.store.state().objects.clone();
+    let Some(dir) = restore::directory(&objects, at) else { return false };
+    let prefix = dir + "/backup-";
+    let keys = Vec::from_iter(objects.keys().filter(|key| key.starts_with(&prefix)).cloned());
+    let Some(key) = cluster.pick(&keys) else { return false };
+    let levels = cluster.below(3) as usize;
+    let lost = key.rsplitn(levels + 1, '/').last().expect("a key has a first part");
+    objects.retain(|key, _| !key.starts_with(lost));
+    cluster.store.state().objects = objects;
+    true
 }
 
 fn is_compacted(topic: &str) -> bool {

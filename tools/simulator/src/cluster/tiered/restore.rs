@@ -171,6 +171,10 @@ impl ObjectStore for BucketCopy {
         Box::pin(ready(Ok(self.0.list(dir))))
     }
 
+    fn list_objects(&self, dir: &str) -> Response<Vec<(String, u64)>> {
+        Box::pin(ready(Ok(self.0.list_objects(dir))))
+    }
+
     fn put(&self, key: &str, _: Vec<Bytes>) -> Response<()> {
         panic!("a restore wrote {key}")
     }

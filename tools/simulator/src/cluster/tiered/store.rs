@@ -57,6 +57,15 @@ impl State {
         names.dedup();
         names.into_iter().map(str::to_owned).collect()
     }
+
+    /// The keys below a directory, relative to it, with the sizes of their objects.
+    pub fn list_objects(&self, dir: &str) -> Vec<(String, u64)> {
+        let prefix = format!("{dir}/");
+        let object = |(key, bytes): (&String, &Bytes)| {
+            Some((key.strip_prefix(&prefix)?.to_owned(), bytes.len() as u64))
+        };
+        self.objects.range(prefix.clone()..).map_while(object).collect()
+    }
 }
 
 fn failed<T>(reason: &str) -> Result<T, StoreError> {
@@ -133,6 +142,11 @@ impl ObjectStore for Store {
     fn list(&self, dir: &str) -> Response<Vec<String>> {
         let dir = dir.to_owned();
         self.request(move |state| Ok(state.list(&dir)))
+    }
+
+    fn list_objects(&self, dir: &str) -> Response<Vec<(String, u64)>> {
+        let dir = dir.to_owned();
+        self.request(move |state| Ok(state.list_objects(&dir)))
     }
 
     fn delete_dir(&self, dir: &str) -> Response<()> {
