@@ -36,6 +36,8 @@ pub struct Archive {
     reads_unknown: bool,
     /// The topics that were added to the catalog because the cluster does not know them.
     unknown_topics: BTreeSet<TopicId>,
+    /// Whether the cluster wrote its settings too, so that their absence is a loss.
+    had_settings: bool,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
 }
@@ -103,13 +105,15 @@ impl Archive {
     /// Opens one of [`Archive::clusters`].
     pub fn open(store: Arc<dyn ObjectStore>, directory: &str) -> Result<Archive, ArchiveError> {
         let key = Layout(directory).topic_catalog();
-        let catalog = decode(&key, store.get(&key, None), |bytes| decode_object(&bytes))?;
+        let (catalog, had_settings) =
+            decode(&key, store.get(&key, None), |bytes| TopicCatalog::decode(&bytes))?;
         Ok(Archive {
             store,
             directory: directory.to_owned(),
             skipped: None,
             reads_unknown: false,
             unknown_topics: BTreeSet::new(),
+            had_settings,
             catalog,
         })
     }
@@ -215,11 +219,14 @@ impl Archive {
         Ok(None)
     }
 
-    /// The ACLs, roles, quotas, users and broker configs; `None` if the cluster has not written them.
+    /// The ACLs, roles, quotas, users and broker configs; `None` for a cluster before format version 9,
+    /// which did not write them.
     pub fn settings(&self) -> Result<Option<ClusterCatalog>, ArchiveError> {
         let key = Layout(&self.directory).cluster_catalog();
         match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
-            Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(None),
+            Err(ArchiveError::Store { source: StoreError::NotFound, .. }) if !self.had_settings => {
+                Ok(None)
+            }
             read => read.map(Some),
         }
     }

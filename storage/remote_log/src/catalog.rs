@@ -25,6 +25,14 @@ pub struct TopicCatalog {
     pub written_ms: i64,
 }
 
+impl TopicCatalog {
+    /// Decodes the object, and whether its cluster also writes a [`ClusterCatalog`]. From format version
+    /// 9 on, `true` follows the catalog; earlier readers ignore it.
+    pub fn decode(bytes: &[u8]) -> Result<(TopicCatalog, bool), CorruptObject> {
+        decode_object(bytes).or_else(|_| decode_object(bytes).map(|it| (it, false)))
+    }
+}
+
 /// The settings of a cluster besides those of topics and groups. From format version 9 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterCatalog {

@@ -152,3 +152,14 @@ fn the_catalog_of_the_cluster_has_the_form_of_version_9() {
         ClusterCatalog { records: vec![7], secrets: 2, sealed: Some(vec![8, 9]), written_ms: 1 };
     assert_eq!(body(&catalog), [1, 7, 2, 1, 2, 8, 9, 2]);
 }
+
+#[test]
+fn the_catalog_of_topics_announces_the_settings_from_version_9_on() {
+    let (cluster_id, topics, topic_defaults, group_configs) = Default::default();
+    let catalog = TopicCatalog { cluster_id, topics, topic_defaults, group_configs, written_ms: 1 };
+    assert_eq!(body(&(&catalog, true)), [0, 0, 0, 0, 2, 1]);
+    let (old, new) = (encode_object(&catalog), encode_object(&(&catalog, true)));
+    assert_eq!(TopicCatalog::decode(&old), Ok((catalog.clone(), false)));
+    assert_eq!(TopicCatalog::decode(&new), Ok((catalog.clone(), true)));
+    assert_eq!(decode_object(&new), Ok(catalog), "earlier releases ignore it");
+}

@@ -7,7 +7,7 @@ use remote_log::{ClusterCatalog, decode_object};
 use security::{AclFilter, ScramMechanism};
 
 use super::backup::RARELY;
-use super::site::{Site, objects, succeeds};
+use super::site::{Site, finalize, objects, succeeds};
 use super::tiers::*;
 use crate::access::guarded::AUTHORIZER;
 use crate::node::Node;
@@ -142,4 +142,29 @@ fn without_a_key_no_secret_is_uploaded_and_acls_need_an_authorizer() {
     assert!(acls(&new) > 0 && new.client().access().scram_users().unwrap().is_empty());
     let error = Node::startup_error(&site.path("bad"), 1, &["millrace.backup.secrets.key=hunter2"]);
     assert!(error.contains("64 hexadecimal digits") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn lost_settings_stop_a_restore_unless_the_cluster_was_too_old_to_write_them() {
+    let (lost, mut old, site) = (guarded(None), guarded(None), guarded(None));
+    lose_a_cluster(&lost);
+    fs::remove_file(lost.directory().join("catalog/cluster")).unwrap();
+    let ((new, _log), url) = (site.start("new"), lost.url());
+    for flag in ["--verify", "--allow-data-loss"] {
+        let (is_ok, output) = millrace(&new, &["restore", &url, flag]);
+        assert!(!is_ok && output.contains("cannot restore ACLs"), "{output}");
+    }
+    assert_eq!(new.client().topics().unwrap(), []);
+    succeeds(&new, &["restore", &url, "--verify", "--skip-settings"]);
+
+    old.settings.push("millrace.format.auto.finalize=false".to_owned());
+    let (node, _log) = old.start("lost");
+    finalize(&node, 8);
+    create(&node, "t", 1, &COLD);
+    write(&mut node.connect(), 0..10);
+    wait_until_cold(&mut node.connect(), 10);
+    old.directory();
+    assert!(node.stop().success());
+    let output = succeeds(&new, &["restore", &old.url(), "--verify"]);
+    assert!(output.contains("writes them from format version 9 on"), "{output}");
 }

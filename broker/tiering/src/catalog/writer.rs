@@ -276,12 +276,16 @@ impl CatalogWriter {
             keys.insert(key);
         };
         if self.steward.is_here() {
+            let has_settings = image.format_version() >= FormatVersion::V9;
             let mut topics = contents::topics(&self.writer.latest()).await;
             offer(layout.topic_catalog(), &mut |now_ms| {
                 topics.written_ms = now_ms;
-                encode_object(&topics)
+                match has_settings {
+                    true => encode_object(&(&topics, true)),
+                    false => encode_object(&topics),
+                }
             });
-            if image.format_version() >= FormatVersion::V9 {
+            if has_settings {
                 let mut settings = self.settings.of(&self.writer.latest()).await;
                 offer(layout.cluster_catalog(), &mut |now_ms| {
                     settings.written_ms = now_ms;

@@ -43,8 +43,12 @@ impl Settings {
         let mut settings = Settings::default();
         let unreadable =
             |error| format!("{error}; pass --skip-settings to restore only the topics");
-        let Some(catalog) = archive.settings().map_err(|error| unreadable(error.to_string()))?
-        else {
+        let lost = |error| {
+            unreadable(format!(
+                "cannot restore ACLs, roles, quotas, users and broker configs: {error}"
+            ))
+        };
+        let Some(catalog) = archive.settings().map_err(lost)? else {
             let absent = "the store has no ACLs, roles, quotas, users or broker configs; a cluster \
                           writes them from format version 9 on";
             settings.warnings.push(absent.to_owned());
