@@ -11,6 +11,7 @@ use client::{
 };
 use serde_json::json;
 
+use crate::backup_secrets;
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{self, number_or_dash};
@@ -64,15 +65,15 @@ struct Check<'a> {
 struct Survey {
     /// For each partition of each topic that is not internal, its leader and that node's report.
     topics: BTreeMap<String, Vec<Option<(i32, PartitionBackup)>>>,
-    /// The fingerprints of the nodes' keys.
-    keys: BTreeSet<Option<String>>,
+    /// The fingerprint of each node's key.
+    keys: BTreeMap<i32, Option<String>>,
 }
 
 impl Survey {
     fn of(client: &mut Client, check: Option<Check<'_>>) -> Result<Survey, ClientError> {
         let topics = client.topics()?.into_iter().filter(|topic| !topic.internal);
         let topics = topics.map(|topic| (topic.name, vec![None; topic.partitions])).collect();
-        let mut survey = Survey { topics, keys: BTreeSet::new() };
+        let mut survey = Survey { topics, keys: BTreeMap::new() };
         for node in client.live_nodes()? {
             let mut store = RemoteStore::of(client);
             let report = match check {
@@ -84,7 +85,7 @@ impl Survey {
                 Err(error) if error.is_transient() => continue,
                 report => report?,
             };
-            survey.keys.insert(report.key_fingerprint);
+            survey.keys.insert(node.id, report.key_fingerprint);
             for it in report.partitions {
                 let topic = survey.topics.get_mut(&it.topic);
                 // A deposed leader may not know it yet.
@@ -110,33 +111,12 @@ impl Survey {
         topics.map(|(name, _)| name.clone()).collect()
     }
 
-    fn secrets(&self) -> (&'static str, &'static str) {
-        let is_unused = self.topics.keys().all(|topic| self.mode(topic) == Some(BackupMode::None));
-        match Vec::from_iter(&self.keys)[..] {
-            [Some(_)] if is_unused => (
-                "omitted",
-                "millrace.backup.secrets.key is set, but no topic is tiered or backed up, so a \
-                 restore may lack users and secret configs",
-            ),
-            // The reports show the key, and not what the store has.
-            [Some(_)] => (
-                "encrypted",
-                "millrace.backup.secrets.key is set, so uploads of the settings include users and \
-                 secret configs, encrypted",
-            ),
-            [] | [None] => (
-                "omitted",
-                "users and secret configs are not uploaded; millrace.backup.secrets.key is not set",
-            ),
-            _ => (
-                "inconsistent",
-                "the nodes differ in millrace.backup.secrets.key, so a restore may lack users and \
-                 secret configs",
-            ),
-        }
-    }
-
-    fn print(&self, format: Output, unchecked: &BTreeSet<String>) -> Result<()> {
+    fn print(
+        &self,
+        client: &mut Client,
+        format: Output,
+        unchecked: &BTreeSet<String>,
+    ) -> Result<()> {
         let rows = self.topics.iter().map(|(name, partitions)| {
             let reports = || partitions.iter().map(|it| it.as_ref().map(|(_, report)| report));
             let lacking: Option<i64> = reports().map(|it| Some(it?.end - it?.uploaded_end?)).sum();
@@ -144,7 +124,7 @@ impl Survey {
             let mode = self.mode(name).map_or("unknown", BackupMode::name);
             (name, mode, lacking, ages.and_then(|ages| ages.into_iter().max()))
         });
-        let (secrets, sentence) = self.secrets();
+        let (secrets, sentence) = backup_secrets::describe(client, &self.keys)?;
         if format == Output::Json {
             let topic = |(name, mode, lacking, age_ms)| json!({"name": name, "mode": mode, "lacking_offsets": lacking, "age_ms": age_ms});
             let topics = Vec::from_iter(rows.map(topic));
@@ -163,7 +143,7 @@ impl Survey {
                 unchecked.len()
             )
         });
-        output::lines(warning.as_deref().into_iter().chain([sentence]))
+        output::lines(warning.into_iter().chain([sentence]))
     }
 }
 
@@ -173,11 +153,11 @@ fn status(connect: &Connect, timeout: Duration) -> Result<()> {
         let survey = Survey::of(&mut client, Some(Check { since, topics: &[] }))?;
         let unchecked = survey.unchecked();
         if unchecked.is_empty() {
-            return survey.print(connect.output, &unchecked);
+            return survey.print(&mut client, connect.output, &unchecked);
         }
         if since.elapsed() >= timeout {
             // While the store is down, the leaders still know what they have not uploaded.
-            return Survey::of(&mut client, None)?.print(connect.output, &unchecked);
+            return Survey::of(&mut client, None)?.print(&mut client, connect.output, &unchecked);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -221,7 +201,7 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     if !skipped.is_empty() {
         sentence += &format!("; {} have no backup, see `millrace backup status`", skipped.len());
     }
-    let (secrets, remark) = survey.secrets();
+    let (secrets, remark) = backup_secrets::describe(&mut client, &survey.keys)?;
     let report = json!({
         "action": "backed up", "time": time, "topics": topics, "skipped": skipped, "secrets": secrets,
     });
@@ -311,15 +291,4 @@ fn write_catalogs(client: &mut Client) -> Result<Option<String>, ClientError> {
         }
     }
     Ok((!has_steward).then(|| "no node has written the catalog of topics".to_owned()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_alone_does_not_count_as_uploaded_secrets() {
-        let keys = BTreeSet::from([Some("fingerprint".to_owned())]);
-        assert_eq!(Survey { topics: BTreeMap::new(), keys }.secrets().0, "omitted");
-    }
 }

@@ -10,6 +10,7 @@
 
 mod acl;
 mod backup;
+mod backup_secrets;
 mod balance;
 mod balancer;
 mod bundle;

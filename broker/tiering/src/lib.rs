@@ -67,8 +67,8 @@ mod window;
 
 pub use backup::{AuditRequest, BackupStatus, Destination, backup_statuses, request_uploads};
 pub use catalog::{
-    CatalogWriter, CustodyError, confirm_store, remove_unknown_objects, secrets_key,
-    unknown_objects, write_catalogs,
+    CatalogWriter, CustodyError, SecretsState, confirm_store, remove_unknown_objects, secrets_key,
+    stored_secrets, unknown_objects, write_catalogs,
 };
 pub use shard::TieringShard;
 pub use state::decode_remote_log;

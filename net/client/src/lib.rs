@@ -78,7 +78,7 @@ pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
 pub use recovery::Recovery;
-pub use remote_store::{BackupMode, NodeBackups, PartitionBackup, RemoteStore};
+pub use remote_store::{BackupMode, NodeBackups, PartitionBackup, RemoteStore, StoredSecrets};
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;
 pub use tls::SettingError;

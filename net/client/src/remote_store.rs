@@ -10,9 +10,9 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
     BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT,
-    OBJECTS_MAX, OPERATION, PARTITION, RESOURCE_TYPE, STEWARD, TOPIC, USERS,
+    OBJECTS_MAX, OPERATION, PARTITION, RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS,
 };
-pub use protocol::store::{BackupMode, PartitionBackup};
+pub use protocol::store::{BackupMode, PartitionBackup, StoredSecrets};
 
 use crate::client::{Client, retry};
 use crate::connection::Connection;
@@ -86,6 +86,13 @@ impl<'a> RemoteStore<'a> {
             }
         }
         Ok(backups)
+    }
+
+    /// Has a node read the store's secrets and compare them with the cluster's; `None` if it cannot.
+    pub fn secrets(&mut self, node: i32) -> Result<Option<StoredSecrets>, ClientError> {
+        let entries = self.describe(node, SECRETS, None, "stored secrets")?;
+        let entry = entries.iter().find(|(key, _)| key == SECRETS);
+        Ok(entry.and_then(|(_, text)| StoredSecrets::parse(text)))
     }
 
     /// Asks a node to upload those of these partitions that it leads, each up to an offset.

@@ -4,7 +4,7 @@
 //! arguments. DescribeConfigs lists the unknown objects that the receiving node has found. Such a
 //! request has exactly one resource. With the name [`BACKUP`], it describes the backups of the
 //! partitions that the node leads instead; its keys may then have the prefixes [`CHECKED_WITHIN`] and
-//! [`TOPIC`].
+//! [`TOPIC`]. With the name [`SECRETS`], it describes the store's encrypted secrets.
 
 use std::fmt;
 
@@ -36,6 +36,8 @@ pub const STEWARD: &str = "steward";
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
 pub const KEY_FINGERPRINT: &str = "key.fingerprint";
+/// A resource's name, and the key of its [`StoredSecrets`], which is absent if the store cannot be read.
+pub const SECRETS: &str = "secrets";
 /// Precedes a number of milliseconds. A partition whose objects were not checked within that time begins
 /// a check, and reports no uploaded end until it has ended.
 pub const CHECKED_WITHIN: &str = "checked.within.ms=";
@@ -110,9 +112,56 @@ impl fmt::Display for PartitionBackup {
     }
 }
 
+/// What the store has of the cluster's credentials and secret configs, according to one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StoredSecrets {
+    /// Nothing.
+    Absent,
+    /// The present ones, under the node's key.
+    Current,
+    /// Those of this time in milliseconds since the epoch, which may have changed since.
+    Stale(i64),
+    /// The node's key does not open them.
+    OtherKey,
+}
+
+impl StoredSecrets {
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<StoredSecrets> {
+        let mut fields = text.split(' ');
+        match fields.next()? {
+            "absent" => Some(StoredSecrets::Absent),
+            "current" => Some(StoredSecrets::Current),
+            "stale" => fields.next()?.parse().ok().map(StoredSecrets::Stale),
+            "other-key" => Some(StoredSecrets::OtherKey),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for StoredSecrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StoredSecrets::Absent => f.write_str("absent"),
+            StoredSecrets::Current => f.write_str("current"),
+            StoredSecrets::Stale(written_ms) => write!(f, "stale {written_ms}"),
+            StoredSecrets::OtherKey => f.write_str("other-key"),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_stored_secrets_keep_their_text() {
+        for text in ["absent", "current", "stale 5", "other-key"] {
+            assert_eq!(StoredSecrets::parse(&format!("{text} later")).unwrap().to_string(), text);
+        }
+        assert_eq!(["stale", "new"].map(StoredSecrets::parse), [None, None]);
+    }
 
     #[test]
     fn the_backup_of_a_partition_keeps_its_text() {

@@ -220,10 +220,12 @@ impl Archive {
     }
 
     /// The ACLs, roles, quotas, users and broker configs; `None` for a cluster before format version 9,
-    /// which did not write them.
-    pub fn settings(&self) -> Result<Option<ClusterCatalog>, ArchiveError> {
+    /// which did not write them. See [`ClusterCatalog::decode`].
+    pub fn settings(
+        &self,
+    ) -> Result<Option<(ClusterCatalog, Option<ClusterCatalog>)>, ArchiveError> {
         let key = Layout(&self.directory).cluster_catalog();
-        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+        match decode(&key, self.store.get(&key, None), |bytes| ClusterCatalog::decode(&bytes)) {
             Err(ArchiveError::Store { source: StoreError::NotFound, .. }) if !self.had_settings => {
                 Ok(None)
             }

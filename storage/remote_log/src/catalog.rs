@@ -46,6 +46,15 @@ pub struct ClusterCatalog {
     pub written_ms: i64,
 }
 
+impl ClusterCatalog {
+    /// Decodes the object. A node without the key cannot seal the secrets, so it appends the last
+    /// catalog that had them; that is the second value.
+    pub fn decode(bytes: &[u8]) -> Result<(ClusterCatalog, Option<ClusterCatalog>), CorruptObject> {
+        let both = decode_object(bytes).map(|(current, stale)| (current, Some(stale)));
+        both.or_else(|_| decode_object(bytes).map(|current| (current, None)))
+    }
+}
+
 /// A topic, tiered or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatalogTopic {

@@ -151,6 +151,13 @@ fn the_catalog_of_the_cluster_has_the_form_of_version_9() {
     let catalog =
         ClusterCatalog { records: vec![7], secrets: 2, sealed: Some(vec![8, 9]), written_ms: 1 };
     assert_eq!(body(&catalog), [1, 7, 2, 1, 2, 8, 9, 2]);
+    assert_eq!(ClusterCatalog::decode(&encode_object(&catalog)), Ok((catalog.clone(), None)));
+
+    let keyless = ClusterCatalog { records: vec![6], secrets: 3, sealed: None, written_ms: 2 };
+    let both = (&keyless, &catalog);
+    assert_eq!(body(&both), [1, 6, 3, 0, 4, 1, 7, 2, 1, 2, 8, 9, 2]);
+    let object = encode_object(&both);
+    assert_eq!(ClusterCatalog::decode(&object), Ok((keyless, Some(catalog))));
 }
 
 #[test]

@@ -17,12 +17,13 @@ use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsRespons
 use protocol::store::{
     BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE,
     KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE,
-    STEWARD, TOPIC, USERS,
+    SECRETS, STEWARD, StoredSecrets, TOPIC, USERS,
 };
 use security::Operation;
 use tiering::{
-    AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, backup_statuses,
-    confirm_store, remove_unknown_objects, request_uploads, unknown_objects, write_catalogs,
+    AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, SecretsState,
+    backup_statuses, confirm_store, remove_unknown_objects, request_uploads, stored_secrets,
+    unknown_objects, write_catalogs,
 };
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
@@ -51,7 +52,8 @@ impl From<CustodyError> for ApiError {
     }
 }
 
-/// Lists the unknown objects that this node has found, or the backups of the partitions it leads.
+/// Lists the unknown objects that this node has found, the backups of the partitions it leads, or the
+/// state of the store's secrets.
 pub async fn describe(
     ctx: &RequestContext,
     requested: &DescribeConfigsResource,
@@ -78,6 +80,15 @@ async fn entries(
 ) -> Outcome<Vec<(&'static str, String)>> {
     match requested.resource_name.as_str() {
         BACKUP => Ok(backups(catalog, audit_request(requested)?).await),
+        SECRETS => {
+            let stored = stored_secrets(catalog).await.map(|state| match state {
+                SecretsState::Absent => StoredSecrets::Absent,
+                SecretsState::Current => StoredSecrets::Current,
+                SecretsState::Stale(written_ms) => StoredSecrets::Stale(written_ms),
+                SecretsState::OtherKey => StoredSecrets::OtherKey,
+            });
+            Ok(Vec::from_iter(stored.map(|it| (SECRETS, it.to_string()))))
+        }
         _ => {
             let dirs = unknown_objects(catalog).await.into_iter().take(OBJECTS_MAX);
             Ok(dirs.map(|dir| (OBJECT, dir)).collect())

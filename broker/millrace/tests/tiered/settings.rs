@@ -168,3 +168,86 @@ fn lost_settings_stop_a_restore_unless_the_cluster_was_too_old_to_write_them() {
     let output = succeeds(&new, &["restore", &old.url(), "--verify"]);
     assert!(output.contains("writes them from format version 9 on"), "{output}");
 }
+
+/// The field `secrets` of a backup command.
+fn secrets(node: &Node, command: &str) -> String {
+    let report = run(node, &format!("backup {command} -o json"), "");
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    report["secrets"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_start_without_the_key_keeps_the_secrets_and_they_are_restored_only_with_consent() {
+    let (mut lost, site) = (guarded(Some(KEY)), guarded(None));
+    lose_a_cluster(&lost);
+    lost.settings.pop();
+    for line in ["acl remove --allow Role:traders --producer --topic t", "role add traders carol"] {
+        let (node, log) = lost.start("lost");
+        run(&node, line, "");
+        node.client().access().set_password("bob", ScramMechanism::Sha256, "new", 4096).unwrap();
+        assert_eq!([secrets(&node, "now"), secrets(&node, "status")], ["stale", "stale"]);
+        log.wait_for("are no longer updated");
+        node.kill();
+    }
+
+    let ((new, _log), url, file) = (site.start("new"), lost.url(), site.path("key"));
+    fs::write(&file, KEY).unwrap();
+    let restore = ["restore", &url, "--secrets-key-file", file.to_str().unwrap()];
+    for flag in ["--verify", "--allow-data-loss"] {
+        let (is_ok, output) = millrace(&new, &[&restore[..], &[flag]].concat());
+        assert!(!is_ok && output.contains("pass --allow-stale-secrets"), "{output}");
+    }
+    succeeds(&new, &["restore", &url, "--verify", "--skip-secrets"]);
+    let output = succeeds(&new, &[&restore[..], &["--allow-stale-secrets"]].concat());
+    assert!(output.contains("are stale"), "{output}");
+    assert_eq!(Vec::from_iter(new.client().access().scram_users().unwrap().into_keys()), ["alice"]);
+    assert_eq!(acls(&new), 0, "the other settings are the latest");
+    assert!(run(&new, "role list", "").contains("carol"));
+
+    lost.settings.push(format!("{}={KEY}", config::SECRETS_KEY));
+    let (node, _log) = lost.start("lost");
+    assert_eq!(secrets(&node, "now"), "encrypted");
+    node.kill();
+    let output = succeeds(&new, &[&restore[..], &["--verify"]].concat());
+    assert!(output.contains("2 user(s)") && !output.contains("stale"), "{output}");
+}
+
+#[test]
+fn stale_secrets_go_with_the_last_secret_of_the_cluster() {
+    let mut site = guarded(Some(KEY));
+    let (node, _log) = site.start("node");
+    create(&node, "t", 1, &RARELY);
+    run(&node, &format!("cluster config set {SECRET}"), "");
+    assert_eq!(secrets(&node, "now"), "encrypted");
+    node.kill();
+    site.settings.pop();
+    let (node, _log) = site.start("node");
+    assert_eq!(secrets(&node, "now"), "stale");
+    run(&node, "cluster config delete plugin.password", "");
+    assert_eq!(secrets(&node, "now"), "omitted");
+}
+
+#[test]
+fn status_reports_the_secrets_that_the_store_has_and_not_the_key_of_the_node() {
+    let (other, site) = (guarded(Some(&KEY.replace('0', "1"))), guarded(Some(KEY)));
+    lose_a_cluster(&other);
+    let (node, _log) = site.start("node");
+    assert_eq!(secrets(&node, "status"), "omitted");
+    create(&node, "t", 1, &RARELY);
+    assert_eq!(secrets(&node, "now"), "encrypted");
+    let object = site.directory().join("catalog/cluster");
+    let before = fs::read(&object).unwrap();
+    node.client().access().set_password("bob", ScramMechanism::Sha256, "new", 4096).unwrap();
+    assert_eq!(secrets(&node, "now"), "encrypted");
+
+    // The node writes the object again only after a change.
+    fs::write(&object, before).unwrap();
+    assert_eq!(secrets(&node, "status"), "stale");
+    fs::copy(other.directory().join("catalog/cluster"), &object).unwrap();
+    assert_eq!(secrets(&node, "status"), "inconsistent");
+    fs::remove_file(&object).unwrap();
+    assert_eq!(secrets(&node, "status"), "omitted");
+    assert_eq!(secrets(&node, "now"), "encrypted");
+    fs::rename(site.path("bucket"), site.path("away")).unwrap();
+    assert_eq!(secrets(&node, "status"), "unknown");
+}

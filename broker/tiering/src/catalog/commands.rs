@@ -2,13 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::METADATA_SHARD;
+use runtime::time::timeout;
 
 use super::error::CustodyError;
+use super::settings::SecretsState;
 use super::writer::CatalogWriter;
+
+/// How long a description waits for the store.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Accepts the store in its present state. With `force`, the cluster also takes its directory from
 /// another history.
@@ -34,6 +40,18 @@ pub async fn write_catalogs(
     let write = move |there: Rc<CatalogWriter>| async move { there.write_now(as_steward).await };
     let shards = shard.shards().filter(|to| !as_steward || *to == METADATA_SHARD);
     join_all(shards.map(|to| shard.on(to, write))).await.into_iter().collect()
+}
+
+/// What the store has of the cluster's secrets; `None` if this node cannot read it now.
+pub async fn stored_secrets(shard: &Rc<CatalogWriter>) -> Option<SecretsState> {
+    let read = |there: Rc<CatalogWriter>| async move {
+        let image = there.writer.latest();
+        let Some(bucket) = there.bucket() else {
+            return image.remote_directory.is_none().then_some(SecretsState::Absent);
+        };
+        timeout(READ_TIMEOUT, there.settings.stored_secrets(&bucket, &image)).await.ok()?.ok()
+    };
+    shard.on(METADATA_SHARD, read).await
 }
 
 /// The directories of the segments and topics that this node reports as unknown.

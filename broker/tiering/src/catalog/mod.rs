@@ -14,7 +14,9 @@ mod settings;
 mod steward;
 mod writer;
 
-pub use commands::{confirm_store, remove_unknown_objects, unknown_objects, write_catalogs};
+pub use commands::{
+    confirm_store, remove_unknown_objects, stored_secrets, unknown_objects, write_catalogs,
+};
 pub use error::CustodyError;
-pub use settings::secrets_key;
+pub use settings::{SecretsState, secrets_key};
 pub use writer::CatalogWriter;

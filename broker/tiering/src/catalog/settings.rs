@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use config::{NodeConfig, SECRETS_KEY};
 use metadata::{ConfigChange, ConfigResource, Image, MetadataRecord, encode_records};
-use remote_log::{ClusterCatalog, StoreError, decode_object};
+use remote_log::{ClusterCatalog, StoreError, decode_object, encode_object};
 use runtime::task::compute;
 use security::{InvalidSealKey, SealKey, SecurityImage, SecurityRecord};
 
@@ -22,6 +22,19 @@ use crate::bucket::Bucket;
 /// [`InvalidSealKey`].
 pub fn secrets_key(config: &NodeConfig) -> Result<Option<SealKey>, InvalidSealKey> {
     config.values.get(SECRETS_KEY).filter(|text| !text.is_empty()).map(SealKey::parse).transpose()
+}
+
+/// What the store has of the cluster's credentials and secret configs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretsState {
+    /// Nothing.
+    Absent,
+    /// The present ones, under this node's key.
+    Current,
+    /// Those of this time, which may have changed since.
+    Stale(i64),
+    /// This node's key does not open them.
+    OtherKey,
 }
 
 /// What the catalog is made of.
@@ -60,26 +73,68 @@ impl SettingsCatalog {
         catalog
     }
 
-    /// Logs an error if this node's next catalog replaces secrets that it cannot seal again. Keeping
-    /// them was rejected: they open only with the ACLs that they were sealed with, so a restore would
-    /// bring back deleted ACLs and old passwords.
-    pub async fn report_erased_secrets(&self, bucket: &Bucket) -> Result<(), StoreError> {
+    /// The object to write for the encoded catalog `own`. Without the key, it also has the store's last
+    /// catalog with secrets, until the cluster has none. That catalog is kept whole, because its secrets
+    /// open only with the records that they were sealed with.
+    pub async fn with_stale_secrets(
+        &self,
+        bucket: &Bucket,
+        own: Bytes,
+    ) -> Result<Bytes, StoreError> {
         if self.key.is_some() {
-            return Ok(());
+            return Ok(own);
         }
-        let key = bucket.layout().cluster_catalog();
-        let decode = |bytes: Bytes| decode_object::<ClusterCatalog>(&bytes).ok();
-        let stored = bucket.read_valid(&key, None, decode).await?;
-        let count = stored.filter(|it| it.sealed.is_some()).map_or(0, |it| it.secrets);
-        if count > 0 {
-            tracing::error!(
-                "removing {count} encrypted credential(s) and secret config(s) from the object \
-                 store, because this node has no millrace.backup.secrets.key; set it on every node \
-                 to upload them again"
-            );
+        let stale = read(bucket).await?.map(|(stored, stale)| stale.unwrap_or(stored));
+        let Some(stale) = stale.filter(has_secrets) else { return Ok(own) };
+        let current: ClusterCatalog = decode_object(&own).expect("it was just encoded");
+        if current.secrets == 0 {
+            return Ok(own);
         }
-        Ok(())
+        tracing::error!(
+            "the credentials and secret configs in the object store are no longer updated, because \
+             this node has no millrace.backup.secrets.key; set it on every node"
+        );
+        Ok(encode_object(&(current, stale)))
     }
+
+    /// Compares the store's secrets with those of `image`.
+    pub async fn stored_secrets(
+        &self,
+        bucket: &Bucket,
+        image: &Image,
+    ) -> Result<SecretsState, StoreError> {
+        let stored = match read(bucket).await? {
+            None => return Ok(SecretsState::Absent),
+            Some((_, Some(stale))) => return Ok(SecretsState::Stale(stale.written_ms)),
+            Some((stored, None)) => stored,
+        };
+        let stale = SecretsState::Stale(stored.written_ms);
+        let Some(key) = self.key.clone().filter(|_| stored.sealed.is_some()) else {
+            return Ok(if has_secrets(&stored) { stale } else { SecretsState::Absent });
+        };
+        let own = self.of(image).await;
+        let compare = move || {
+            let open = |it: &ClusterCatalog| key.open(&it.records, it.sealed.as_ref()?);
+            match open(&stored) {
+                None => SecretsState::OtherKey,
+                secrets if secrets == open(&own) => SecretsState::Current,
+                Some(_) => stale,
+            }
+        };
+        Ok(compute(compare).await)
+    }
+}
+
+/// [`ClusterCatalog::decode`] of the store's object; `None` if that is missing or corrupt.
+async fn read(
+    bucket: &Bucket,
+) -> Result<Option<(ClusterCatalog, Option<ClusterCatalog>)>, StoreError> {
+    let decode = |bytes: Bytes| ClusterCatalog::decode(&bytes).ok();
+    bucket.read_valid(&bucket.layout().cluster_catalog(), None, decode).await
+}
+
+fn has_secrets(catalog: &ClusterCatalog) -> bool {
+    catalog.sealed.is_some() && catalog.secrets > 0
 }
 
 impl Source {

@@ -55,11 +55,11 @@ pub struct CatalogWriter {
     images: Images,
     partitions: Partitions,
     checkpointer: Rc<Checkpointer>,
-    writer: Rc<MetadataWriter>,
+    pub(super) writer: Rc<MetadataWriter>,
     store: Rc<Store>,
     schedule: Rc<Schedule>,
     pub(crate) scheduler: Rc<Scheduler>,
-    settings: SettingsCatalog,
+    pub(super) settings: SettingsCatalog,
     pub(super) collector: Rc<Collector>,
     pub(super) steward: Rc<Steward>,
     /// The digest of each object that this shard wrote last, and when it did.
@@ -331,6 +331,7 @@ impl CatalogWriter {
     }
 
     async fn write(&self, bucket: &Bucket, update: &Update) -> Result<(), CustodyError> {
+        let mut bytes = update.bytes.clone();
         // A backup that lacks a topic of the catalog must not own the directory.
         if update.key == bucket.layout().topic_catalog() {
             self.custody.supersede_backups(bucket).await?;
@@ -338,11 +339,11 @@ impl CatalogWriter {
         } else if update.key == bucket.layout().cluster_catalog() {
             // Nor may one that would bring back a deleted ACL or an old password.
             self.custody.supersede_backups(bucket).await?;
-            self.settings.report_erased_secrets(bucket).await?;
+            bytes = self.settings.with_stale_secrets(bucket, bytes).await?;
         }
         // A failed write may have replaced the object.
         self.written.borrow_mut().remove(&update.key);
-        bucket.put(&update.key, vec![update.bytes.clone()]).await?;
+        bucket.put(&update.key, vec![bytes]).await?;
         self.written.borrow_mut().insert(update.key.clone(), (update.digest, Instant::now()));
         Ok(())
     }

@@ -47,6 +47,9 @@ pub(super) struct Selection {
     /// Do not restore users and secret configs, which needs no key.
     #[arg(long, conflicts_with = "secrets_key_file")]
     pub skip_secrets: bool,
+    /// Restore the last uploaded users and secret configs of a cluster that later ran without its key.
+    #[arg(long, conflicts_with = "skip_secrets")]
+    pub allow_stale_secrets: bool,
 }
 
 impl Selection {

@@ -13,6 +13,7 @@ use remote_archive::Archive;
 use security::{Acl, AclFilter, Principal, QuotaEntity, SealKey, SecurityRecord};
 
 use super::selection::Selection;
+use super::source::age;
 
 /// ACLs, members or users in one request.
 const REQUEST_ITEMS_MAX: usize = 1_000;
@@ -48,13 +49,17 @@ impl Settings {
                 "cannot restore ACLs, roles, quotas, users and broker configs: {error}"
             ))
         };
-        let Some(catalog) = archive.settings().map_err(lost)? else {
+        let Some((catalog, stale)) = archive.settings().map_err(lost)? else {
             let absent = "the store has no ACLs, roles, quotas, users or broker configs; a cluster \
                           writes them from format version 9 on";
             settings.warnings.push(absent.to_owned());
             return if selection.settings_only { Err(absent.to_owned()) } else { Ok(settings) };
         };
         let mut records = decode_records(&catalog.records).map_err(unreadable)?;
+        if let Some(stale) = stale.as_ref().filter(|_| !selection.skip_secrets) {
+            settings.warnings.push(accept_stale(stale.written_ms, selection)?);
+        }
+        let catalog = stale.unwrap_or(catalog);
         let count = catalog.secrets;
         match (&catalog.sealed, key) {
             (Some(sealed), Some(key)) if !selection.skip_secrets => {
@@ -259,6 +264,21 @@ impl Settings {
             }
         }
         Ok(warnings)
+    }
+}
+
+/// The warning about secrets that the cluster could not update, if the operator accepts them.
+fn accept_stale(written_ms: i64, selection: &Selection) -> Result<String, String> {
+    let warning = format!(
+        "the users and secret configs in the store are stale: they were written {}, and the cluster \
+         then ran without millrace.backup.secrets.key, so they may have passwords that were revoked",
+        age(written_ms)
+    );
+    match selection.allow_stale_secrets {
+        true => Ok(warning),
+        false => Err(format!(
+            "{warning}; pass --allow-stale-secrets or --skip-secrets. Nothing was restored"
+        )),
     }
 }
 
