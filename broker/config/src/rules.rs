@@ -10,6 +10,7 @@ use crate::broker_keys::{broker_key, broker_keys};
 use crate::broker_values::BrokerValues;
 use crate::connection_overrides::IP_OVERRIDES;
 use crate::error::InvalidConfig;
+use crate::tiering::{BACKUP_KEY, check_backup_store};
 use crate::topic_config::TopicConfig;
 use crate::topic_overrides::TopicOverrides;
 
@@ -56,6 +57,7 @@ struct Checker<'a> {
 pub(crate) fn check_broker(values: &BrokerValues) -> Vec<Violation> {
     let mut checker = Checker { values, violations: Vec::new() };
     checker.check_log();
+    checker.check_backup();
     checker.check_network();
     checker.check_groups();
     checker.violations
@@ -122,6 +124,17 @@ impl Checker<'_> {
         if self.integer(buffer) / self.integer(threads).max(1) < 1 << 20 {
             let message = format!("{buffer} must be at least 1 MiB for each of {threads}");
             self.report(vec![buffer, threads], message);
+        }
+    }
+
+    /// A dedicated voter uploads nothing, and may share the other keys of the brokers' file.
+    fn check_backup(&mut self) {
+        if self.values.integer(BACKUP_KEY).is_some_and(|ms| ms >= 0)
+            && self.values.list("process.roles") != ["controller"]
+            && let Err(reason) = check_backup_store(self.values)
+        {
+            let message = format!("{} is not possible. {reason}", self.setting(BACKUP_KEY));
+            self.report(vec![BACKUP_KEY], message);
         }
     }
 

@@ -127,11 +127,8 @@ impl TopicOverrides {
     }
 
     pub(crate) fn check_tiering(&self, broker: &BrokerValues) -> Result<(), InvalidConfig> {
-        let has_url = broker.get(URL_KEY).is_some_and(|url| !url.is_empty());
-        if self.is_backed_up() == Some(true) && !(has_url && broker.boolean(SYSTEM_KEY)) {
-            return rule(format!(
-                "A backup needs an object store: set {SYSTEM_KEY}=true and {URL_KEY} on all nodes."
-            ));
+        if self.is_backed_up() == Some(true) {
+            check_backup_store(broker).or_else(rule)?;
         }
         if !self.is_tiered() {
             return Ok(());
@@ -142,7 +139,7 @@ impl TopicOverrides {
                  Topic cannot be configured with remote log storage.",
             );
         }
-        if !has_url {
+        if !has_url(broker) {
             return rule(format!(
                 "Tiered storage needs an object store: set {URL_KEY} on all nodes."
             ));
@@ -167,6 +164,20 @@ impl TopicOverrides {
             )),
             None => Ok(()),
         }
+    }
+}
+
+fn has_url(broker: &BrokerValues) -> bool {
+    broker.get(URL_KEY).is_some_and(|url| !url.is_empty())
+}
+
+/// Fails with the reason unless a node with these values can upload a backup.
+pub(crate) fn check_backup_store(broker: &BrokerValues) -> Result<(), String> {
+    match has_url(broker) && broker.boolean(SYSTEM_KEY) {
+        true => Ok(()),
+        false => Err(format!(
+            "A backup needs an object store: set {SYSTEM_KEY}=true and {URL_KEY} on all nodes."
+        )),
     }
 }
 

@@ -267,3 +267,26 @@ fn backup_now_skips_a_tiered_topic_whose_uploads_are_stopped() {
     succeeds(&node, &["backup", "now", "--timeout", "30s"]);
     assert_eq!(status(&node, "t")["mode"], "none");
 }
+
+#[test]
+fn the_interval_of_a_cluster_or_a_node_needs_a_store() {
+    let (site, setting) = (Site::new(), "millrace.backup.interval.ms=1000");
+    let no_store = "remote.log.storage.system.enable=false";
+    let error = Node::startup_error(&site.path("file"), 1, &[no_store, setting]);
+    assert!(error.contains("A backup needs an object store"), "{error}");
+    let storeless = Node::start(&site.path("storeless"), 1, &[no_store]);
+    let id = storeless.client().live_nodes().unwrap()[0].id.to_string();
+    for scope in [&[][..], &["--node", &id]] {
+        let (is_ok, output) =
+            millrace(&storeless, &[&["cluster", "config", "set", setting], scope].concat());
+        assert!(!is_ok && output.contains("A backup needs an object store"), "{output}");
+    }
+    succeeds(&storeless, &["cluster", "config", "set", "millrace.backup.interval.ms=-1"]);
+
+    let (node, _log) = site.start("node");
+    succeeds(&node, &["cluster", "config", "set", setting]);
+    assert!(node.stop().success());
+    let without_store = Node::start(&site.path("node"), 1, &[no_store]);
+    succeeds(&without_store, &["cluster", "config", "set", "log.retention.bytes=5"]);
+    succeeds(&without_store, &["cluster", "config", "delete", config::BACKUP_KEY]);
+}
