@@ -251,3 +251,49 @@ fn status_reports_the_secrets_that_the_store_has_and_not_the_key_of_the_node() {
     fs::rename(site.path("bucket"), site.path("away")).unwrap();
     assert_eq!(secrets(&node, "status"), "unknown");
 }
+
+#[test]
+fn skip_secrets_restores_the_other_settings_and_ignores_a_key() {
+    let (lost, site) = (guarded(Some(KEY)), guarded(None));
+    lose_a_cluster(&lost);
+    let ((new, _log), file) = (site.start("new"), site.path("lost.properties"));
+    fs::write(&file, format!("node.id=1\n{}", lost.settings.join("\n"))).unwrap();
+    succeeds(&new, &["restore", &lost.url(), "--verify", "--skip-secrets"]);
+    let output =
+        succeeds(&new, &["restore", "--server-config", file.to_str().unwrap(), "--skip-secrets"]);
+    assert!(output.contains("3 credential(s) and secret config(s) are skipped"), "{output}");
+    assert!(acls(&new) > 0 && new.client().access().scram_users().unwrap().is_empty());
+    let configs = run(&new, "cluster config list", "");
+    assert!(configs.contains("123456789") && !configs.contains("plugin.password"), "{configs}");
+    assert_eq!(read(&new.address), [0, 1, 2]);
+}
+
+#[test]
+fn the_configs_of_a_node_come_back_only_on_request_and_without_its_drives() {
+    let (lost, site) = (guarded(None), guarded(None));
+    let (node, _log) = lost.start("lost");
+    create(&node, "t", 1, &RARELY);
+    let id = node.client().live_nodes().unwrap()[0].id;
+    for setting in ["message.max.bytes=54321", "cordoned.log.dirs=*"] {
+        run(&node, &format!("cluster config set --node {id} {setting}"), "");
+    }
+    run(&node, "backup now", "");
+    node.kill();
+
+    let ((new, _log), url) = (site.start("new"), lost.url());
+    let own_configs = || {
+        let all = Configs::of(&mut new.client()).describe(&ConfigResource::Broker(id)).unwrap();
+        Vec::from_iter(all.into_iter().filter(|it| it.source == "node").map(|it| it.name))
+    };
+    let output = succeeds(&new, &["restore", &url]);
+    assert!(output.contains("--node-configs restores them"), "{output}");
+    assert_eq!(own_configs(), Vec::<String>::new());
+    succeeds(&new, &["restore", &url, "--settings-only", "--node-configs"]);
+    assert_eq!(own_configs(), ["message.max.bytes"]);
+    let value = run(&new, &format!("cluster config get --node {id} message.max.bytes"), "");
+    assert_eq!(value.trim(), "54321");
+
+    let (other, _log) = Node::start_listening(&site.path("other"), 1, &["node.id=77"]);
+    let output = succeeds(&other, &["restore", &url, "--settings-only", "--node-configs"]);
+    assert!(output.contains(&format!("the configs of node {id}, which is not live")), "{output}");
+}
