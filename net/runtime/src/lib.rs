@@ -24,6 +24,8 @@
 pub mod allocator;
 pub mod buffer_pool;
 pub mod collections;
+#[cfg(not(simulation))]
+pub mod embedding;
 pub mod fs;
 pub mod helper_time;
 pub mod load;

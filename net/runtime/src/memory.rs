@@ -2,7 +2,8 @@
 //!
 //! By default freed memory is kept for reuse, in slabs and in the allocator's arenas, because fresh
 //! pages are expensive. A process with little memory calls [`prefer_small_footprint`] instead. The
-//! simulated world has no resident memory, and there these functions do nothing.
+//! simulated world has no resident memory, and there these functions do nothing. An embedded node
+//! neither measures nor trims the memory of the program that it runs in.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -32,9 +33,17 @@ pub(crate) fn has_small_footprint() -> bool {
     HAS_SMALL_FOOTPRINT.load(Ordering::Relaxed)
 }
 
+/// Whether the memory of the process is the node's.
+fn owns_process() -> bool {
+    #[cfg(not(simulation))]
+    return !crate::embedding::is_embedded();
+    #[cfg(simulation)]
+    return false;
+}
+
 /// The resident memory of the process; `None` if `/proc` cannot be read.
 pub fn resident_bytes() -> Option<usize> {
-    if cfg!(simulation) {
+    if !owns_process() {
         return None;
     }
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
@@ -45,7 +54,9 @@ pub fn resident_bytes() -> Option<usize> {
 /// Returns the free pages of all allocator arenas to the system, from another thread. Each arena is
 /// locked meanwhile, which can delay its shard for milliseconds, so this is not for steady load.
 pub async fn trim_heap() {
-    // SAFETY: `malloc_trim` is thread-safe and touches only free memory.
     #[cfg(all(target_env = "gnu", not(simulation)))]
-    crate::task::blocking(|| unsafe { libc::malloc_trim(0) }).await;
+    if owns_process() {
+        // SAFETY: `malloc_trim` is thread-safe and touches only free memory.
+        crate::task::blocking(|| unsafe { libc::malloc_trim(0) }).await;
+    }
 }

@@ -186,7 +186,7 @@ impl<M: Send + 'static> Mailbox<M> {
 /// Runs `main` on every shard and blocks until all of them have returned.
 ///
 /// All executors are up before the first `main` runs, so either all shards start or none. A panic
-/// on a shard aborts the process.
+/// on a shard aborts the process, unless the node is embedded (`crate::embedding`).
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>
 where
     M: Send + 'static,
@@ -200,7 +200,7 @@ where
 }
 
 /// Stops the node because continuing could violate durability: after a failed write or sync,
-/// nothing more may be acknowledged. In the simulation it stops the node, not the process.
+/// nothing more may be acknowledged. A simulated or embedded node stops without its process.
 pub fn fail_stop(reason: &str) -> ! {
     tracing::error!("stopping the node: {reason}");
     world::start::fail_stop(reason)

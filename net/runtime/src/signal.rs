@@ -25,7 +25,8 @@ pub fn ignores_hangup() -> bool {
 /// no longer terminate the process.
 ///
 /// One caller per process: the shard that starts the graceful shutdown and notifies the others. In
-/// the simulation it is resolved by `sim::NodeHandle::stop`.
+/// the simulation it is resolved by `sim::NodeHandle::stop`. An embedded node installs no handler,
+/// and waits for `Embedding::request_stop`.
 pub fn stop_requested() -> impl Future<Output = std::io::Result<StopSignal>> {
     world::signal::stop_requested()
 }

@@ -3,6 +3,8 @@
 mod detach;
 #[cfg(simulation)]
 mod echo;
+#[cfg(not(any(simulation, feature = "glommio")))]
+mod embedding;
 #[cfg(simulation)]
 mod file_system;
 mod files;

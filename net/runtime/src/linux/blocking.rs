@@ -16,7 +16,7 @@ use super::prefetch::PrefetchQueue;
 use super::queue::{Receiver, Sender, start_worker};
 use super::realtime::thread_cpu_ns;
 use super::shard::Shard;
-use crate::helper_time;
+use crate::{embedding, helper_time};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -113,7 +113,8 @@ pub(super) struct HelperThread(Sender<Job>);
 
 impl HelperThread {
     pub fn start(name: &str) -> io::Result<HelperThread> {
-        let run = |jobs: Receiver<Job>| jobs.for_each(|job| job());
+        // The thread outlives a contained panic, because its shard waits for it at the end.
+        let run = |jobs: Receiver<Job>| jobs.for_each(|job| _ = embedding::contain(job));
         Ok(HelperThread(start_worker(name, run)?))
     }
 

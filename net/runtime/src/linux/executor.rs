@@ -78,6 +78,8 @@ struct Task {
 struct Remote {
     woken: Queue<Arc<Header>>,
     parked: AtomicBool,
+    /// The executor takes nothing from `woken` any more.
+    is_closed: AtomicBool,
     eventfd: OwnedFd,
 }
 
@@ -119,6 +121,10 @@ impl Header {
         let remote = Arc::clone(&self.remote);
         remote.woken.push(self);
         fence(Ordering::SeqCst);
+        // A header that stays in the queue would keep the queue and the eventfd alive.
+        if remote.is_closed.load(Ordering::Relaxed) {
+            return drop(remote.woken.take());
+        }
         if remote.parked.load(Ordering::Relaxed) && remote.parked.swap(false, Ordering::AcqRel) {
             let one = 1u64.to_ne_bytes();
             // SAFETY: `one` is eight readable bytes. The counter cannot overflow in practice, and
@@ -150,6 +156,7 @@ impl Executor {
             remote: Arc::new(Remote {
                 woken: Queue::new(),
                 parked: AtomicBool::new(false),
+                is_closed: AtomicBool::new(false),
                 eventfd,
             }),
             slice_ns: opts.slice.as_nanos() as u64,
@@ -433,10 +440,15 @@ impl Executor {
             for task in &tasks {
                 task.header.ended.store(true, Ordering::Relaxed);
             }
-            drop(tasks);
+            // One by one: a second panic while the first unwinds would abort the process.
+            for task in tasks {
+                crate::embedding::contain(|| drop(task));
+            }
         }
         let queues = (self.ready.take(), self.timers.take());
         drop(queues);
+        self.remote.is_closed.store(true, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
         drop(self.remote.woken.take());
         self.cancelled.borrow_mut().clear();
         *self.tasks.borrow_mut() = Tasks::default();

@@ -6,9 +6,12 @@ use std::future::Future;
 use std::io::Write;
 use std::sync::mpsc;
 
+use futures_lite::future;
+
 use super::cpu_latency::{LatencyBound, SyncedWrites};
 use super::limits;
 use super::mailbox::Mailbox;
+use crate::embedding::{self, Embedding};
 use crate::shards::{self, Context, IoBackend, Options, ShardId, StartError};
 
 /// Overrides `IoBackend::Auto`, so that one test suite runs on each backend, child processes too.
@@ -54,12 +57,13 @@ where
         let setup =
             Setup { id, cpu: cpus.get(index).copied(), writes: cpu_latency.writes_of(index) };
         let (go, wait) = mpsc::channel::<()>();
-        let builder = std::thread::Builder::new().name(format!("{}-{index}", opts.name));
+        let name = format!("{}-{index}", opts.name);
         let (opts, prepare) = (opts.clone(), prepare.clone());
         let (main, report) = (main.clone(), report.clone());
-        let spawned = builder.spawn(move || {
+        let spawned = embedding::spawn_thread(name, move || {
             let _abort = AbortOnPanic;
-            let shard = match prepare(&opts, setup) {
+            let prepared = embedding::contain(|| prepare(&opts, setup));
+            let shard = match prepared.unwrap_or_else(|| Err(shard_error(id, "it panicked"))) {
                 Ok(shard) => shard,
                 Err(error) => return drop(report.send(Err(error))),
             };
@@ -68,7 +72,7 @@ where
             if wait.recv().is_ok() {
                 let mailbox = shards::Mailbox(mailbox);
                 let context = Context { id: ShardId(id), count: opts.count, mailbox };
-                shard.run(async move { main(context).await });
+                shard.run(async move { future::or(halted(), main(context)).await });
             }
         });
         started = spawned.map(|thread| threads.push(thread)).map_err(|e| shard_error(id, e));
@@ -86,9 +90,17 @@ where
     }
     drop(signals);
     for thread in threads {
-        thread.join().expect("a panic on a shard has ended the process");
+        thread.join().expect("a panic on a shard is contained or has ended the process");
     }
     started
+}
+
+/// Resolves when this shard's node is embedded and halts.
+async fn halted() {
+    match Embedding::current() {
+        Some(embedding) => embedding.halted().await,
+        None => future::pending().await,
+    }
 }
 
 /// The error for a shard that could not get a thread, a descriptor or memory.
@@ -98,6 +110,9 @@ pub(super) fn shard_error(shard: u16, error: impl ToString) -> StartError {
 
 /// The configured backend, or for `Auto` the one that the environment names.
 pub(super) fn requested_backend(opts: &Options) -> Result<IoBackend, StartError> {
+    if embedding::is_embedded() {
+        return Ok(IoBackend::Epoll);
+    }
     match std::env::var(TEST_BACKEND) {
         Ok(name) if opts.io_backend == IoBackend::Auto && !name.is_empty() => {
             IoBackend::from_name(&name)
@@ -108,6 +123,11 @@ pub(super) fn requested_backend(opts: &Options) -> Result<IoBackend, StartError>
 }
 
 pub fn fail_stop(reason: &str) -> ! {
+    if let Some(embedding) = Embedding::current() {
+        embedding.fail(reason.to_owned());
+        // Unlike a panic, this does not call the program's panic hook.
+        std::panic::resume_unwind(Box::new(()));
+    }
     // A node has logged the reason, and a direct write could block on an unread standard error.
     if !tracing::enabled!(tracing::Level::ERROR) {
         let _ = writeln!(std::io::stderr(), "fatal: {reason}");
@@ -116,11 +136,12 @@ pub fn fail_stop(reason: &str) -> ! {
 }
 
 /// Ends the process when a shard's thread unwinds: its state is gone and its peers wait for it.
+/// An embedding halts them instead.
 struct AbortOnPanic;
 
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if std::thread::panicking() && !embedding::is_embedded() {
             std::process::abort();
         }
     }

@@ -5,8 +5,12 @@ use std::io;
 use crate::shards::StartError;
 
 /// Raises the soft limits of descriptors and locked memory to the hard ones, and makes a write
-/// beyond `RLIMIT_FSIZE` fail with `EFBIG` instead of killing the process.
+/// beyond `RLIMIT_FSIZE` fail with `EFBIG` instead of killing the process. An embedded node
+/// accepts the limits of its program.
 pub(super) fn prepare(descriptors_min: u64) -> Result<(), StartError> {
+    if crate::embedding::is_embedded() {
+        return Ok(());
+    }
     // SAFETY: ignoring a signal installs no code.
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
     raise(libc::RLIMIT_MEMLOCK);

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 use std::thread::{self, Thread};
 
+use crate::embedding::{self, Embedding};
+
 /// Values that were pushed and not taken yet.
 pub(super) struct Queue<T> {
     /// A list from the newest to the oldest; the queue owns its nodes.
@@ -158,8 +160,13 @@ pub(super) fn start_worker<T: Send + 'static>(
         is_disconnected: AtomicBool::new(false),
     });
     let receiver = Receiver { channel: Arc::clone(&channel), taken: Taken::default() };
-    let thread = thread::Builder::new().name(name.to_owned()).spawn(move || work(receiver))?;
-    Ok(Sender { channel, worker: thread.thread().clone() })
+    let thread = embedding::spawn_thread(name.to_owned(), move || work(receiver))?;
+    let worker = thread.thread().clone();
+    if let Some(embedding) = Embedding::current() {
+        let spare = Sender { channel: Arc::clone(&channel), worker: worker.clone() };
+        embedding.adopt(thread, move || drop(spare));
+    }
+    Ok(Sender { channel, worker })
 }
 
 impl<T> Sender<T> {

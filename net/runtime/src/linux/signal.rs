@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::readiness::readable;
+use crate::embedding::Embedding;
 use crate::signal::StopSignal;
 
 const SIGNALS: [(i32, StopSignal); 3] = [
@@ -20,9 +21,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub fn stop_requested() -> impl Future<Output = io::Result<StopSignal>> {
     let arrived = Arc::new(AtomicUsize::new(SIGNALS.len()));
-    let socket = register(&arrived);
+    let embedding = Embedding::current().ok_or_else(|| register(&arrived));
     async move {
-        let socket = socket?;
+        let socket = match embedding {
+            Ok(embedding) => {
+                embedding.stop_requested().await;
+                return Ok(StopSignal::Terminate);
+            }
+            Err(registered) => registered?,
+        };
         loop {
             if let Some((_, signal)) = SIGNALS.get(arrived.load(Ordering::SeqCst)) {
                 return Ok(*signal);
