@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Hosted {
         id: PartitionId,
     ) -> Result<Option<Rc<Hosted>>, ShareGroupError> {
         let leader_epoch = shard.led(id)?.state.borrow().leader_epoch();
-        let hosted = shard.hosted.borrow().get(&(id, group_id.clone())).cloned();
+        let hosted = shard.hosted.borrow().get(&(id, group_id.clone())).and_then(Weak::upgrade);
         let Some(hosted) = hosted else { return Ok(None) };
         if hosted.leader_epoch != leader_epoch {
             hosted.remove(ReadError::NotLeader.into());
@@ -105,7 +105,7 @@ impl Hosted {
             last_wake: Cell::new(shard.watcher.next_watch()),
             last_used: Cell::new(Instant::now()),
         });
-        all.insert((id, group_id.clone()), hosted.clone());
+        all.insert((id, group_id.clone()), Rc::downgrade(&hosted));
         shard.context.metrics.share_partitions.set(all.len() as u64);
         task::spawn(Class::Latency, persistence::run(hosted.clone())).detach();
         Ok(hosted)
@@ -208,7 +208,7 @@ impl Hosted {
     pub fn remove(&self, error: ShareGroupError) {
         self.close(error);
         let (mut all, key) = (self.shard.hosted.borrow_mut(), (self.id, self.group_id.clone()));
-        if all.get(&key).is_some_and(|hosted| std::ptr::eq(&**hosted, self)) {
+        if all.get(&key).is_some_and(|hosted| std::ptr::eq(hosted.as_ptr(), self)) {
             all.remove(&key);
             self.shard.context.metrics.share_partitions.set(all.len() as u64);
         }

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use cluster::{ClusterShard, MetadataWriter, Peers};
@@ -52,7 +52,8 @@ pub struct ShareShard {
     pub(crate) peers: Rc<Peers>,
     pub(crate) metadata_writer: Rc<MetadataWriter>,
     pub(crate) config: ShareNodeConfig,
-    pub(crate) hosted: RefCell<BTreeMap<HostedKey, Rc<Hosted>>>,
+    /// Each is owned by its task. It refers to this shard, which a cycle would never free.
+    pub(crate) hosted: RefCell<BTreeMap<HostedKey, Weak<Hosted>>>,
     /// Each session has the id of the connection that opened it.
     pub(crate) sessions: RefCell<ShareSessions<u64>>,
     /// This shard's connections that have opened a session.
