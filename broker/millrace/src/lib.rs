@@ -1,10 +1,13 @@
-//! The Millrace broker: one node of thread-per-core shards that speaks the Kafka protocol.
+//! The Millrace broker: thread-per-core shards that speak the Kafka protocol.
 //!
-//! This package boots and wires the layers in the crates beside it.
-//!
-//! - [`node`]: startup and shutdown.
-//! - [`cli`]: the command line and the binary's side threads. The simulation build omits it.
+//! [`embedded`] runs a cluster inside a test. It is the only stable interface of this library.
 
+// The command line and the binary's side threads. The simulation build omits it.
 #[cfg(not(simulation))]
+#[doc(hidden)]
 pub mod cli;
+#[cfg(not(simulation))]
+pub mod embedded;
+// Startup and shutdown, for the binary and the simulator.
+#[doc(hidden)]
 pub mod node;

@@ -24,6 +24,8 @@ mod corrupt_removals;
 mod corruption;
 mod drives;
 mod durability;
+#[cfg(not(feature = "glommio"))]
+mod embedded;
 mod failing_disk;
 mod formation;
 mod full_disk;

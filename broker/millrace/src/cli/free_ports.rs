@@ -17,6 +17,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Returns when every address can be bound.
 pub(super) fn wait_until_free(addresses: &Addresses) -> Result<(), ListenError> {
+    wait_until_free_with(addresses, logs::print_warning)
+}
+
+/// Like [`wait_until_free`]; `warn` is called once if the wait is long.
+pub(crate) fn wait_until_free_with(
+    addresses: &Addresses,
+    warn: fn(&str),
+) -> Result<(), ListenError> {
     let (started, mut announced) = (Instant::now(), false);
     for listener in addresses.all() {
         let address = listener.address;
@@ -26,7 +34,7 @@ pub(super) fn wait_until_free(addresses: &Addresses) -> Result<(), ListenError> 
             }
             if !announced && started.elapsed() > LEFTOVER_SOCKETS_MAX / 10 {
                 announced = true;
-                logs::print_warning(&format!("{address} is in use; waiting for it"));
+                warn(&format!("{address} is in use; waiting for it"));
             }
             std::thread::sleep(RETRY_INTERVAL);
         }

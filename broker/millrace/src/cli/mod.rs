@@ -9,7 +9,7 @@ mod data_directory;
 mod dev_security;
 mod environment;
 mod examples;
-mod free_ports;
+pub(crate) mod free_ports;
 mod log_filter;
 mod log_format;
 mod log_queue;
@@ -22,7 +22,7 @@ mod restore;
 mod run_cluster;
 mod run_node;
 mod service_manager;
-mod startup;
+pub(crate) mod startup;
 mod web;
 
 pub use args::run;

@@ -2,7 +2,7 @@
 //! loading the security settings.
 //!
 //! `start` and `check --config` both run them. A new check of the configuration belongs here, or
-//! the two commands disagree about it. Runs in the main thread, before the shards start.
+//! the two commands disagree about it. An embedded node runs them too. Runs before the shards start.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -53,7 +53,7 @@ pub(super) fn configure(options: &StartOptions) -> Result<(NodeConfig, Vec<Strin
 }
 
 /// The configuration of a node that is about to start on its data directory.
-pub(super) fn load(
+pub(crate) fn load(
     text: &str,
     overrides: &[String],
     strict: bool,
@@ -67,7 +67,7 @@ pub(super) fn load(
 }
 
 /// A node that has bound no socket and written no file yet.
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     pub context: Arc<NodeContext>,
     pub addresses: Addresses,
     pub options: shards::Options,
@@ -75,6 +75,19 @@ pub(super) struct Prepared {
 
 /// Resolves the listeners and reads the key stores, keytabs and JAAS modules.
 pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<Prepared, String> {
+    // The shards raise the soft limit to the hard one, so the hard one counts. Below the minimum,
+    // startup fails with its own error, so no warning is needed.
+    let limit = check::limit("Max open files").map(|(_, hard)| hard);
+    let limit = limit.filter(|limit| *limit >= shards::Options::default().descriptors_min);
+    prepare_within(config, on_ready, limit)
+}
+
+/// Like [`prepare`], for a node that may open `descriptors_max` descriptors.
+pub(crate) fn prepare_within(
+    config: NodeConfig,
+    on_ready: fn(&NodeContext),
+    descriptors_max: Option<u64>,
+) -> Result<Prepared, String> {
     let host = HostMemory::detect();
     let options = shard_options(&config, host);
     super::object_store::check(&config)?;
@@ -84,7 +97,9 @@ pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<
     let context = NodeContext::new(config, options.count, on_ready);
     let _ = context.addresses.set(addresses.clone());
     context.load_authentication().map_err(|e| e.to_string())?;
-    share_descriptors(&context, &options);
+    if let Some(limit) = descriptors_max {
+        share_descriptors(&context, &options, limit);
+    }
     memory_plan::log_warnings(&context, host);
     Ok(Prepared { context, addresses, options })
 }
@@ -128,11 +143,7 @@ fn realtime(configured: Realtime) -> shards::Realtime {
     }
 }
 
-/// The shards raise the soft limit to the hard one, so the hard one counts.
-fn share_descriptors(context: &NodeContext, options: &shards::Options) {
-    // Below the minimum, startup fails with its own error, so no warning is needed.
-    let limit = check::limit("Max open files").map(|(_, hard)| hard);
-    let Some(limit) = limit.filter(|limit| *limit >= options.descriptors_min) else { return };
+fn share_descriptors(context: &NodeContext, options: &shards::Options, limit: u64) {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let descriptors = Descriptors::share(limit, options.count);
     let wanted = context.config.limits.connections_max;

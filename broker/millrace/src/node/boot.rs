@@ -38,6 +38,7 @@ use runtime::task::{self, Class};
 use runtime::time::Instant;
 use upkeep::ReassignedDirs;
 
+use super::boot_hook::{BootHook, BootStep, reach};
 use super::drives::{self, DriveSet, Streams, WalCopies};
 use super::foreign_data::ForeignData;
 use super::resharding::{finish_resharding, left_over_streams};
@@ -123,8 +124,17 @@ pub enum BootError {
 
 /// Runs one shard from startup to shutdown.
 pub async fn shard_main(context: Context<Message>, node: Arc<NodeContext>) {
+    Box::pin(shard_main_with(context, node, None)).await;
+}
+
+/// Like [`shard_main`], and calls `hook` at each [`BootStep`].
+pub async fn shard_main_with(
+    context: Context<Message>,
+    node: Arc<NodeContext>,
+    hook: Option<Arc<dyn BootHook>>,
+) {
     let (id, count, mailbox) = (context.id, context.count, context.mailbox);
-    let result = run_shard(id, count, mailbox.clone(), node.clone()).await;
+    let result = run_shard(id, count, mailbox.clone(), node.clone(), hook.as_deref()).await;
     if let Err(error) = result {
         if !matches!(error, BootError::Aborted | BootError::Stopped) {
             node.fail(error.to_string());
@@ -140,6 +150,7 @@ async fn run_shard(
     count: usize,
     mailbox: Mailbox<Message>,
     node: Arc<NodeContext>,
+    hook: Option<&dyn BootHook>,
 ) -> Result<(), BootError> {
     let (boot, began) = (Boot { id, count, mailbox, node }, Instant::now());
     let (streams, drives) = boot.open().await?;
@@ -164,7 +175,8 @@ async fn run_shard(
     shard.start_tasks();
     if id == METADATA_SHARD {
         let mut stop = Box::pin(serving::stop_requested());
-        let boot = pin!(coordinate_boot(&shard, &streams.numbers, drives, hosted.stale_copies));
+        let boot =
+            pin!(coordinate_boot(&shard, &streams.numbers, drives, hosted.stale_copies, hook));
         // A shard that failed to start responds to no call, and a majority may never form, so
         // startup must be interruptible.
         match select(boot, select(pin!(shard.router.finished()), stop.as_mut())).await {
@@ -181,6 +193,7 @@ async fn run_shard(
         start_log::log_ready(&shard, began.elapsed());
         shard.node.set_ready(true);
         (shard.node.on_ready)(&shard.node);
+        reach(hook, BootStep::Ready, &shard).await;
     }
     shard.router.finished().await;
     Ok(())
@@ -307,6 +320,7 @@ async fn coordinate_boot(
     streams: &[u16],
     mut drives: Option<DriveSet>,
     stale_copies: Vec<(u16, RaftGroupId)>,
+    hook: Option<&dyn BootHook>,
 ) -> Result<(), BootError> {
     if let Some(drives) = &mut drives {
         // A shard that responds has created its stream, and no group has moved there yet.
@@ -330,7 +344,9 @@ async fn coordinate_boot(
         shard.transactions.coordinators.start_topic_replication();
         shard.api.share.coordinators.start_topic_replication();
     }
+    reach(hook, BootStep::PeerPortOpen, shard).await;
     let is_new = shard.cluster.formation.bring_up_metadata().await?;
+    reach(hook, BootStep::MetadataStarted, shard).await;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;
     let configured = bound.iter().take(shard.node.config.listeners.len());
     let _ = shard.node.bound.set(configured.map(|it| (it.name.clone(), it.address)).collect());

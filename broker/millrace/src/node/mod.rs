@@ -4,6 +4,7 @@
 //! and the simulator runs it in virtual time.
 
 mod boot;
+mod boot_hook;
 mod connection_limits;
 mod controller_listener;
 mod credentials;
@@ -20,7 +21,9 @@ mod start_log;
 mod stream_count;
 mod takeover;
 
-pub use boot::{BootError, shard_main};
+pub use boot::{BootError, shard_main, shard_main_with};
+pub use boot_hook::{BootHook, BootStep};
 pub use context::{NodeContext, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
+pub use shard::Shard;
