@@ -1,4 +1,4 @@
-//! TCP of a shard.
+//! The stream sockets of a shard: TCP, and the listening side of Unix sockets.
 //!
 //! Reading and writing try the socket at once and wait for readiness only when it would block, so
 //! a request on a ready connection costs one `recv` and one `sendmsg`.
@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::fs::FileRange;
 use crate::world;
 
+pub use crate::world::unix_listener::UnixListener;
 pub use std::net::Shutdown;
 
 /// The capacity that [`TcpStream::read`] reserves when a buffer is full.
@@ -38,6 +39,13 @@ impl TcpListener {
         let (stream, peer) = self.0.accept().await?;
         Ok((TcpStream(stream), peer))
     }
+}
+
+/// The effective ids that a process had when it connected to a Unix socket (`SO_PEERCRED`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalUser {
+    pub uid: u32,
+    pub gid: u32,
 }
 
 /// Keeps other nodes on this host from listening on some ports. Drop it once they are bound.
@@ -112,7 +120,9 @@ pub async fn canonical_name(host: &str) -> Option<String> {
 
 /// A connection. One task may read while another writes, through an `Rc`; two readers or two
 /// writers at a time may not.
-pub struct TcpStream(world::net::TcpStream);
+///
+/// A connection from a [`UnixListener`] has this type too. It has no addresses and no TCP options.
+pub struct TcpStream(pub(crate) world::net::TcpStream);
 
 impl TcpStream {
     /// Connects.

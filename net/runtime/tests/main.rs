@@ -16,6 +16,8 @@ mod shards;
 mod sockets;
 mod support;
 mod tasks;
+#[cfg(not(simulation))]
+mod unix_sockets;
 #[cfg(simulation)]
 mod world;
 #[cfg(simulation)]

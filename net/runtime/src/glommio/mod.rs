@@ -58,6 +58,8 @@ pub mod signal;
 pub mod socket;
 #[path = "../linux/syscalls.rs"]
 mod syscalls;
+#[path = "../linux/unix_listener.rs"]
+pub mod unix_listener;
 
 pub mod net;
 pub mod start;

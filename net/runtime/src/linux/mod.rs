@@ -18,6 +18,7 @@ pub mod socket;
 pub mod start;
 pub mod task;
 pub mod time;
+pub mod unix_listener;
 
 pub mod blocking;
 mod commit_thread;

@@ -66,6 +66,7 @@ pub(crate) mod signal;
 pub(crate) mod start;
 pub(crate) mod task;
 pub(crate) mod time;
+pub(crate) mod unix_listener;
 
 pub use backup::Backup;
 pub use bit_flip::BitFlip;
