@@ -74,6 +74,7 @@ fn url_of(client: &mut Client, node: &Node) -> Result<String> {
 /// one of this host.
 pub fn reachable(listen: &str, advertised: &str) -> Option<String> {
     let ((host, port), (node_host, _)) = (listen.rsplit_once(':')?, advertised.rsplit_once(':')?);
+    let node_host = if advertised.starts_with("unix:/") { "localhost" } else { node_host };
     let ip = |host: &str| host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     let is_local = |host: &str| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback());
     if port == "0" || (is_local(host) && !is_local(node_host)) {

@@ -69,6 +69,9 @@ pub(crate) fn remedy(cause: &io::Error) -> String {
         None if is_tls_failure(cause) => {
             "check the certificates, and that the listener uses TLS".to_owned()
         }
+        None if cause.kind() == io::ErrorKind::PermissionDenied => {
+            "for a Unix socket, check millrace.socket.access and the directory's mode".to_owned()
+        }
         None => "is the broker running? name it with --bootstrap host:port".to_owned(),
     }
 }

@@ -8,6 +8,7 @@ use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::security::Security;
 use crate::transport::Transport;
+use crate::unix::node_address;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
@@ -36,7 +37,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first of the comma-separated addresses that responds.
+    /// Connects to the first of the comma-separated addresses that responds. Each is `host:port` or
+    /// `unix:/path`.
     pub fn connect(bootstrap: &str) -> Result<Self, ClientError> {
         Self::connect_with(bootstrap, &Security::default())
     }
@@ -159,7 +161,7 @@ impl Client {
         let nodes = response
             .brokers
             .iter()
-            .map(|node| (node.node_id.0, format!("{}:{}", node.host, node.port)));
+            .map(|node| (node.node_id.0, node_address(&self.bootstrap, &node.host, node.port)));
         self.addresses = nodes.collect();
         Ok(response)
     }
@@ -248,7 +250,7 @@ impl Client {
             match response.coordinators.into_iter().next() {
                 Some(found) => {
                     ClientError::check(what, found.error_code, found.error_message.as_deref())?;
-                    Ok(format!("{}:{}", found.host, found.port))
+                    Ok(node_address(&self.bootstrap, &found.host, found.port))
                 }
                 None => {
                     ClientError::check(
@@ -256,7 +258,7 @@ impl Client {
                         response.error_code,
                         response.error_message.as_deref(),
                     )?;
-                    Ok(format!("{}:{}", response.host, response.port))
+                    Ok(node_address(&self.bootstrap, &response.host, response.port))
                 }
             }
         })?;

@@ -6,6 +6,7 @@ use crate::login::log_in;
 use crate::security::Security;
 use crate::socket::Socket;
 use crate::transport::Transport;
+use crate::unix;
 use bytes::{Bytes, BytesMut};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes};
@@ -53,7 +54,8 @@ impl Connection {
         Self::open_with(address, &Security::default())
     }
 
-    /// Like [`Self::open`], with TLS and a login as `security` says.
+    /// Like [`Self::open`], with TLS and a login as `security` says. A Unix socket has no TLS, and
+    /// a login only if its listener uses SASL, so that one `security` fits all nodes.
     pub fn open_with(address: &str, security: &Security) -> Result<Self, ClientError> {
         if let Some(transport) = security.transport.clone() {
             return Self::over(address, Channel::Transport(transport));
@@ -61,9 +63,9 @@ impl Connection {
         let stream = connect(address)?;
         let timeouts = stream.set_read_timeout(Some(CONNECT_TIMEOUT));
         let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(RESPONSE_TIMEOUT)));
-        timeouts.and_then(|()| stream.set_nodelay(true)).map_err(|cause| broken(address, cause))?;
+        timeouts.map_err(|cause| broken(address, cause))?;
         let mut stream = Socket::plain(stream);
-        if let Some(config) = security.tls.clone() {
+        if let Some(config) = security.tls.clone().filter(|_| unix::path_of(address).is_none()) {
             let failed = |cause| tls_failure(address.to_owned(), cause);
             stream.start_tls(config, address).map_err(failed)?;
         }
@@ -235,6 +237,10 @@ fn exchange_on_socket(
 }
 
 fn connect(address: &str) -> Result<TcpStream, ClientError> {
+    if let Some(path) = unix::path_of(address) {
+        let failed = |cause| ClientError::Connect { address: address.to_owned(), cause };
+        return unix::connect(path).map_err(failed);
+    }
     let found = address.to_socket_addrs().map_err(|cause| match cause.kind() {
         ErrorKind::InvalidInput => ClientError::Address { address: address.to_owned() },
         _ => ClientError::Connect { address: address.to_owned(), cause },
@@ -242,7 +248,10 @@ fn connect(address: &str) -> Result<TcpStream, ClientError> {
     let mut last = std::io::Error::new(ErrorKind::NotFound, "the name has no address");
     for candidate in found {
         match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => {
+                stream.set_nodelay(true).map_err(|cause| broken(address, cause))?;
+                return Ok(stream);
+            }
             Err(error) => last = error,
         }
     }

@@ -47,6 +47,7 @@ mod socket;
 mod topics;
 mod transactions;
 mod transport;
+mod unix;
 mod writing;
 
 pub use access::{Access, EntityQuotas, ScramUsers};

@@ -21,6 +21,7 @@ pub(crate) fn log_in(
     let response = connection.call(&request)?;
     let enabled: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
     let reason = match response.error_code == ErrorCode::IllegalSaslState.code() {
+        true if crate::unix::path_of(address).is_some() => return Ok(None),
         true => "the listener does not use SASL".to_owned(),
         false => format!("{name} is not enabled; the listener has {}", enabled.join(", ")),
     };

@@ -58,7 +58,7 @@ impl Client {
             .iter()
             .map(|node| Node {
                 id: node.node_id.0,
-                address: format!("{}:{}", node.host, node.port),
+                address: crate::unix::node_address(&self.bootstrap, &node.host, node.port),
                 rack: node.rack.as_ref().map(ToString::to_string),
             })
             .collect();

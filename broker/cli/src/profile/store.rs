@@ -122,8 +122,9 @@ impl Profiles {
 }
 
 pub fn check_addresses(list: &str) -> Result<()> {
-    let mut addresses = list.trim_end_matches(',').split(',').map(|it| it.trim().rsplit_once(':'));
-    let is_valid = addresses.all(|it| it.is_some_and(|(_, port)| port.parse::<u16>().is_ok()));
+    let has_port = |it: &str| it.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
+    let mut addresses = list.trim_end_matches(',').split(',').map(str::trim);
+    let is_valid = addresses.all(|it| has_port(it) || it.starts_with("unix:/"));
     ensure!(is_valid, "`{list}` is not HOST:PORT, separated by commas and without quotes");
     Ok(())
 }
