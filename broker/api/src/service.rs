@@ -38,7 +38,7 @@ impl KafkaService {
         let convert = |login: &server::Identity| Identity {
             roles: login.groups.iter().map(|group| Principal::role(group)).collect(),
             via_token: login.token_id.is_some(),
-            ..Identity::new(Principal::user(&login.name))
+            ..Identity::new(Principal::of_client(&login.name, login.is_local))
         };
         connection.authenticated_as(convert).unwrap_or_else(|| self.anonymous.clone())
     }

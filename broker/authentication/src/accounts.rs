@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use sasl::scram::{Hash, Lookup};
+use security::Principal;
 
 /// The shard's view of users, permissions and the audit log.
 pub trait Accounts {
@@ -12,6 +13,12 @@ pub trait Accounts {
     /// Whether this principal may act as a node of the cluster.
     fn may_act_as_node(&self, name: &str, address: IpAddr) -> bool;
 
-    /// Audits a login with the principal's name, or a failure with its reason.
-    fn audit(&self, listener: &str, peer: SocketAddr, method: &str, outcome: Result<&str, &str>);
+    /// Audits a login with its principal, or a failure with its reason.
+    fn audit(
+        &self,
+        listener: &str,
+        peer: SocketAddr,
+        method: &str,
+        outcome: Result<&Principal, &str>,
+    );
 }

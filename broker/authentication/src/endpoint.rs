@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, SystemTime};
 
 use config::{BrokerValues, SecurityProtocol};
+use runtime::net::LocalUser;
 use sasl::Mechanism;
 use server::LoginLimits;
 use tls::rustls::pki_types::{CertificateDer, UnixTime};
 use tls::rustls::server::danger::ClientCertVerifier;
 use tls::rustls::{ClientConfig, ServerConfig};
-use tls::{Certificate, Context, SettingError, Settings};
+use tls::{Certificate, Context, Setting, SettingError, Settings};
 use tracing::{error, info, warn};
 
 use crate::CertificateRules;
@@ -22,10 +23,13 @@ use crate::scope::Scope;
 use crate::validity::{self, InvalidCertificate};
 
 const NO_PANIC: &str = "no panic while locked";
+const RULES: &str = "ssl.principal.mapping.rules";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Clients,
+    /// The clients of a Unix socket.
+    LocalClients,
     /// `is_alone`: the node is the only configured voter, so it can run without peers.
     Peers {
         mechanism_key: &'static str,
@@ -196,7 +200,12 @@ impl Port {
     fn load(&self, values: &BrokerValues, caches: &Caches) -> Result<Snapshot, SettingError> {
         let scope = Scope { values, listener: &self.listener };
         Scope::reject_custom_class(scope.get("principal.builder.class"))?;
-        let rules = scope.get("ssl.principal.mapping.rules").expect("the key has a default");
+        let rules = match self.role {
+            // The node's rules are for certificates; a broad one would map local users by accident.
+            Role::LocalClients => scope.prefixed(RULES),
+            Role::Clients | Role::Peers { .. } | Role::Http => scope.get(RULES),
+        };
+        let rules = rules.unwrap_or(Setting { key: RULES.to_owned(), value: "DEFAULT".to_owned() });
         let millis = |name| Duration::from_millis(Scope::number(scope.get(name)));
         let mut snapshot = Snapshot {
             tls: self.protocol.tls.then(|| self.load_tls(scope)).transpose()?,
@@ -212,7 +221,7 @@ impl Port {
             },
         };
         match self.role {
-            Role::Clients if self.protocol.sasl => {
+            Role::Clients | Role::LocalClients if self.protocol.sasl => {
                 snapshot.verifiers = Verifier::load_all(scope, caches)?;
             }
             Role::Peers { mechanism_key, is_alone } if self.protocol.sasl => {
@@ -286,7 +295,16 @@ impl Snapshot {
     }
 
     pub fn name_of(&self, subject: &str) -> Result<String, String> {
-        let unmatched = || format!("no rule of ssl.principal.mapping.rules matches {subject:?}");
-        self.rules.apply(subject).ok_or_else(unmatched)
+        self.rules.apply(subject).ok_or_else(|| unmatched(subject))
     }
+
+    /// The network user that a rule maps the user of a Unix socket to; `None` for `DEFAULT`.
+    pub fn mapped_name(&self, LocalUser { uid, gid }: LocalUser) -> Result<Option<String>, String> {
+        let subject = format!("uid={uid},gid={gid}");
+        self.rules.first_match(&subject).ok_or_else(|| unmatched(&subject))
+    }
+}
+
+fn unmatched(subject: &str) -> String {
+    format!("no rule of {RULES} matches {subject:?}")
 }

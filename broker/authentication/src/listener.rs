@@ -3,7 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use runtime::net::LocalUser;
 use sasl::{Exchange, Mechanism};
+use security::Principal;
 use server::{Authenticator, ConnectionInfo, Identity, LoginLimits};
 use tls::rustls::ServerConfig;
 
@@ -24,6 +26,10 @@ impl Authenticator for ListenerAuthenticator {
         self.endpoint.current().certificate_name(certificate)
     }
 
+    fn mapped_name(&self, user: LocalUser) -> Result<Option<String>, String> {
+        self.endpoint.current().mapped_name(user)
+    }
+
     fn mechanisms(&self) -> Vec<Mechanism> {
         self.endpoint.current().verifiers.iter().map(|(mechanism, _)| *mechanism).collect()
     }
@@ -40,7 +46,8 @@ impl Authenticator for ListenerAuthenticator {
     }
 
     fn record(&self, connection: &ConnectionInfo, method: &str, outcome: Result<&Identity, &str>) {
-        let outcome = outcome.map(|identity| identity.name.as_str());
+        let outcome = outcome.map(|it| Principal::of_client(&it.name, it.is_local));
+        let outcome = outcome.as_ref().map_err(|reason| *reason);
         self.accounts.audit(&connection.listener, connection.peer, method, outcome);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use config::{BrokerValues, NodeConfig, SecurityProtocol};
+use config::{BrokerValues, NodeConfig, SecurityProtocol, SocketListener};
 use sasl::plain::Users;
 use server::Authenticator;
 use tls::SettingError;
@@ -57,6 +57,10 @@ impl NodeAuthentication {
             let protocol = values.security_protocol(&listener.name).expect("a validated listener");
             ports.push(Port { listener: listener.name.clone(), protocol, role: Role::Clients });
         }
+        for SocketListener { name, protocol, .. } in &config.socket_listeners {
+            let (listener, protocol) = (name.clone(), *protocol);
+            ports.push(Port { listener, protocol, role: Role::LocalClients });
+        }
         if config.quorum.is_clustered() {
             let peers = values.peer_listener();
             let is_alone = match &config.quorum.voters[..] {
@@ -82,7 +86,8 @@ impl NodeAuthentication {
             is_peer_security_optional: is_true(PEERS_OPTIONAL),
             ..NodeAuthentication::default()
         };
-        for port in ports.into_iter().filter(|port| port.protocol.is_secured()) {
+        ports.retain(|port| port.protocol.is_secured() || port.role == Role::LocalClients);
+        for port in ports {
             node.endpoints.push(Arc::new(Endpoint::load(port, values, &node.caches)?));
         }
         node.warn_about_open_peer_port(values);
@@ -131,13 +136,14 @@ impl NodeAuthentication {
         self.endpoints.iter().try_for_each(|it| it.validate(before, after, &self.caches))
     }
 
-    /// One shard's authenticator for a client listener; `None` if that is PLAINTEXT.
+    /// One shard's authenticator for a client listener; `None` if that is PLAINTEXT over TCP.
     pub fn listener(
         &self,
         name: &str,
         accounts: Rc<dyn Accounts>,
     ) -> Option<Rc<dyn Authenticator>> {
-        let mut clients = self.endpoints.iter().filter(|it| it.port.role == Role::Clients);
+        let is_for_clients = |role| matches!(role, Role::Clients | Role::LocalClients);
+        let mut clients = self.endpoints.iter().filter(|it| is_for_clients(it.port.role));
         let endpoint = Arc::clone(clients.find(|endpoint| endpoint.port.listener == name)?);
         Some(Rc::new(ListenerAuthenticator { endpoint, accounts }))
     }

@@ -134,7 +134,8 @@ impl Security for PeerSecurity {
         if !is_own_name(&snapshot, &name) && !self.accounts.may_act_as_node(&name, ip) {
             return Err(format!("{name:?} is not in super.users and lacks CLUSTER_ACTION"));
         }
-        self.accounts.audit(&self.endpoint.port.listener, address, self.method(), Ok(&name));
+        let user = security::Principal::user(&name);
+        self.accounts.audit(&self.endpoint.port.listener, address, self.method(), Ok(&user));
         Ok(())
     }
 

@@ -217,11 +217,11 @@ pub fn run(command: Command) -> Result<()> {
 
 /// Kafka stores any principal type, but every session here is a `User` with `Role`s.
 fn type_warning(principal: &Principal) -> Option<String> {
-    (!matches!(principal.kind(), "User" | "Role")).then(|| {
+    (!matches!(principal.kind(), "User" | "Role" | "Local")).then(|| {
         let principal = printable(principal.as_str());
         format!(
-            "warning: {principal} matches no client; the principal types are User and Role, and \
-             they are case-sensitive"
+            "warning: {principal} matches no client; the principal types are User, Role and Local, \
+             and they are case-sensitive"
         )
     })
 }
@@ -256,5 +256,6 @@ mod tests {
         let warning = |text| type_warning(&Principal::parse(text).unwrap());
         assert!(warning("user:carol").unwrap().contains("user:carol matches no client"));
         assert_eq!((warning("User:carol"), warning("Role:traders")), (None, None));
+        assert_eq!(warning("Local:1000"), None);
     }
 }

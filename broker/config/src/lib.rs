@@ -37,6 +37,7 @@ mod rules;
 mod schema_validation;
 mod security_protocol;
 mod share_config;
+mod socket_listeners;
 mod throttled_replicas;
 mod tiering;
 mod topic_config;
@@ -76,6 +77,7 @@ pub use security_protocol::{PeerListener, SecurityProtocol, is_login_key};
 pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
 };
+pub use socket_listeners::SocketListener;
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiering::{BACKUP_KEY, RemoteConfig, SECRETS_KEY, TIERING_KEY, TopicTiering};
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};

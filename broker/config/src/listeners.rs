@@ -2,6 +2,7 @@
 //!
 //! The controller listeners of a combined-roles Kafka file are recognized by
 //! `controller.listener.names` and omitted: they serve no clients, and `quorum.rs` handles them.
+//! Unix sockets are omitted too; see `socket_listeners.rs`.
 //! Invariant: every listener has a unique name and a security protocol.
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use crate::broker_values::BrokerValues;
 use crate::error::ConfigError;
 use crate::security_protocol::SecurityProtocol;
+use crate::socket_listeners;
 
 /// A bind address or an advertised address. An empty host means every interface when binding, and
 /// the machine's host name when advertising.
@@ -56,8 +58,8 @@ pub struct Listener {
 /// With 1,024 shards that stays below 2^30: Java's clients use the upper half for coordinators.
 pub const SHARD_ID_STEP: i32 = 1_000_000;
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
+pub(crate) const LISTENERS: &str = "listeners";
+pub(crate) const ADVERTISED: &str = "advertised.listeners";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const SHARD_DIRECT: &str = "millrace.shard.direct.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
@@ -113,10 +115,12 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         let reason = format!("listeners has no {name}");
         return Err(ConfigError::BadListener { name: ADVERTISED, value, reason });
     }
-    if listeners.is_empty() == crate::quorum::is_broker(values) {
-        let reason = match listeners.is_empty() {
-            true => "no listener is left for clients; add one, or set process.roles=controller",
-            false => {
+    let has_socket = values.list(LISTENERS).iter().any(|it| socket_listeners::split(it).is_some());
+    let serves_clients = has_socket || !listeners.is_empty();
+    if serves_clients != crate::quorum::is_broker(values) {
+        let reason = match serves_clients {
+            false => "no listener is left for clients; add one, or set process.roles=controller",
+            true => {
                 "a dedicated controller serves no clients; keep only the listener that \
                  controller.listener.names names, or set process.roles=broker,controller"
             }
@@ -196,19 +200,28 @@ fn parse_list(values: &BrokerValues, key: &'static str) -> Result<Vec<Parsed>, C
     let parse = |text: String| match parse_endpoint(&text) {
         Some((name, endpoint)) => Ok((name, endpoint, text)),
         None => {
-            let reason = "write NAME://host:port, as in PLAINTEXT://localhost:9092".to_owned();
+            let reason = "write NAME:///path for a Unix socket, or NAME://host:port, as in \
+                          PLAINTEXT://localhost:9092"
+                .to_owned();
             Err(ConfigError::BadListener { name: key, value: text, reason })
         }
     };
-    values.list(key).into_iter().map(parse).collect()
+    let entries = values.list(key).into_iter();
+    entries.filter(|text| socket_listeners::split(text).is_none()).map(parse).collect()
 }
 
 /// `NAME://host:port`, `NAME://:port`, `NAME://[v6]:port`.
 fn parse_endpoint(text: &str) -> Option<(String, Endpoint)> {
+    let (name, rest) = split_name(text)?;
+    Some((name, Endpoint::parse(rest)?))
+}
+
+/// The name of an entry in upper case, and what follows its `://`.
+pub(crate) fn split_name(text: &str) -> Option<(String, &str)> {
     let (name, rest) = text.split_once("://")?;
     let valid_name =
         !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));
-    Some((name.to_ascii_uppercase(), Endpoint::parse(rest).filter(|_| valid_name)?))
+    valid_name.then(|| (name.to_ascii_uppercase(), rest))
 }
 
 impl std::fmt::Display for Endpoint {

@@ -90,7 +90,7 @@ impl Loader<'_> {
         }
         let is_secured = findings.values.uses_security();
         for (name, unresolved) in std::mem::take(&mut findings.security) {
-            match is_secured {
+            match is_secured || findings.values.maps_local_users(&name) {
                 true if findings.values.is_for_unknown_listener(&name) => {
                     findings.ignore(&name, reasons::UNKNOWN_LISTENER);
                 }

@@ -17,6 +17,7 @@ use crate::error::ConfigError;
 use crate::listeners::{self, Listener};
 use crate::loader::Loader;
 use crate::quorum::{self, Quorum};
+use crate::socket_listeners::{self, SocketListener};
 use crate::topic_config::Durability;
 use crate::transaction_config::TransactionConfig;
 use crate::warning::Warning;
@@ -100,7 +101,9 @@ pub struct NodeConfig {
     pub rack: Option<String>,
     /// Consumers are sent to a replica in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
+    /// The client listeners on TCP.
     pub listeners: Vec<Listener>,
+    pub socket_listeners: Vec<SocketListener>,
     /// Connections move to the shard that owns most of their traffic.
     pub moves_connections: bool,
     /// The metadata voters and this node's peer addresses.
@@ -203,6 +206,7 @@ impl NodeConfig {
         let is_broker = quorum::is_broker(&values);
         let v = Reader(&values);
         let limits = limits(&v);
+        let socket_listeners = socket_listeners::resolve(&values)?;
         let listeners = listeners::resolve(&values)?;
         let config = NodeConfig {
             node_id,
@@ -217,6 +221,7 @@ impl NodeConfig {
             replica_lag_bytes_max: v.size("millrace.replica.lag.max.bytes"),
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
             listeners,
+            socket_listeners,
             moves_connections: values.boolean("millrace.connection.move.enable"),
             data_dir: data_dir(&values)?,
             drives: DrivesConfig::of(&values),
@@ -294,6 +299,9 @@ impl NodeConfig {
             access: AccessConfig::resolve(&values)?,
             values: values.clone(),
         };
+        if config.quorum.is_clustered() {
+            socket_listeners::check_reachable(&config.socket_listeners, &config.listeners)?;
+        }
         Ok(config)
     }
 

@@ -70,7 +70,7 @@ pub(crate) fn resolve(
     if bootstrap.is_empty() && voters.iter().all(|voter| voter.node_id == node_id) {
         if is_standalone {
             voters.clear();
-        } else if !accepts_brokers(values, advertised.as_ref(), listeners) {
+        } else if !accepts_brokers(values, advertised.as_ref()) {
             return Ok(Quorum::default());
         }
     }
@@ -133,11 +133,11 @@ pub(crate) fn resolve(
 
 /// Whether a node that lists no other node listens for brokers. `voter` is its own entry in the
 /// voters.
-fn accepts_brokers(values: &BrokerValues, voter: Option<&Endpoint>, clients: &[Listener]) -> bool {
+fn accepts_brokers(values: &BrokerValues, voter: Option<&Endpoint>) -> bool {
     // A single node whose controller listener cannot be served still starts, without it.
     let controller = listeners::controller(values).ok().flatten().is_some_and(|it| it.port != 0);
     let has_listener = controller || values.text(PEER_LISTENER).is_some_and(|it| !it.is_empty());
-    clients.is_empty() || (has_listener && voter.is_some_and(|address| address.port != 0))
+    !is_broker(values) || (has_listener && voter.is_some_and(|address| address.port != 0))
 }
 
 /// Whether `process.roles` lets this node serve clients and host replicas.

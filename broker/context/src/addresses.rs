@@ -6,9 +6,10 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use config::{Endpoint, NodeConfig};
+use config::{Endpoint, NodeConfig, SocketListener};
 use futures_util::FutureExt;
 use runtime::net;
 use runtime::shards::ShardId;
@@ -41,6 +42,27 @@ pub enum ListenError {
     /// The operating system rejects the address.
     #[error("{address} of listener {listener} {}", advice(source))]
     Bind { listener: String, address: SocketAddr, source: io::Error },
+    /// The path of a Unix socket cannot be used.
+    #[error("{} of listener {listener} {}", path.display(), socket_advice(source))]
+    Socket { listener: String, path: PathBuf, source: io::Error },
+}
+
+impl ListenError {
+    /// The error for a Unix socket that cannot be bound.
+    pub fn of_socket(socket: &SocketListener, source: io::Error) -> ListenError {
+        ListenError::Socket { listener: socket.name.clone(), path: socket.path.clone(), source }
+    }
+}
+
+fn socket_advice(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "is in use; stop the process that uses it or change the path".into()
+        }
+        io::ErrorKind::AlreadyExists => "exists and is not a socket; change the path".into(),
+        io::ErrorKind::NotFound => "is in a directory that does not exist; create it".into(),
+        _ => format!("cannot be bound ({error}); choose a path that this user may write to"),
+    }
 }
 
 fn advice(error: &io::Error) -> String {
@@ -64,6 +86,8 @@ pub struct Addresses {
     pub clients: Vec<Listener>,
     /// The shard-direct listeners of the shards after the first, whose ports are in `clients`.
     pub shard_ports: Vec<(ShardId, Listener)>,
+    /// The listeners on Unix sockets, which need no resolving.
+    pub sockets: Vec<SocketListener>,
     /// Absent in a cluster of one.
     pub peers: Option<Listener>,
     /// Absent unless `millrace.metrics.listen` is set.
@@ -119,7 +143,8 @@ impl Addresses {
         let mut clients = widen(&resolved, has_ipv6)?;
         let metrics = metrics.and_then(|_| clients.pop());
         let peers = peers.and_then(|_| clients.pop());
-        Ok(Addresses { clients, shard_ports: Vec::new(), peers, metrics })
+        let sockets = config.socket_listeners.clone();
+        Ok(Addresses { clients, shard_ports: Vec::new(), sockets, peers, metrics })
     }
 
     /// Gives each of `shards` shards its port on the shard-direct listeners.
@@ -152,7 +177,7 @@ impl Addresses {
         Ok(self)
     }
 
-    /// Every listener of the node.
+    /// Every TCP listener of the node.
     pub fn all(&self) -> impl Iterator<Item = &Listener> {
         self.for_clients().chain(&self.peers).chain(&self.metrics)
     }

@@ -190,8 +190,8 @@ fn choose_listener(config: &NodeConfig) -> Result<String, String> {
         (!protocol.sasl, !protocol.tls)
     };
     names.min_by_key(weakness).cloned().ok_or_else(|| {
-        "the schema registry and the console need a node with a client listener; remove \
-         millrace.registry.listen and millrace.console.listen from this controller"
+        "the schema registry and the console need a node with a client listener on TCP; remove \
+         millrace.registry.listen and millrace.console.listen from this node"
             .to_owned()
     })
 }

@@ -139,7 +139,8 @@ pub(crate) async fn log_in(
     let verify = move || {
         let (method, login) =
             shared.logins.security.verify(&credentials, &accounts, wall_clock_ms());
-        let outcome = login.as_ref().map(|login| login.name.as_str()).map_err(String::as_str);
+        let user = login.as_ref().map(|login| Principal::user(&login.name));
+        let outcome = user.as_ref().map_err(|reason| reason.as_str());
         accounts.audit(AUDITED_LISTENER, peer, method, outcome);
         login
     };
@@ -179,9 +180,13 @@ impl Accounts for ImageAccounts {
         false
     }
 
-    fn audit(&self, listener: &str, peer: SocketAddr, method: &str, outcome: Result<&str, &str>) {
-        let principal = outcome.map(Principal::user);
-        let origin = audit::Origin { listener, peer };
-        audit::authentication(&origin, method, principal.as_ref().map_err(|reason| *reason));
+    fn audit(
+        &self,
+        listener: &str,
+        peer: SocketAddr,
+        method: &str,
+        outcome: Result<&Principal, &str>,
+    ) {
+        audit::authentication(&audit::Origin { listener, peer }, method, outcome);
     }
 }

@@ -4,6 +4,9 @@
 //! broker. The first has the node's own id, so the id of a node is a broker id on every listener;
 //! shard N has `node.id + N * SHARD_ID_STEP`. The ids follow from the image alone, so all nodes
 //! report the same ones, whatever their own shard counts and listener settings.
+//!
+//! A Unix socket is not registered, because only its own node knows who can reach it. Its clients
+//! see that node at the socket's path, and the others on a listener that is registered.
 
 use config::SHARD_ID_STEP;
 use runtime::Mutant;
@@ -16,8 +19,10 @@ use crate::nodes::RegisteredNode;
 /// A listener, as the source of broker ids and addresses.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientListener<'a> {
-    /// As in `listeners`.
+    /// As in `listeners`. For a Unix socket, the listener on which its clients reach other nodes.
     pub name: &'a str,
+    /// The advertised path, for a Unix socket.
+    pub socket: Option<&'a str>,
     /// False for a client inside the process, which sees nodes on every listener.
     pub shows_shards: bool,
 }
@@ -35,19 +40,29 @@ pub struct Broker<'a> {
     pub port: u16,
 }
 
-impl ClientListener<'_> {
+impl<'a> ClientListener<'a> {
+    /// A listener on TCP.
+    pub const fn named(name: &'a str) -> ClientListener<'a> {
+        ClientListener { name, socket: None, shows_shards: true }
+    }
+
+    /// Whether the clients have an address for `node`.
+    pub fn reaches(self, image: &'a Image, node: NodeId) -> bool {
+        self.brokers_of(image, node).next().is_some()
+    }
+
     /// Whether any broker id may differ from its node's id.
     pub fn may_show_shards(self, image: &Image) -> bool {
         self.shows_shards && image.has_shard_endpoints
     }
 
     /// All brokers, fenced ones too, in the order of their nodes.
-    pub fn brokers(self, image: &Image) -> impl Iterator<Item = Broker<'_>> {
+    pub fn brokers(self, image: &'a Image) -> impl Iterator<Item = Broker<'a>> {
         image.nodes.keys().flat_map(move |node| self.brokers_of(image, *node))
     }
 
     /// The broker that serves `group` on `node`, unless the node lacks this listener.
-    pub fn broker(self, image: &Image, node: NodeId, group: RaftGroupId) -> Option<Broker<'_>> {
+    pub fn broker(self, image: &'a Image, node: NodeId, group: RaftGroupId) -> Option<Broker<'a>> {
         let count = self.brokers_of(image, node).count();
         let shard = match Mutant::ShardDirectNamesFirstShard.is_on() {
             true => 0,
@@ -65,15 +80,19 @@ impl ClientListener<'_> {
         group.and_then(|group| self.broker(image, node, group)).map_or(node, |broker| broker.id)
     }
 
-    fn brokers_of(self, image: &Image, id: NodeId) -> impl Iterator<Item = Broker<'_>> {
+    fn brokers_of(self, image: &'a Image, id: NodeId) -> impl Iterator<Item = Broker<'a>> {
         let count_max = if self.shows_shards { usize::MAX } else { 1 };
         image.nodes.get(&id).into_iter().flat_map(move |node| {
-            let endpoints = node.endpoints.iter().filter(move |(name, ..)| name == self.name);
-            endpoints.take(count_max).zip(0..).map(move |((_, _, host, port), shard)| Broker {
+            let socket = self.socket.filter(|_| id == image.node).map(|path| (path, 0));
+            let registered = (node.endpoints.iter())
+                .filter(move |(name, ..)| socket.is_none() && name == self.name)
+                .map(|(_, _, host, port)| (host.as_str(), *port));
+            let endpoints = socket.into_iter().chain(registered);
+            endpoints.take(count_max).zip(0..).map(move |((host, port), shard)| Broker {
                 id: broker_id(id, ShardId(shard)),
                 node,
                 host,
-                port: *port,
+                port,
             })
         })
     }
@@ -107,7 +126,7 @@ mod tests {
     use crate::ids::TopicId;
     use crate::record::{MetadataRecord, PartitionRecord};
 
-    const DIRECT: ClientListener<'_> = ClientListener { name: "DIRECT", shows_shards: true };
+    const DIRECT: ClientListener<'_> = ClientListener::named("DIRECT");
     const PARTITION: PartitionId = PartitionId { topic: TopicId([7; 16]), index: 0 };
 
     /// Node N has N shards. The partition moves from group 6 on nodes 1 and 2 to group 5 on 2 and 3.
@@ -143,6 +162,21 @@ mod tests {
         assert_eq!(brokers(ClientListener { name: "SHARED", ..DIRECT }), [(1, 1), (2, 2), (3, 3)]);
         let in_process = ClientListener { shows_shards: false, ..DIRECT };
         assert_eq!(brokers(in_process), [(1, 10), (2, 20), (3, 30)]);
+    }
+
+    #[test]
+    fn the_clients_of_a_socket_see_its_node_at_the_path_and_the_others_on_the_network() {
+        let mut image = image();
+        image.node = NodeId(2);
+        let brokers = |name| -> Vec<_> {
+            let listener = ClientListener { socket: Some("/s"), ..ClientListener::named(name) };
+            assert!(listener.reaches(&image, NodeId(2)));
+            assert_eq!(listener.replica_id(&image, PARTITION, NodeId(2)), NodeId(2));
+            listener.brokers(&image).map(|it| (it.id.0, it.host, it.port)).collect()
+        };
+        assert_eq!(brokers("SHARED"), [(1, "h", 1), (2, "/s", 0), (3, "h", 3)]);
+        assert_eq!(brokers("DIRECT")[1..4], [(2, "/s", 0), (3, "h", 30), (1_000_003, "h", 31)]);
+        assert_eq!(brokers(""), [(2, "/s", 0)]);
     }
 
     #[test]

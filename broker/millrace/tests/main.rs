@@ -76,4 +76,5 @@ mod tiered;
 mod tombstones;
 mod transaction_coordinator;
 mod transaction_outcomes;
+mod unix_sockets;
 mod upgrade;

@@ -11,6 +11,7 @@ pub const NAME_BYTES_MAX: usize = 1024;
 
 const USER: &str = "User";
 const ROLE: &str = "Role";
+const LOCAL: &str = "Local";
 
 /// A type and a name, such as `User:alice` or `Role:traders`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,6 +39,12 @@ impl Principal {
         Principal::new(ROLE, name)
     }
 
+    /// `Local:name` for a user of a node's host, who connects to a Unix socket, and else `User:name`.
+    /// Every login over the network gives a `User`, so no name that it may choose is a local one.
+    pub fn of_client(name: &str, is_local: bool) -> Principal {
+        Principal::new(if is_local { LOCAL } else { USER }, name)
+    }
+
     /// The principal of a client that has not authenticated.
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
@@ -62,6 +69,14 @@ impl Principal {
     /// The name without the type.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, name)| name)
+    }
+
+    /// The `user` of the quotas that apply. Quotas have no principal types, so a local user keeps
+    /// its type, and so does a network user whose name could be mistaken for such a result.
+    pub fn quota_user(&self) -> &str {
+        let uid = self.0.trim_start_matches("User:").strip_prefix("Local:");
+        let is_uid = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
+        if uid.is_some_and(is_uid) { self.as_str() } else { self.name() }
     }
 
     /// Whether the type is `User`.
@@ -142,5 +157,27 @@ impl Identity {
     /// The identity of a client that has not authenticated.
     pub fn anonymous() -> Identity {
         Identity { authenticated: false, ..Identity::new(Principal::anonymous()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_network_user_shares_a_principal_or_a_quota_with_a_local_user() {
+        let local = Principal::of_client("1000", true);
+        assert_eq!((local.as_str(), local.quota_user()), ("Local:1000", "Local:1000"));
+        for (name, quota_user) in [
+            ("1000", "1000"),
+            ("Local:1000", "User:Local:1000"),
+            ("User:Local:1000", "User:User:Local:1000"),
+            ("Local:alice", "Local:alice"),
+            ("User:alice", "User:alice"),
+        ] {
+            let user = Principal::of_client(name, false);
+            assert!(user.is_user() && user != local);
+            assert_eq!(user.quota_user(), quota_user);
+        }
     }
 }

@@ -1,11 +1,18 @@
 //! Accepts connections on one listening socket, rejects those above a limit, and serves the rest.
 //! Also resumes the connections of its listener that move here from other shards.
 
-use std::{future::Future, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    io,
+    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use runtime::{
-    net::{TcpListener, TcpStream},
+    net::{LocalUser, TcpListener, TcpStream, UnixListener},
     task::{Class, spawn},
     time::{Instant, sleep},
 };
@@ -28,6 +35,27 @@ use crate::{
 /// The pause after a failed `accept`, usually for lack of descriptors, so that some can close.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 
+/// The address of a Unix socket's clients in ACLs, quotas, limits and logs. Their processes could
+/// connect from it anyway, and no TCP client has port 0.
+const LOCAL_PEER: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
+
+/// Where a listener's connections come from.
+pub enum ListeningSocket {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+impl ListeningSocket {
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Option<LocalUser>)> {
+        match self {
+            Self::Tcp(socket) => socket.accept().await.map(|(stream, peer)| (stream, peer, None)),
+            Self::Unix(socket) => {
+                socket.accept().await.map(|(stream, user)| (stream, LOCAL_PEER, Some(user)))
+            }
+        }
+    }
+}
+
 /// One listener's accept loop on one shard.
 pub struct Acceptor<S, C, F> {
     pub shard: Rc<ShardState>,
@@ -48,7 +76,7 @@ where
     F: Future<Output = Reply> + 'static,
 {
     /// Accepts connections until the future is dropped.
-    pub async fn run(self: Rc<Self>, listener: TcpListener) {
+    pub async fn run(self: Rc<Self>, listener: ListeningSocket) {
         let mut rate = AcceptRate::new(self.shard.accepts_per_second.get());
         loop {
             rate.set_per_second(self.shard.accepts_per_second.get());
@@ -57,7 +85,7 @@ where
                 sleep(pause).await;
             }
             match listener.accept().await {
-                Ok((stream, peer)) => self.admit(stream, peer, BytesMut::new()),
+                Ok((stream, peer, user)) => self.admit(stream, peer, user, BytesMut::new()),
                 Err(error) => {
                     self.shard.counters.accept_errors.add(1);
                     if self.shard.may_log() {
@@ -70,17 +98,25 @@ where
     }
 
     /// Serves a new connection, of which `received` has already been read.
-    pub fn admit(&self, stream: TcpStream, peer: SocketAddr, mut received: BytesMut) {
+    pub fn admit(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        local_user: Option<LocalUser>,
+        mut received: BytesMut,
+    ) {
         // A dual-stack socket reports an IPv4 client as a mapped IPv6 address; use the IPv4 form.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let admission = match self.limits.admit(peer.ip()) {
             Ok(admission) => admission,
             Err(rejection) => return self.reject(&rejection, peer),
         };
-        // These fail only if the peer has already disconnected, which the first read reports.
-        let _ = stream.set_nodelay(true);
-        let _ = stream.set_keepalive(true);
         let options = &self.shard.options;
+        // These fail only if the peer has already disconnected, which the first read reports.
+        if local_user.is_none() {
+            let _ = stream.set_nodelay(true);
+            let _ = stream.set_keepalive(true);
+        }
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
         let mut transport = Stream::plain(stream);
         if let Some(config) = self.authenticator.as_ref().and_then(|it| it.tls())
@@ -89,7 +125,8 @@ where
             return error!(listener = %self.name, "cannot start a TLS session: {error}");
         }
         self.shard.counters.accepted.add(1);
-        let info = ConnectionInfo::new(admission.id(), Rc::clone(&self.name), peer, self.entrance);
+        let listener = Rc::clone(&self.name);
+        let info = ConnectionInfo::new(admission.id(), listener, peer, local_user, self.entrance);
         let connection = self.register(info, transport, admission);
         // Boxed, because a task stores the future that it is given twice.
         spawn(Class::Latency, Box::pin(connection.serve(received, None))).detach();

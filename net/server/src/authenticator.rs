@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use runtime::net::LocalUser;
 use sasl::{Exchange, Mechanism};
 use transport::ServerConfig;
 
@@ -16,6 +17,10 @@ pub trait Authenticator {
     /// The principal name for a verified client certificate, or why it has none.
     fn certificate_name(&self, certificate: &[u8]) -> Result<String, String>;
 
+    /// The network user that a rule maps the user of a Unix socket to, `None` if it stays a local
+    /// user, or why it is rejected.
+    fn mapped_name(&self, user: LocalUser) -> Result<Option<String>, String>;
+
     /// The enabled mechanisms. Empty exactly if the listener does not use SASL.
     fn mechanisms(&self) -> Vec<Mechanism>;
 
@@ -24,7 +29,7 @@ pub trait Authenticator {
 
     fn limits(&self) -> LoginLimits;
 
-    /// Reports a login or the reason for its failure. `method` is a mechanism, `SASL` or `SSL`.
+    /// Reports a login or the reason for its failure. `method` is `SASL` or an identity's method.
     fn record(&self, connection: &ConnectionInfo, method: &str, outcome: Result<&Identity, &str>);
 }
 

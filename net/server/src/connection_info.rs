@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use runtime::{shards::ShardId, sync::Notify, time::Instant};
+use runtime::{net::LocalUser, shards::ShardId, sync::Notify, time::Instant};
 
 use crate::{identity::Identity, response_room::ReadPace, shard_affinity::ShardAffinity};
 
@@ -27,7 +27,7 @@ pub struct ConnectionId(pub u64);
 /// How a connection came to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entrance {
-    /// A port that all shards listen on.
+    /// A port or Unix socket that all shards listen on.
     SharedPort,
     /// A port of this shard alone.
     ShardPort,
@@ -42,8 +42,10 @@ pub struct ConnectionInfo {
     pub id: ConnectionId,
     /// Name of the listener, as in `listeners`.
     pub listener: Rc<str>,
-    /// The client's address.
+    /// The client's address; `127.0.0.1:0` on a Unix socket.
     pub peer: SocketAddr,
+    /// Set exactly on a Unix socket.
+    pub local_user: Option<LocalUser>,
     pub entrance: Entrance,
     pub accepted: Instant,
     /// The software name and version from the client's first ApiVersions request that has them.
@@ -69,6 +71,7 @@ pub struct ConnectionInfo {
 pub(crate) struct SendableInfo {
     pub listener: String,
     peer: SocketAddr,
+    local_user: Option<LocalUser>,
     accepted: Instant,
     client_software: std::cell::OnceCell<(String, String)>,
     identity: Option<Identity>,
@@ -81,12 +84,14 @@ impl ConnectionInfo {
         id: ConnectionId,
         listener: Rc<str>,
         peer: SocketAddr,
+        local_user: Option<LocalUser>,
         entrance: Entrance,
     ) -> Rc<ConnectionInfo> {
         Rc::new(ConnectionInfo {
             id,
             listener,
             peer,
+            local_user,
             entrance,
             accepted: Instant::now(),
             client_software: Default::default(),
@@ -106,6 +111,7 @@ impl ConnectionInfo {
         SendableInfo {
             listener: self.listener.to_string(),
             peer: self.peer,
+            local_user: self.local_user,
             accepted: self.accepted,
             client_software: self.client_software.clone(),
             identity: self.identity().as_deref().cloned(),
@@ -120,6 +126,7 @@ impl ConnectionInfo {
             id,
             listener,
             peer: sent.peer,
+            local_user: sent.local_user,
             entrance: Entrance::SharedPort,
             accepted: sent.accepted,
             client_software: sent.client_software,

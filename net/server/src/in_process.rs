@@ -20,7 +20,7 @@ const IN_PROCESS: ConnectionId = ConnectionId(u64::MAX);
 pub fn connection(listener: &str, peer: SocketAddr) -> (Rc<ConnectionInfo>, MemoryPermit) {
     let budget = Rc::new(ByteBudget::new(usize::MAX / 8, Arc::default()));
     let permit = Account::new(&budget, IN_PROCESS).issue_permit(0);
-    (ConnectionInfo::new(IN_PROCESS, listener.into(), peer, Entrance::InProcess), permit)
+    (ConnectionInfo::new(IN_PROCESS, listener.into(), peer, None, Entrance::InProcess), permit)
 }
 
 /// The pieces of the response frame and the time for which the client must pause, or the reason why

@@ -1,4 +1,5 @@
 //! The login gate of one connection: the TLS handshake, then SASL, then the session's expiry.
+//! Without SASL, the identity comes from the certificate or from the user of the Unix socket.
 //!
 //! Invariants: until the client has logged in, the service sees only ApiVersions, frames have the
 //! login's size limits, the login deadline runs, and the connection's memory is charged to
@@ -17,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use protocol::{ApiKey, RequestHeader};
 use runtime::{
+    net::LocalUser,
     task::compute_login,
     time::{Instant, sleep, wall_clock_ms},
 };
@@ -161,17 +163,22 @@ impl LoginGate {
             self.splitter.set(FrameSplitter::before_login(limits.frame_bytes_max));
             return Ok(());
         }
-        match certificate.map(|certificate| authenticator.certificate_name(&certificate)) {
-            None => {
+        let (method, identity) = match (self.info.local_user, certificate) {
+            (Some(user), _) => ("UNIX", local_identity(authenticator, user)),
+            (None, Some(certificate)) => {
+                let name = authenticator.certificate_name(&certificate);
+                ("SSL", name.map(|name| Identity::of_connection(name, "SSL")))
+            }
+            (None, None) => {
                 self.deadlines.login.set(None);
                 self.pending.take();
                 self.phase.set(Phase::Open);
+                return Ok(());
             }
-            Some(Ok(name)) => {
-                let identity = Identity { name, groups: Vec::new(), token_id: None, method: "SSL" };
-                self.admit(authenticator, identity, None);
-            }
-            Some(Err(reason)) => return Err(self.fail(authenticator, "SSL", reason).await),
+        };
+        match identity {
+            Ok(identity) => self.admit(authenticator, identity, None),
+            Err(reason) => return Err(self.fail(authenticator, method, reason).await),
         }
         Ok(())
     }
@@ -264,4 +271,11 @@ impl LoginGate {
         sleep(authenticator.limits().failure_delay).await;
         CloseReason::Authentication { method, reason }
     }
+}
+
+fn local_identity(authenticator: &dyn Authenticator, user: LocalUser) -> Result<Identity, String> {
+    let mapped = authenticator.mapped_name(user)?;
+    let is_local = mapped.is_none();
+    let name = mapped.unwrap_or_else(|| user.uid.to_string());
+    Ok(Identity { is_local, ..Identity::of_connection(name, "UNIX") })
 }

@@ -161,6 +161,7 @@ pub fn conclude(
         response: message.map(|message| respond(message, lifetime)),
         identity: Identity {
             name: login.name,
+            is_local: false,
             groups: login.groups,
             token_id: login.token_id,
             method,

@@ -11,13 +11,13 @@ use std::{
 
 use bytes::BytesMut;
 use runtime::{
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, UnixListener},
     task::{Class, Task, spawn},
     time::{sleep, timeout},
 };
 
 use crate::{
-    acceptor::Acceptor,
+    acceptor::{Acceptor, ListeningSocket},
     authenticator::Authenticator,
     connection_info::{ConnectionInfo, Entrance},
     connection_limits::ConnectionLimits,
@@ -50,6 +50,7 @@ pub struct Server {
     shard: Rc<ShardState>,
     limits: Arc<ConnectionLimits>,
     sockets: Vec<(Rc<str>, TcpListener, SocketAddr)>,
+    unix_sockets: Vec<(Rc<str>, UnixListener)>,
     authenticators: BTreeMap<String, Rc<dyn Authenticator>>,
     shard_ports: BTreeSet<String>,
     peer_port: Option<PeerPort>,
@@ -80,10 +81,17 @@ impl Server {
             shard: ShardState::new(options),
             limits,
             sockets,
+            unix_sockets: Vec::new(),
             authenticators: BTreeMap::new(),
             shard_ports: BTreeSet::new(),
             peer_port: None,
         })
+    }
+
+    /// Also serves the clients of a Unix socket. Give each shard a clone of `socket`. Its users get
+    /// an identity only if the listener is [secured](Self::secure).
+    pub fn add_unix_socket(&mut self, listener: &str, socket: UnixListener) {
+        self.unix_sockets.push((listener.into(), socket));
     }
 
     /// Makes the clients of `listener` pass TLS or SASL, as `authenticator` decides.
@@ -105,7 +113,7 @@ impl Server {
         self.peer_port = Some(PeerPort { name: listener.into(), authenticator });
     }
 
-    /// The bound listeners, in their original order, with the actual ports.
+    /// The bound TCP listeners, in their original order, with the actual ports.
     pub fn listeners(&self) -> Vec<Listener> {
         let bound = |(name, _, address): &(Rc<str>, TcpListener, SocketAddr)| Listener {
             name: name.to_string(),
@@ -142,7 +150,10 @@ impl Server {
             })
         };
         let mut acceptors = Vec::new();
-        let accepting = self.sockets.into_iter().map(|(name, socket, _)| {
+        let tcp = self.sockets.into_iter().map(|(name, it, _)| (name, ListeningSocket::Tcp(it)));
+        let unix =
+            self.unix_sockets.into_iter().map(|(name, it)| (name, ListeningSocket::Unix(it)));
+        let accepting = tcp.chain(unix).map(|(name, socket)| {
             let entrance = match self.shard_ports.contains(&*name) {
                 true => Entrance::ShardPort,
                 false => Entrance::SharedPort,
@@ -167,7 +178,7 @@ impl Server {
         });
         let admit = move |stream, peer, received| {
             if let Some(acceptor) = peer_port.as_ref().and_then(|it| it.upgrade()) {
-                acceptor.admit(stream, peer, received);
+                acceptor.admit(stream, peer, None, received);
             }
         };
         let adopt = move |moving: MovingConnection| {

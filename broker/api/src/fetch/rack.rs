@@ -5,14 +5,14 @@
 //! leader if it is in the client's rack, else an in-sync replica in that rack, else the leader.
 //! Among several candidates the largest id wins, as in Kafka for equally caught-up replicas.
 
-use metadata::{Image, NodeId, Topic};
+use metadata::{ClientListener, Image, NodeId, Topic};
 
 /// The consumer's rack and listener.
 pub struct Reader<'a> {
     /// `client.rack`; empty if unset.
     pub rack: &'a str,
     /// The listener that the consumer connected to.
-    pub listener: &'a str,
+    pub listener: ClientListener<'a>,
 }
 
 /// The in-sync replica in the consumer's rack, if this node leads the partition and is in another
@@ -27,10 +27,10 @@ pub fn preferred_replica(
     if reader.rack.is_empty() || placement.leader != Some(image.node) {
         return None;
     }
-    let is_in_rack = |node: &NodeId| {
-        let node = image.nodes.get(node).filter(|node| !node.fenced);
+    let is_in_rack = |id: &NodeId| {
+        let node = image.nodes.get(id).filter(|node| !node.fenced);
         node.is_some_and(|node| {
-            node.rack.as_deref() == Some(reader.rack) && node.endpoint(reader.listener).is_some()
+            node.rack.as_deref() == Some(reader.rack) && reader.listener.reaches(image, *id)
         })
     };
     if is_in_rack(&image.node) {
@@ -89,7 +89,7 @@ mod tests {
 
     fn prefers(image: &Image, rack: &str) -> Option<i32> {
         let topic = image.topic("t").unwrap();
-        let reader = Reader { rack, listener: "PLAINTEXT" };
+        let reader = Reader { rack, listener: ClientListener::named("PLAINTEXT") };
         preferred_replica(image, topic, 0, &reader).map(|node| node.0)
     }
 

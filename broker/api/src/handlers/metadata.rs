@@ -260,8 +260,7 @@ mod tests {
     fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
         let reported = |listener, version| {
-            let brokers =
-                brokers(ClientListener { name: listener, shows_shards: true }.brokers(&image));
+            let brokers = brokers(ClientListener::named(listener).brokers(&image));
             let brokers = brokers.into_iter().map(|b| format!("{}:{}", b.host, b.port));
             let partition =
                 decoded_topics(image.clone(), listener, version).topics[0].partitions.remove(0);

@@ -209,7 +209,7 @@ impl MetadataView<'_> {
 
     /// The node that the client should treat as the controller.
     pub fn controller(&self) -> NodeId {
-        self.image.controller_node(&self.ctx.connection.listener)
+        self.image.controller_node(self.ctx.client_listener().name)
     }
 
     /// The brokers that have an endpoint on the client's listener, including fenced ones.

@@ -119,7 +119,7 @@ impl RequestContext {
         if !self.shard.quotas.has(kind) || self.identity.is_node {
             return None;
         }
-        let (user, client_id) = (self.identity.principal.name(), self.header.client_id());
+        let (user, client_id) = (self.identity.principal.quota_user(), self.header.client_id());
         self.shard.image().security().quotas().for_client(kind, user, client_id).as_ref().map(f)
     }
 

@@ -16,7 +16,15 @@ impl RequestContext {
     pub fn client_listener(&self) -> ClientListener<'_> {
         let connection = &self.connection;
         let shows_shards = connection.entrance != Entrance::InProcess;
-        ClientListener { name: &connection.listener, shows_shards }
+        let config = self.config();
+        match config.socket_listeners.iter().find(|it| *it.name == *connection.listener) {
+            None => ClientListener { name: &connection.listener, socket: None, shows_shards },
+            Some(socket) => ClientListener {
+                name: config.listeners.first().map_or("", |first| first.name.as_str()),
+                socket: Some(&socket.advertised),
+                shows_shards,
+            },
+        }
     }
 
     /// This shard, if the client connected to its shard-direct port.

@@ -81,8 +81,8 @@ impl TopicRef<'_> {
     }
 
     /// Whether a node has an endpoint for this listener.
-    pub fn is_reachable(&self, node: NodeId, listener: &str) -> bool {
-        self.image.nodes.get(&node).is_some_and(|node| node.endpoint(listener).is_some())
+    pub fn is_reachable(&self, node: NodeId, listener: ClientListener<'_>) -> bool {
+        listener.reaches(self.image, node)
     }
 
     /// The replica that `reader` should fetch a partition from instead of this node.

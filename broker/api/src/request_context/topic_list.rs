@@ -265,7 +265,7 @@ impl Encoder<'_> {
 
     fn leader_error(self, topic: TopicRef<'_>, state: &PartitionState) -> ErrorCode {
         match state.leader {
-            Some(leader) if topic.is_reachable(leader, self.listener.name) => ErrorCode::None,
+            Some(leader) if topic.is_reachable(leader, self.listener) => ErrorCode::None,
             Some(_) if self.writer.version >= LISTENER_NOT_FOUND_FROM => {
                 ErrorCode::ListenerNotFound
             }
@@ -293,7 +293,7 @@ pub(crate) fn decoded_topics(
 ) -> protocol::messages::MetadataResponse {
     use protocol::ApiResponse;
 
-    let listener = ClientListener { name: listener, shows_shards: true };
+    let listener = ClientListener::named(listener);
     let encoder = Encoder { writer: TopicWriter { version }, listener };
     let all = runtime::block_on(async move {
         let image = Arc::new(image);

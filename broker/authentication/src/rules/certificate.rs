@@ -40,10 +40,15 @@ impl CertificateRules {
 
     /// The name for `subject`, or `None` if no rule matches.
     pub fn apply(&self, subject: &str) -> Option<String> {
+        Some(self.first_match(subject)?.unwrap_or_else(|| subject.to_owned()))
+    }
+
+    /// Like [`Self::apply`], but `DEFAULT` gives no name.
+    pub(crate) fn first_match(&self, subject: &str) -> Option<Option<String>> {
         self.0.iter().find_map(|rule| match rule {
-            None => Some(subject.to_owned()),
+            None => Some(None),
             Some(rule) => rule.whole.is_match(subject).then(|| {
-                change_case(replace(&rule.pattern, subject, 0, &rule.replacement), &rule.case)
+                Some(change_case(replace(&rule.pattern, subject, 0, &rule.replacement), &rule.case))
             }),
         })
     }

@@ -101,6 +101,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Whether a client connection moves to the shard that owns most of the partitions that it writes and reads, which saves each request a hop between cores. Clients do not notice a move."),
     list("millrace.shard.direct.listeners", V1).default("")
         .applied("Names of the listeners on which each shard is advertised as a broker of its own, so that clients connect to the core that owns a partition. Shard N listens on the listener's port plus N, and has the broker id node.id plus N times 1,000,000."),
+    string("millrace.socket.access", V1).default("owner").valid(OneOf(&["owner", "group", "everyone"]))
+        .applied("Who may connect to the Unix sockets in listeners: the node's user, also the group of the socket file, or every user of the host."),
     long("millrace.connection.unsent.bytes", V1).default("16777216").valid(AtLeast(65_536)).advanced()
         .applied("Maximum unsent response bytes per connection; above it the connection's requests are not read."),
     long("millrace.request.memory.bytes", V1).default("268435456").valid(AtLeast(1 << 20)).high().advanced()

@@ -25,7 +25,7 @@ pub(super) const KEYS: &[Key] = &[
     int("max.request.partition.size.limit", V1).default("2000").valid(AtLeast(1))
         .applied("Maximum partitions in one page of DescribeTopicPartitions."),
     list("listeners", V1).default("PLAINTEXT://:9092").high()
-        .applied("Addresses to listen on, as NAME://host:port; an empty host means every interface. Read only at startup."),
+        .applied("Addresses to listen on, as NAME://host:port, or NAME:///path for a Unix socket; an empty host means every interface. Read only at startup."),
     list("advertised.listeners", V1).high()
         .applied("Addresses advertised to clients, by listener name; defaults to listeners."),
     string("listener.security.protocol.map", V1).default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT").low()

@@ -61,7 +61,7 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
     });
     findings.extend(audit_log(&config.access.audit, &config.data_dir));
     let is_running = is_running.unwrap_or(false);
-    findings.push(listeners(&addresses, is_running));
+    findings.push(listeners(addresses, &config.data_dir, is_running));
     findings.extend(web::check(&context, is_running).err().map(|text| fatal("listeners", text)));
     // An unusable directory would be reported a second time.
     if findings.iter().all(|finding| finding.level != check::Level::Fatal) {
@@ -92,34 +92,49 @@ fn audit_log(config: &AuditConfig, data_dir: &Path) -> Option<Finding> {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let path = std::path::absolute(path)?;
             let dir = path.parent().unwrap_or(&path);
-            // A start creates the data directory and its ancestors first.
-            let is_created = !dir.exists() && std::path::absolute(data_dir)?.starts_with(dir);
-            if is_created { Ok(()) } else { check::probe_write(dir) }
+            if is_created_at_start(dir, data_dir) { Ok(()) } else { check::probe_write(dir) }
         }
         opened => opened.map(drop),
     };
     probe().err().map(|error| fatal("audit log", super::audit_log::cannot_open(path, &error)))
 }
 
-fn listeners(addresses: &Addresses, is_running: bool) -> Finding {
+/// A start creates the data directory and its ancestors first.
+fn is_created_at_start(dir: &Path, data_dir: &Path) -> bool {
+    !dir.exists() && std::path::absolute(data_dir).is_ok_and(|data| data.starts_with(dir))
+}
+
+fn listeners(mut addresses: Addresses, data_dir: &Path, is_running: bool) -> Finding {
+    let ports = addresses.all().map(|listener| listener.address.to_string());
+    let paths = addresses.sockets.iter().map(|socket| socket.path.display().to_string());
+    let all: Vec<String> = ports.chain(paths).collect();
+    let is_created = |dir: &Path| is_created_at_start(dir, data_dir);
+    addresses.sockets.retain(|socket| !socket.path.parent().is_some_and(is_created));
     let outcome = match is_running {
-        false => free_ports::wait_until_free(addresses),
-        // The ports that are in use are taken to be the running node's.
-        true => addresses.all().try_for_each(|listener| {
-            let (listener, address) = (listener.name.clone(), listener.address);
-            match runtime::net::check_free(address) {
-                Err(source) if source.kind() != ErrorKind::AddrInUse => {
-                    Err(ListenError::Bind { listener, address, source })
-                }
-                _ => Ok(()),
-            }
-        }),
+        false => free_ports::wait_until_free(&addresses),
+        true => check_beside_node(&addresses),
     };
-    let all: Vec<String> = addresses.all().map(|listener| listener.address.to_string()).collect();
     match outcome {
         Ok(()) => good("listeners", all.join(", ")),
         Err(error) => fatal("listeners", error.to_string()),
     }
+}
+
+/// The addresses that are in use are taken to be the running node's.
+fn check_beside_node(addresses: &Addresses) -> Result<(), ListenError> {
+    let failure = |free: io::Result<()>| free.err().filter(|e| e.kind() != ErrorKind::AddrInUse);
+    for listener in addresses.all() {
+        let (listener, address) = (listener.name.clone(), listener.address);
+        if let Some(source) = failure(runtime::net::check_free(address)) {
+            return Err(ListenError::Bind { listener, address, source });
+        }
+    }
+    for socket in &addresses.sockets {
+        if let Some(source) = failure(runtime::net::UnixListener::check_free(&socket.path)) {
+            return Err(ListenError::of_socket(socket, source));
+        }
+    }
+    Ok(())
 }
 
 /// Starts the shards with the node's options; the first one checks the data directory.

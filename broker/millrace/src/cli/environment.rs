@@ -161,7 +161,7 @@ fn add_defaults(keys: &mut BTreeMap<String, String>, set_elsewhere: &BTreeSet<St
 /// The listeners with the names and ports of the advertised ones.
 fn on_every_interface(advertised: &str) -> String {
     let without_host = |listener: &str| {
-        let (name, address) = listener.split_once("://")?;
+        let (name, address) = listener.split_once("://").filter(|it| !it.1.starts_with('/'))?;
         Some(format!("{name}://:{}", address.rsplit_once(':')?.1))
     };
     let listeners = advertised.split(',').map(|it| without_host(it).unwrap_or(it.to_owned()));

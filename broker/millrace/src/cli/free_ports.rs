@@ -39,5 +39,13 @@ pub(crate) fn wait_until_free_with(
             std::thread::sleep(RETRY_INTERVAL);
         }
     }
+    for socket in &addresses.sockets {
+        while let Err(source) = runtime::net::UnixListener::check_free(&socket.path) {
+            if source.kind() != ErrorKind::AddrInUse || started.elapsed() > LEFTOVER_SOCKETS_MAX {
+                return Err(ListenError::of_socket(socket, source));
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
     Ok(())
 }

@@ -173,7 +173,12 @@ fn announce(context: &NodeContext) {
         true => format!("localhost:{}", address.port()),
         false => address.to_string(),
     };
-    let addresses: Vec<String> = bound.iter().map(|(_, address)| reachable(address)).collect();
+    let mut addresses: Vec<String> = bound.iter().map(|(_, address)| reachable(address)).collect();
+    // Kafka's clients reject a list with a path in it.
+    if addresses.is_empty() {
+        let sockets = context.config.socket_listeners.iter();
+        addresses.extend(sockets.map(|socket| format!("unix:{}", socket.path.display())));
+    }
     let line = format!(
         "millrace is ready: bootstrap.servers={} data={} shards={}\n",
         addresses.join(","),

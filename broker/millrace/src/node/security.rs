@@ -69,9 +69,13 @@ impl Accounts for ShardAccounts {
         })
     }
 
-    fn audit(&self, listener: &str, peer: SocketAddr, method: &str, outcome: Result<&str, &str>) {
-        let outcome = outcome.map(Principal::user);
-        let outcome = outcome.as_ref().map_err(|reason| *reason);
+    fn audit(
+        &self,
+        listener: &str,
+        peer: SocketAddr,
+        method: &str,
+        outcome: Result<&Principal, &str>,
+    ) {
         audit::authentication(&audit::Origin { listener, peer }, method, outcome);
     }
 }

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use api::KafkaService;
-use config::NodeConfig;
-use context::{Addresses, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
+use config::{NodeConfig, SocketListener};
+use context::{Addresses, ListenError, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
 use futures_util::future::join_all;
-use runtime::net::PortClaim;
+use runtime::net::{PortClaim, UnixListener};
 use runtime::task::{self, Class};
 use server::{Listener, Options, Server};
 
@@ -71,15 +71,37 @@ impl Shard {
         let is_direct =
             |it: &Listener| addresses.shard_ports.iter().any(|(_, of)| of.name == it.name);
         let shared: Vec<Listener> = bound.iter().filter(|it| !is_direct(it)).cloned().collect();
-        // The node's registration needs these ports, and the system may choose them.
-        for to in self.shards().skip(1).filter(|_| !addresses.shard_ports.is_empty()) {
+        // The node's registration needs the shards' ports, which the system may choose, and a Unix
+        // socket is bound once for all of them.
+        let binds_all = !addresses.shard_ports.is_empty() || !addresses.sockets.is_empty();
+        for to in self.shards().skip(1).filter(|_| binds_all) {
             let own = addresses.shard_ports.iter().filter(|(shard, _)| *shard == to);
             let listeners: Vec<Listener> =
                 shared.iter().chain(own.map(|it| &it.1)).cloned().collect();
             let there = self.on(to, move |there| async move { there.bind(&listeners) }).await?;
             bound.extend(there.into_iter().skip(shared.len()));
         }
+        for socket in &addresses.sockets {
+            self.bind_socket(socket)
+                .await
+                .map_err(|e| ListenError::of_socket(socket, e).to_string())?;
+        }
         Ok(bound)
+    }
+
+    /// Gives the bound server of every shard a clone of a new Unix socket.
+    async fn bind_socket(self: &Rc<Self>, config: &SocketListener) -> std::io::Result<()> {
+        let backlog = options(&self.node.config, &self.node.memory).backlog;
+        let socket = UnixListener::bind(&config.path, config.mode, backlog).await?;
+        for to in self.shards() {
+            let (name, socket) = (config.name.clone(), socket.clone());
+            let add = move |there: Rc<Shard>| async move {
+                let mut server = there.bound_server.borrow_mut();
+                server.as_mut().expect("every shard has bound").add_unix_socket(&name, socket);
+            };
+            self.on(to, add).await;
+        }
+        Ok(())
     }
 
     fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
@@ -101,8 +123,11 @@ impl Shard {
         }
         let server = self.bound_server.take();
         if let Some(mut server) = server {
-            for config::Listener { name, is_shard_direct, .. } in &self.node.config.listeners {
-                if *is_shard_direct {
+            let config = &self.node.config;
+            let ports = config.listeners.iter().map(|it| (&it.name, it.is_shard_direct));
+            let sockets = config.socket_listeners.iter().map(|it| (&it.name, false));
+            for (name, is_shard_direct) in ports.chain(sockets) {
+                if is_shard_direct {
                     server.mark_shard_port(name);
                 }
                 let accounts = super::security::accounts(&self);

@@ -9,7 +9,10 @@ use crate::node::shard::Shard;
 pub(super) fn log_ready(shard: &Shard, took: Duration) {
     let (node, image) = (&shard.node, shard.image());
     let bound = node.bound.get().into_iter().flatten();
-    let bound: Vec<String> = bound.map(|(name, address)| format!("{name}://{address}")).collect();
+    let sockets = node.config.socket_listeners.iter();
+    let sockets = sockets.map(|it| format!("{}://{}", it.name, it.path.display()));
+    let bound: Vec<String> =
+        bound.map(|(name, address)| format!("{name}://{address}")).chain(sockets).collect();
     let advertised = image.nodes.get(&image.node).into_iter().flat_map(|it| &*it.endpoints);
     let advertised: Vec<String> =
         advertised.map(|(name, _, host, port)| format!("{name}://{host}:{port}")).collect();

@@ -79,7 +79,7 @@ pub enum EntityName {
 /// The clients that a quota is set for: by user, client id or both, or by address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct QuotaEntity {
-    /// The principal's name, without `User:`.
+    /// The principal's [name for quotas](crate::Principal::quota_user).
     pub user: EntityName,
     /// The client id in request headers.
     pub client_id: EntityName,

@@ -34,6 +34,10 @@ impl Authenticator for Users {
         Ok(tls::Certificate::parse(certificate).unwrap().subject().unwrap())
     }
 
+    fn mapped_name(&self, _: runtime::net::LocalUser) -> Result<Option<String>, String> {
+        Err("these tests have no Unix socket".to_owned())
+    }
+
     fn mechanisms(&self) -> Vec<Mechanism> {
         self.has_sasl.then_some(Mechanism::Plain).into_iter().collect()
     }

@@ -30,8 +30,8 @@ pub async fn handle(
         let names: Vec<String> = match kind {
             _ if !types.is_empty() && !types.contains(&kind) => continue,
             BROKER | BROKER_LOGGER => {
-                let brokers = image.nodes.iter().filter(|(_, node)| {
-                    !node.fenced && node.endpoint(&ctx.connection.listener).is_some()
+                let brokers = image.nodes.iter().filter(|(id, node)| {
+                    !node.fenced && ctx.client_listener().reaches(&image, **id)
                 });
                 brokers.map(|(id, _)| id.0.to_string()).collect()
             }

@@ -73,7 +73,7 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
     let (mut parts, mut failed, mut is_redirected) =
         (ByShard::default(), HashSet::default(), false);
     let mut results = Vec::with_capacity(context.due().len());
-    let reader = Reader { rack: &fetcher.rack, listener: &ctx.connection.listener };
+    let reader = Reader { rack: &fetcher.rack, listener: ctx.client_listener() };
     let selects = !reader.rack.is_empty();
     // A topic's partitions are mostly adjacent, and share one lookup and access check.
     let mut previous: Option<(&PartitionKey, Result<AuthorizedTopic<'_>, TopicError>)> = None;

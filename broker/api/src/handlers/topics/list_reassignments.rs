@@ -29,11 +29,13 @@ pub async fn handle(
                 return super::balancing::respond(cluster.shard(), query).await;
             }
             let image = cluster.image();
-            let ClientListener { name, shows_shards } = ctx.client_listener();
-            let name = name.to_owned();
+            let ClientListener { name, socket, shows_shards } = ctx.client_listener();
+            let (name, socket) = (name.to_owned(), socket.map(str::to_owned));
             compute(move || {
                 let mut response = list(&image, &request);
-                name_brokers(&image, ClientListener { name: &name, shows_shards }, &mut response);
+                let listener =
+                    ClientListener { name: &name, socket: socket.as_deref(), shows_shards };
+                name_brokers(&image, listener, &mut response);
                 response
             })
             .await

@@ -1,0 +1,6 @@
+//! Listeners on Unix sockets.
+
+mod files;
+mod site;
+mod traffic;
+mod users;
