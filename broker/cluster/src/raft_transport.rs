@@ -10,7 +10,8 @@ use bytes::Bytes;
 use context::{Images, Sharded};
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, node_of, replica_of};
 use raft_group::{
-    Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
+    Message, MessageBatch, RaftOptions, ReplicaId, StepError, Transport, decode_messages,
+    is_progress,
 };
 use replica::{Follower, LeaderTracker, Raft};
 use rpc::{BadMessage, Body, PeerId};
@@ -22,9 +23,6 @@ use crate::messages::RAFT;
 use crate::metadata_writer::MetadataWriter;
 use crate::peers::Peers;
 use crate::quorum::QuorumMonitor;
-
-/// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
-const TICK: Duration = Duration::from_millis(50);
 
 /// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
 pub struct PeerTransport {
@@ -141,9 +139,10 @@ impl RaftReceiver {
     }
 
     /// Advances Raft's clock; runs as long as the shard.
-    pub async fn run_tick_loop(self: Rc<Self>) {
+    pub async fn run_tick_loop(self: Rc<Self>, election_timeout: Duration) {
+        let tick = RaftOptions::tick_interval(election_timeout);
         loop {
-            sleep(TICK).await;
+            sleep(tick).await;
             for group in self.raft.tick() {
                 self.leadership.wake_fetches(group);
             }

@@ -28,7 +28,8 @@ impl ClusterShard {
         let receiver = Receiver::new(&self.peers, &self.raft_receiver, &self.peer_failures);
         self.peers.listen(receiver, self.formation.nodes_in_log())?;
         self.replicas.membership.join();
-        spawn(Class::Control, self.raft_receiver.clone().run_tick_loop());
+        let election_timeout = self.replicas.shard.node.config.election_timeout;
+        spawn(Class::Control, self.raft_receiver.clone().run_tick_loop(election_timeout));
         spawn(Class::Control, self.leaders.clone().run_leader_announcement_loop());
         spawn(Class::Latency, self.isr.clone().run_isr_loop());
         let ReplicaShard { shard, images, raft, .. } = &*self.replicas;

@@ -20,7 +20,7 @@ pub struct BrokerValues {
     pub(crate) placeholders: BTreeMap<String, String>,
     pub(crate) dynamic_default: BTreeMap<String, String>,
     pub(crate) dynamic_node: BTreeMap<String, String>,
-    /// Defaults that follow from the memory budget, in place of those of the tables.
+    /// Defaults that follow from the memory budget or the tuning, in place of those of the tables.
     pub(crate) derived: BTreeMap<&'static str, String>,
 }
 
@@ -49,8 +49,12 @@ impl BrokerValues {
 
     /// The effective value as text: from the highest layer that has the key, else the default.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let derived = || self.derived.get(name).map(String::as_str);
-        self.set_value(name).or_else(derived).or_else(|| broker_key(name)?.default)
+        self.set_value(name).or_else(|| self.default_value(name))
+    }
+
+    /// The value that applies if no layer sets the key.
+    pub(crate) fn default_value(&self, name: &str) -> Option<&str> {
+        self.derived.get(name).map(String::as_str).or_else(|| broker_key(name)?.default)
     }
 
     /// The effective value, if any layer sets it.

@@ -123,7 +123,7 @@ impl BrokerValues {
         let mut all = layer(&self.dynamic_node, ConfigSource::DynamicBroker);
         all.extend(layer(&self.dynamic_default, ConfigSource::DynamicDefaultBroker));
         all.extend(layer(&self.file, ConfigSource::StaticBroker));
-        let defaults = family.iter().filter_map(|n| broker_key(n)?.default.map(|text| (*n, text)));
+        let defaults = family.iter().filter_map(|n| self.default_value(n).map(|text| (*n, text)));
         all.extend(defaults.map(|(n, text)| Synonym {
             name: n.to_owned(),
             value: shown(text),

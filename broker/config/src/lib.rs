@@ -45,6 +45,7 @@ mod topic_keys;
 mod topic_list;
 mod topic_overrides;
 mod transaction_config;
+mod tuning;
 mod unknown_key;
 mod validator;
 mod value;

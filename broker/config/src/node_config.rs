@@ -21,7 +21,7 @@ use crate::socket_listeners::{self, SocketListener};
 use crate::topic_config::Durability;
 use crate::transaction_config::TransactionConfig;
 use crate::warning::Warning;
-use crate::working_range;
+use crate::{tuning, working_range};
 
 /// Real-time scheduling of the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +113,8 @@ pub struct NodeConfig {
     pub heartbeat_interval: Duration,
     /// A node that sends no heartbeat for longer is fenced.
     pub session_timeout: Duration,
+    /// A replica that hears from no leader for between this and twice this begins an election.
+    pub election_timeout: Duration,
     /// A replica that has not caught up with the committed records for longer is out of sync.
     pub replica_lag_max: Duration,
     /// Producers wait while an in-sync replica lags by more committed bytes of a Raft group.
@@ -128,7 +130,11 @@ pub struct NodeConfig {
     pub pin_shards: Option<bool>,
     /// `auto`, `io_uring` or `epoll`.
     pub io_backend: String,
+    /// `millrace.tuning=latency`. The fields that it changes already have their values.
+    pub is_tuned_for_latency: bool,
     pub spin: Duration,
+    /// TCP connections with clients and peers get the options for low latency.
+    pub low_latency_sockets: bool,
     pub cpu_latency: CpuLatency,
     pub realtime: Realtime,
     /// The default for topics that do not set their own.
@@ -204,6 +210,7 @@ impl NodeConfig {
     pub fn with_values(mut values: BrokerValues) -> Result<NodeConfig, ConfigError> {
         let node_id = node_id(&mut values)?;
         let is_broker = quorum::is_broker(&values);
+        let is_tuned_for_latency = tuning::apply(&mut values);
         let v = Reader(&values);
         let limits = limits(&v);
         let socket_listeners = socket_listeners::resolve(&values)?;
@@ -217,6 +224,7 @@ impl NodeConfig {
             auto_finalize_format: values.boolean("millrace.format.auto.finalize"),
             heartbeat_interval: v.millis("broker.heartbeat.interval.ms"),
             session_timeout: v.millis("broker.session.timeout.ms"),
+            election_timeout: v.millis("millrace.election.timeout.ms"),
             replica_lag_max: v.millis("replica.lag.time.max.ms"),
             replica_lag_bytes_max: v.size("millrace.replica.lag.max.bytes"),
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
@@ -231,7 +239,9 @@ impl NodeConfig {
                 .get("millrace.shards.pin")
                 .map(|_| values.boolean("millrace.shards.pin")),
             io_backend: values.text("millrace.io.backend").unwrap_or_default(),
+            is_tuned_for_latency,
             spin: Duration::from_micros(v.number("millrace.shards.spin.us")),
+            low_latency_sockets: values.boolean("millrace.socket.low.latency"),
             cpu_latency: match v.integer("millrace.cpu.latency.us") {
                 -1 => CpuLatency::WhileWriting,
                 us => u64::try_from(us)

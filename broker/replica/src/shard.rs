@@ -181,6 +181,7 @@ impl ReplicaShard {
         let options = RaftOptions::new(replica_of(node.node_id()), shard.id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
         let options = node.memory.fit_raft(options);
+        let options = options.with_election_timeout(node.config.election_timeout);
         let extents = ShardExtents::new(&options);
         let metrics = shard.metrics.clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));

@@ -69,6 +69,9 @@ async fn greet_and_route(
     let mut leftover = BytesMut::new();
     // A failure means that the peer has disconnected, which the greeting reports.
     let _ = stream.set_nodelay(true);
+    if shared.options.low_latency {
+        let _ = stream.set_low_latency();
+    }
     if let Some(doorway) = shared.doorway.get().filter(|it| it.guests.are_served()) {
         match doorway.is_guest(&stream, &mut leftover).await {
             Ok(true) => return doorway.guests.admit(stream, address, leftover),

@@ -59,6 +59,8 @@ pub struct Options {
     /// The backoff after the first failure. It doubles up to `backoff_max`; half of it is jitter.
     pub backoff_min: Duration,
     pub backoff_max: Duration,
+    /// Whether connections get the socket options for low latency.
+    pub low_latency: bool,
 }
 
 impl Options {
@@ -82,6 +84,7 @@ impl Options {
             idle_max: Duration::from_secs(300),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(1),
+            low_latency: false,
         }
     }
 }

@@ -157,6 +157,10 @@ impl Outbound {
     ) -> Result<Connected, CloseReason> {
         let limit = shared.options.connect_timeout;
         let stream = dial(host, *port, limit).await?;
+        if shared.options.low_latency {
+            // A sandbox may lack an option, and the connection works without it.
+            let _ = stream.set_low_latency();
+        }
         let hello =
             initiate_handshake(shared, stream, host, self.peer.node, self.peer.shard, false);
         timeout(shared.handshake_timeout(), hello).await.map_err(|_| CloseReason::ConnectTimeout)?

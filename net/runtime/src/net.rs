@@ -135,6 +135,15 @@ impl TcpStream {
         self.0.set_nodelay(on)
     }
 
+    /// Lets this connection's packets overtake others in the host's send queues, and retransmits
+    /// without exponential backoff while too few are in flight for a fast retransmit.
+    ///
+    /// `SO_BUSY_POLL` is not among the options: it acts in reads that find nothing, and a shard
+    /// reads only after a socket has become ready.
+    pub fn set_low_latency(&self) -> io::Result<()> {
+        self.0.set_low_latency()
+    }
+
     /// Enables TCP keepalive, so that dead peers are detected.
     pub fn set_keepalive(&self, on: bool) -> io::Result<()> {
         self.0.set_keepalive(on)

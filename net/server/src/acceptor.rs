@@ -116,6 +116,9 @@ where
         if local_user.is_none() {
             let _ = stream.set_nodelay(true);
             let _ = stream.set_keepalive(true);
+            if options.low_latency {
+                let _ = stream.set_low_latency();
+            }
         }
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
         let mut transport = Stream::plain(stream);

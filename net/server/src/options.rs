@@ -36,6 +36,8 @@ pub struct Options {
     pub send_buffer_bytes: Option<usize>,
     /// The same for the receive buffer (`socket.receive.buffer.bytes`).
     pub receive_buffer_bytes: Option<usize>,
+    /// Whether TCP connections get the options for low latency.
+    pub low_latency: bool,
     /// The listen backlog (`socket.listen.backlog.size`). Kafka's default of 50 loses connections
     /// in a reconnect storm, which the accept rate spreads over seconds.
     pub backlog: i32,
@@ -57,6 +59,7 @@ impl Default for Options {
             accepts_per_second: 500,
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
+            low_latency: false,
             backlog: 1024,
         }
     }

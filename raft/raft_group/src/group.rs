@@ -104,6 +104,7 @@ pub(crate) struct Group {
     pub(crate) offer_ticks: usize,
     /// Ticks since this replica last knew a leader.
     pub(crate) leaderless_ticks: usize,
+    pub(crate) leaderless_tick_divisor: usize,
     /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
@@ -187,6 +188,7 @@ impl Group {
             installing: None,
             offer_ticks: 0,
             leaderless_ticks: 0,
+            leaderless_tick_divisor: options.leaderless_tick_divisor,
             memory: HeldInMemory::default(),
             lost: None,
             lost_references: None,
@@ -363,7 +365,7 @@ impl Group {
             Some(_) => 0,
             None => self.leaderless_ticks.saturating_add(1),
         };
-        if self.is_leader() && !self.has_peers() {
+        if (self.is_leader() && !self.has_peers()) || self.skips_tick() {
             return Ok(());
         }
         let log = &self.raft.raft_log;

@@ -14,6 +14,8 @@ use crate::{Membership, RaftGroupId, ReplicaId, Term};
 
 /// In one of this many terms, replicas pick their timeouts independently instead of using slots.
 const INDEPENDENT_TERM_INTERVAL: u64 = 4;
+/// Election timeouts without a leader after which a group's clock slows down: two of the longest.
+const FAST_TIMEOUTS_MAX: usize = 4;
 
 fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     words.into_iter().fold(0x9e37_79b9_7f4a_7c15, |hash, word| {
@@ -46,6 +48,13 @@ fn voter_rank(membership: &Membership, replica: ReplicaId) -> (usize, usize) {
 }
 
 impl Group {
+    /// Whether the group lets this tick pass. An election takes two syncs and two round trips. If
+    /// that is longer than the timeout, each election is abandoned for the next, for ever.
+    pub(crate) fn skips_tick(&self) -> bool {
+        self.leaderless_ticks > FAST_TIMEOUTS_MAX * self.raft.election_timeout()
+            && !self.leaderless_ticks.is_multiple_of(self.leaderless_tick_divisor)
+    }
+
     /// Overrides the random timeout that `raft` chose.
     pub(crate) fn pin_election_timeout(&mut self) {
         let election = (self.election_seed, self.id, self.term());

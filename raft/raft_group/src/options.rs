@@ -1,5 +1,7 @@
 //! Settings of the Raft groups of a shard.
 
+use std::time::Duration;
+
 use crate::ReplicaId;
 use crate::window::WindowLimits;
 
@@ -25,6 +27,9 @@ pub(crate) const MESSAGE_ENTRIES_MAX: usize =
     (MESSAGE_BYTES_MAX / crate::group_log::ENTRY_OVERHEAD_BYTES) as usize + 1;
 /// Maximum append messages in flight to one replica.
 pub const MESSAGES_IN_FLIGHT_MAX: usize = 256;
+/// An election timeout that leaves room for the syncs of an election on a slow disk.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
+const ELECTION_TICKS: u32 = 10;
 
 /// How a shard runs its groups.
 #[derive(Clone, Debug)]
@@ -41,6 +46,8 @@ pub struct RaftOptions {
     /// Ticks without a leader before an election; the actual timeout is between this and twice
     /// this. A leader that hears from no majority for this long steps down.
     pub election_ticks: usize,
+    /// A group that stays without a leader counts only one in this many ticks.
+    pub leaderless_tick_divisor: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
     /// Seeds the election timeouts and is their only source of randomness. Must be the same on all
@@ -58,10 +65,23 @@ impl RaftOptions {
             entry_bytes_max: ENTRY_BYTES_MAX,
             queued_bytes_max: QUEUED_BYTES_MAX,
             peer_log_bytes_max: PEER_LOG_BYTES_MAX,
-            election_ticks: 10,
+            election_ticks: ELECTION_TICKS as usize,
+            leaderless_tick_divisor: 1,
             heartbeat_ticks: 2,
             election_seed: 0,
         }
+    }
+
+    /// The time between two ticks that gives the default options this election timeout.
+    pub fn tick_interval(election_timeout: Duration) -> Duration {
+        election_timeout / ELECTION_TICKS
+    }
+
+    /// The options for ticks at the [interval](Self::tick_interval) of this election timeout. A
+    /// group that cannot elect a leader within a short one falls back to the usual timeout.
+    pub fn with_election_timeout(self, timeout: Duration) -> RaftOptions {
+        let divisor = ELECTION_TIMEOUT.as_millis().div_ceil(timeout.as_millis().max(1));
+        RaftOptions { leaderless_tick_divisor: divisor as usize, ..self }
     }
 
     /// The queue size up to which windows are closed during a disk stall. The rest of the queue is

@@ -19,6 +19,8 @@ mod corruption;
 mod costs;
 #[cfg(all(simulation, test))]
 mod extent_crashes;
+#[cfg(all(simulation, test))]
+mod failover;
 #[cfg(simulation)]
 mod faults;
 #[cfg(simulation)]

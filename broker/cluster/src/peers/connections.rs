@@ -133,6 +133,7 @@ impl Peers {
             *bytes = node.memory.peer_queue_bytes_max(*bytes);
         }
         options.handshakes_max = node.memory.peer_handshakes_max(options.handshakes_max);
+        options.low_latency = node.config.low_latency_sockets;
         options
     }
 

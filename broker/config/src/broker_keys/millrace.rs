@@ -15,6 +15,12 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use."),
     string("millrace.io.backend", V1).default("auto").valid(OneOf(&["auto", "io_uring", "epoll"]))
         .applied("How shards perform I/O: io_uring, or epoll with blocking I/O threads, with the same guarantees; auto uses io_uring where the host allows it and epoll, with a warning, elsewhere."),
+    string("millrace.tuning", V1).default("default").valid(OneOf(&["default", "latency"])).high()
+        .applied("With latency, the defaults are millrace.shards.spin.us=1000000, millrace.socket.low.latency=true and millrace.election.timeout.ms=100. Each shard then occupies a whole core."),
+    int("millrace.election.timeout.ms", V1).default("500").valid(Between(100, 500))
+        .applied("A replica that hears nothing from its leader for between this time and twice this time begins an election. A pause of the leader's node for that long causes one too. Use the same value on all nodes."),
+    boolean("millrace.socket.low.latency", V1).default("false")
+        .applied("Whether TCP connections with clients and other nodes get interactive priority in the host's send queues (SO_PRIORITY), and retransmit without exponential backoff while few segments are in flight (TCP_THIN_LINEAR_TIMEOUTS)."),
     int("millrace.shards.spin.us", V1).default("0").valid(Between(0, 1_000_000))
         .applied("How long an idle shard polls before it sleeps. Polling occupies the whole core, so set it only on dedicated cores."),
     int("millrace.shards.realtime.priority", V1).default("-1").valid(Between(-1, 99))

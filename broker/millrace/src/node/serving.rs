@@ -54,6 +54,7 @@ fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
         idle_timeout: limits.idle_timeout,
         accepts_per_second: limits.connection_rate_max,
         backlog,
+        low_latency: config.low_latency_sockets,
         send_buffer_bytes: if_set("socket.send.buffer.bytes", limits.send_buffer_bytes),
         receive_buffer_bytes: if_set("socket.receive.buffer.bytes", limits.receive_buffer_bytes),
     }

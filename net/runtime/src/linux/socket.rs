@@ -14,6 +14,8 @@ use super::syscalls::iovec;
 
 /// Buffers handed to one `sendmsg`; more than this is written in several.
 const BUFFERS_MAX: usize = 64;
+/// `TC_PRIO_INTERACTIVE`, the highest priority that needs no capability.
+const INTERACTIVE_PRIORITY: i32 = 6;
 
 pub struct TcpListener {
     socket: std::net::TcpListener,
@@ -73,6 +75,11 @@ pub fn has_ipv6() -> bool {
 impl TcpStream {
     pub fn set_nodelay(&self, on: bool) -> io::Result<()> {
         set_option(self.fd, libc::IPPROTO_TCP, libc::TCP_NODELAY, on.into())
+    }
+
+    pub fn set_low_latency(&self) -> io::Result<()> {
+        set_option(self.fd, libc::SOL_SOCKET, libc::SO_PRIORITY, INTERACTIVE_PRIORITY)?;
+        set_option(self.fd, libc::IPPROTO_TCP, libc::TCP_THIN_LINEAR_TIMEOUTS, 1)
     }
 
     pub fn set_keepalive(&self, on: bool) -> io::Result<()> {
@@ -196,4 +203,31 @@ pub(super) fn to_sockaddr(addr: SocketAddr) -> (libc::sockaddr_storage, libc::so
         }
     };
     (storage, len as libc::socklen_t)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernel_takes_the_options_for_low_latency() {
+        crate::block_on(async {
+            let listener = TcpListener::bind(([127, 0, 0, 1], 0).into(), 1).unwrap();
+            let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let read = |(level, name)| {
+                let (mut value, mut len) = (-1i32, size_of::<i32>() as libc::socklen_t);
+                // SAFETY: `value` is valid for writing `len` bytes.
+                unsafe {
+                    libc::getsockopt(stream.fd, level, name, (&raw mut value).cast(), &mut len)
+                };
+                value
+            };
+            let options = [
+                (libc::SOL_SOCKET, libc::SO_PRIORITY),
+                (libc::IPPROTO_TCP, libc::TCP_THIN_LINEAR_TIMEOUTS),
+            ];
+            stream.set_low_latency().unwrap();
+            assert_eq!(options.map(read), [INTERACTIVE_PRIORITY, 1]);
+        });
+    }
 }

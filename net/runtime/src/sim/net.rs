@@ -146,6 +146,10 @@ impl TcpStream {
         Ok(())
     }
 
+    pub fn set_low_latency(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     pub async fn gather(&self, _: usize) {}
 
     pub fn set_keepalive(&self, _: bool) -> io::Result<()> {

@@ -69,6 +69,8 @@ pub enum Feature {
     Rollback,
     /// With `tiered` or `rollback`: the other topics are backed up, and restored at the end
     Backup,
+    /// Most nodes have `millrace.tuning=latency`, with its short election timeout
+    LatencyTuning,
     /// Client connections move to the shard that owns their traffic
     ConnectionMoves,
     /// Most producers and consumers use a shard-direct listener
@@ -125,6 +127,8 @@ impl Feature {
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
             Feature::Reversal => 15,
+            // Its frequent ticks make a run several times as slow.
+            Feature::LatencyTuning => 5,
             Feature::ConnectionMoves => 75,
             Feature::ShardDirect => 25,
             Feature::FetchSessions => 30,

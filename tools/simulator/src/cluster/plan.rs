@@ -402,8 +402,11 @@ impl Plan {
             ),
             false => String::new(),
         };
+        let is_tuned =
+            self.has(Feature::LatencyTuning) && self.choice(&format!("tuning {index}"), 5) > 0;
+        let tuning = if is_tuned { "millrace.tuning=latency\n" } else { "" };
         format!(
-            "{rack}process.roles={roles}\nnode.id={}\nlog.dirs={dirs}\ncontroller.quorum.voters={}\n\
+            "{rack}{tuning}process.roles={roles}\nnode.id={}\nlog.dirs={dirs}\ncontroller.quorum.voters={}\n\
              listeners=PLAINTEXT://{ip}:{CLIENT_PORT}{direct}{peers}\n\
              advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\n\
              controller.listener.names=CONTROLLER\nbroker.session.timeout.ms=3000\n\
