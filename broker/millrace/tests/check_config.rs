@@ -41,6 +41,17 @@ fn assert_both_reject(dir: &Path, lines: &str, words: &str) {
 }
 
 #[test]
+fn the_host_is_checked_for_the_latency_tuning_if_the_file_has_it() {
+    let dir = tempfile::tempdir().unwrap();
+    for (lines, count) in [("millrace.tuning=default", 0), ("millrace.tuning=latency", 4)] {
+        let output = command("check", dir.path(), lines).output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{report}");
+        assert_eq!(report.matches(" latency tuning ").count(), count, "{report}");
+    }
+}
+
+#[test]
 fn check_and_start_reject_a_file_with_the_same_message() {
     for (lines, words) in [
         ("num.partitions=many", "num.partitions"),

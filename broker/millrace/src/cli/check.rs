@@ -77,6 +77,7 @@ pub fn inspect(data: &Path) -> Vec<Finding> {
     findings.extend(storage(&existing_parent(data)));
     findings.push(super::memory_plan::host_finding());
     findings.extend([swappiness(), fresh_memory(), realtime(), cpu_latency()]);
+    findings.extend(super::check_latency::inspect(Path::new("/"), None));
     findings
 }
 
@@ -157,7 +158,7 @@ pub fn report(findings: &[Finding], as_json: bool) -> i32 {
     i32::from(findings.iter().any(|f| f.level == Level::Fatal))
 }
 
-fn read(path: impl AsRef<Path>) -> Option<String> {
+pub(super) fn read(path: impl AsRef<Path>) -> Option<String> {
     fs::read_to_string(path).ok().map(|s| s.trim().to_owned())
 }
 

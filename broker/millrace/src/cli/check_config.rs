@@ -63,6 +63,9 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
     let is_running = is_running.unwrap_or(false);
     findings.push(listeners(addresses, &config.data_dir, is_running));
     findings.extend(web::check(&context, is_running).err().map(|text| fatal("listeners", text)));
+    if config.is_tuned_for_latency {
+        findings.extend(super::check_latency::inspect(Path::new("/"), Some(&options)));
+    }
     // An unusable directory would be reported a second time.
     if findings.iter().all(|finding| finding.level != check::Level::Fatal) {
         findings.extend(trial_start(config, options));
