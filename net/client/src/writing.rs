@@ -183,7 +183,7 @@ impl Writer<'_> {
         let count = self.topic.partitions.len().max(1);
         match (self.partition, key) {
             (Some(partition), _) => partition,
-            (None, Some(key)) => (murmur2(key) & 0x7fff_ffff) as i32 % count as i32,
+            (None, Some(key)) => record::partition_of_key(key, count as i32),
             (None, None) => self.sticky,
         }
     }
@@ -264,28 +264,6 @@ fn led_after(topic: &MetadataResponseTopic, partition: i32) -> i32 {
     let led = led.map(|has| has.partition_index);
     let next = led.clone().filter(|index| *index > partition).min();
     next.or_else(|| led.min()).unwrap_or(partition.max(0))
-}
-
-/// Kafka's partitioner hash (`Utils.murmur2`), so that the CLI and the Java client map a key to the
-/// same partition.
-fn murmur2(data: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = 0x9747_b28c ^ data.len() as u32;
-    let (words, rest) = data.as_chunks::<4>();
-    for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    if !rest.is_empty() {
-        for (place, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * place);
-        }
-        hash = hash.wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    hash ^ (hash >> 15)
 }
 
 #[cfg(test)]
@@ -369,19 +347,5 @@ mod tests {
         }
         let batches = cluster.lock().unwrap().logs.iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(batches, [0, 2, 0, 1]);
-    }
-
-    #[test]
-    fn keys_hash_as_in_kafkas_own_test() {
-        // From UtilsTest.testMurmur2.
-        let known: [(&[u8], i32); 4] = [
-            (b"21", -973_932_308),
-            (b"foobar", -790_332_482),
-            (b"a-little-bit-long-string", -985_981_536),
-            (b"abc", 479_470_107),
-        ];
-        for (key, hash) in known {
-            assert_eq!(murmur2(key) as i32, hash, "{}", String::from_utf8_lossy(key));
-        }
     }
 }

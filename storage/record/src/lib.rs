@@ -19,6 +19,7 @@ pub mod records;
 mod checksum;
 mod error;
 mod lz4_frame;
+mod partitioner;
 mod read_committed;
 mod sequence;
 
@@ -32,6 +33,7 @@ pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels};
 pub use control::{ControlType, EndTxnMarker};
 pub use error::BatchError;
 pub use header::{Attributes, BatchHeader, BatchView, Batches, TimestampType, batches, validate};
+pub use partitioner::partition_of_key;
 pub use patch::{TimestampPatch, set_log_append_time, set_max_timestamp, stamp};
 pub use read_committed::AbortFilter;
 pub use records::{Header, Headers, Record, RecordFault, Records};
