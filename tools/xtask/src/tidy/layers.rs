@@ -27,7 +27,7 @@ const LAYERS: &[Layer] = &[
     layer("system", "runtime", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
     layer("raft", "raft_group", &[]),
-    layer("net", "transport server rpc http_client client", &["storage", "raft"]),
+    layer("net", "transport server rpc http_client client millrace-client", &["storage", "raft"]),
     layer("state", "metadata partition controller balancer coordinator_core telemetry", &["net"]),
     layer("node", "authentication context", &[]),
     layer("data path", "replica", &[]),

@@ -1,0 +1,191 @@
+//! What is fetched and not yet read, in the order of arrival, for all partitions.
+//!
+//! Batches are copied here from their connection, so that the next fetch can leave at once. They lie
+//! back to back in `bytes[head..]`, in the order of their entries.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use record::records::parse_record;
+use record::{BatchHeader, BatchView, Codec, Decompressor, TimestampType};
+
+use super::cursor::{Cursor, Cursors, Fetching, Position};
+use crate::{ConsumerRecord, Error, Options, TopicPartition};
+
+pub(super) enum Item {
+    /// A batch with this many bytes.
+    Batch(usize),
+    /// The position moves without records: past markers and aborted batches, or by a reset.
+    Jump(Position),
+    Stop(Box<Error>),
+}
+
+struct Entry {
+    partition: TopicPartition,
+    generation: u64,
+    item: Item,
+}
+
+/// The first entry's batch, while it is being read.
+struct Reading {
+    header: BatchHeader,
+    is_compressed: bool,
+    /// The position of the next record among the record bytes.
+    at: usize,
+    records_left: i32,
+}
+
+pub(super) struct Buffer {
+    entries: VecDeque<Entry>,
+    bytes: Vec<u8>,
+    head: usize,
+    bytes_max: usize,
+    reading: Option<Reading>,
+    decompressor: Decompressor,
+    decompressed: Vec<u8>,
+}
+
+impl Buffer {
+    pub fn new(options: &Options) -> Buffer {
+        Buffer {
+            entries: VecDeque::new(),
+            bytes: Vec::new(),
+            head: 0,
+            bytes_max: options.receive_buffer_bytes,
+            reading: None,
+            decompressor: Decompressor::new(options.decompressed_bytes_max),
+            decompressed: Vec::new(),
+        }
+    }
+
+    pub fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes.len() - self.head + self.entries.len() * size_of::<Entry>() >= self.bytes_max
+    }
+
+    pub fn push(&mut self, partition: TopicPartition, cursor: &Cursor, item: Item) {
+        self.entries.push_back(Entry { partition, generation: cursor.generation, item });
+    }
+
+    pub fn push_batch(&mut self, partition: TopicPartition, cursor: &Cursor, batch: &[u8]) {
+        if self.head >= self.bytes.len() - self.head {
+            self.bytes.drain(..self.head);
+            self.head = 0;
+        }
+        self.bytes.extend_from_slice(batch);
+        self.push(partition, cursor, Item::Batch(batch.len()));
+    }
+
+    /// Stops fetching. The application gets the error after the records before it.
+    pub fn stop(&mut self, partition: TopicPartition, cursor: &mut Cursor, cause: Error) {
+        (cursor.fetching, cursor.pending) = (Fetching::Stopped, None);
+        self.push(partition, cursor, Item::Stop(Box::new(cause)));
+    }
+
+    fn pop(&mut self) {
+        if let Some(Entry { item: Item::Batch(bytes), .. }) = self.entries.pop_front() {
+            self.head += bytes;
+        }
+        self.reading = None;
+    }
+
+    #[inline]
+    pub fn next_record(
+        &mut self,
+        cursors: &mut Cursors,
+    ) -> Result<Option<ConsumerRecord<'_>>, Error> {
+        let Some(partition) = self.find_record(cursors)? else { return Ok(None) };
+        let (Some(reading), Ok(cursor)) = (&mut self.reading, cursors.get(partition)) else {
+            return Ok(None);
+        };
+        let header = &reading.header;
+        let records = match reading.is_compressed {
+            true => &self.decompressed[..],
+            false => &self.bytes[self.head + record::layout::RECORDS..self.head + header.size],
+        };
+        let record = match parse_record(records, &mut reading.at) {
+            Ok(record) => record,
+            Err(fault) => return Err(stop(cursors, partition, Error::corrupt(fault))),
+        };
+        let offset = header.base_offset.wrapping_add(record.offset_delta.into());
+        let first_offset = cursor.position.map_or(0, |it| it.offset).max(header.base_offset);
+        if !(first_offset..=header.last_offset()).contains(&offset) {
+            let cause = Error::corrupt(format_args!("offset {offset} is out of order"));
+            return Err(stop(cursors, partition, cause));
+        }
+        reading.records_left -= 1;
+        cursor.position =
+            Some(Position { offset: offset + 1, epoch: header.partition_leader_epoch });
+        let timestamp_ms = match header.timestamp_type() {
+            TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
+            TimestampType::LogAppendTime => header.max_timestamp,
+        };
+        let record::Record { key, value, headers, .. } = record;
+        Ok(Some(ConsumerRecord { partition, offset, timestamp_ms, key, value, headers }))
+    }
+
+    /// Works off entries until the first is a batch with a record to read.
+    #[inline]
+    fn find_record(&mut self, cursors: &mut Cursors) -> Result<Option<TopicPartition>, Error> {
+        while let Some(&Entry { partition, generation, ref item }) = self.entries.front() {
+            let cursor = cursors.all.get_mut(&partition).filter(|it| it.generation == generation);
+            match (cursor, item, &self.reading) {
+                (None, ..) => {}
+                (Some(_), Item::Batch(_), Some(Reading { records_left: 1.., .. })) => {
+                    return Ok(Some(partition));
+                }
+                (Some(cursor), Item::Batch(_), Some(Reading { header, .. })) => {
+                    cursor.position = Some(Position::after(header));
+                }
+                (Some(cursor), Item::Batch(_), None) => {
+                    match self.open(cursor.position.map_or(0, |position| position.offset)) {
+                        Ok(reading) => self.reading = Some(reading),
+                        Err(cause) => return Err(stop(cursors, partition, cause)),
+                    }
+                    continue;
+                }
+                (Some(cursor), Item::Jump(position), _) => cursor.position = Some(*position),
+                (Some(_), Item::Stop(cause), _) => {
+                    return Err(stop(cursors, partition, Error::clone(cause)));
+                }
+            }
+            self.pop();
+        }
+        Ok(None)
+    }
+
+    /// Decompresses the first batch, and skips its records before `offset`.
+    fn open(&mut self, offset: i64) -> Result<Reading, Error> {
+        let batch = BatchView::parse(&self.bytes[self.head..]).map_err(Error::corrupt)?;
+        let (header, mut records) = (batch.header, batch.records_bytes());
+        let codec = header.attributes.codec().map_err(Error::corrupt)?;
+        if codec != Codec::None {
+            let plain = self.decompressor.decompress(codec, records).map_err(Error::corrupt)?;
+            self.decompressed.clear();
+            self.decompressed.extend_from_slice(plain);
+            records = &self.decompressed;
+        }
+        let (mut at, mut records_left) = (0, header.records_count);
+        while records_left > 0 && header.base_offset < offset {
+            let mut next = at;
+            let record = parse_record(records, &mut next).map_err(Error::corrupt)?;
+            if i64::from(record.offset_delta) >= offset - header.base_offset {
+                break;
+            }
+            (at, records_left) = (next, records_left - 1);
+        }
+        Ok(Reading { header, is_compressed: codec != Codec::None, at, records_left })
+    }
+}
+
+/// Pauses the partition at its position, which discards its entries.
+#[cold]
+fn stop(cursors: &mut Cursors, partition: TopicPartition, cause: Error) -> Error {
+    if let Ok(cursor) = cursors.discard(partition) {
+        cursor.is_paused = true;
+    }
+    Error::Stopped { partition, cause: Arc::new(cause) }
+}

@@ -1,0 +1,170 @@
+//! Commits offsets, one request at a time so that they take effect in order.
+//!
+//! Commits that are made meanwhile merge into the next request.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::BufMut;
+use protocol::ErrorCode as Code;
+use protocol::wire::Reader;
+
+use super::cursor::Position;
+use super::member::Membership;
+use crate::context::Context;
+use crate::metadata::{Coordinator, Metadata};
+use crate::network::Call;
+use crate::wire::{Api, Parsed, WriteFields, decisive_code};
+use crate::{Error, Event, RequestId, TopicPartition};
+
+pub(super) type Positions = BTreeMap<TopicPartition, Position>;
+
+/// A consumer's positions and its place in its group, for
+/// [`Producer::send_offsets`](crate::Producer::send_offsets) of this or another client.
+#[derive(Debug, Clone)]
+pub struct GroupOffsets {
+    group_id: String,
+    membership: Membership,
+    offsets: Vec<(String, i32, Position)>,
+}
+
+impl GroupOffsets {
+    pub(super) fn new(
+        group_id: &str,
+        membership: Membership,
+        positions: &Positions,
+        metadata: &Metadata,
+    ) -> GroupOffsets {
+        let named = |(it, position): (&TopicPartition, &Position)| {
+            (metadata.name(it.topic).to_owned(), it.partition, *position)
+        };
+        let offsets = positions.iter().map(named).collect();
+        GroupOffsets { group_id: group_id.to_owned(), membership, offsets }
+    }
+
+    pub(crate) fn group_id(&self) -> &str {
+        &self.group_id
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.offsets.len()
+    }
+
+    /// Writes the fields that OffsetCommit and TxnOffsetCommit end with.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.put_i32(self.membership.epoch);
+        out.text(&self.membership.id);
+        out.nullable_text(None); // group_instance_id
+        let offsets: Vec<_> = self.offsets.iter().collect();
+        out.topics(
+            &offsets,
+            |it| it.0.as_str(),
+            |out, name| out.text(name),
+            |out, (_, partition, position)| {
+                out.put_i32(*partition);
+                out.put_i64(position.offset);
+                out.put_i32(position.epoch);
+                out.text(""); // committed_metadata
+                out.end();
+            },
+        );
+    }
+}
+
+struct Commit {
+    id: RequestId,
+    positions: Positions,
+    deadline: Option<Duration>,
+}
+
+#[derive(Default)]
+pub(super) struct Commits {
+    /// Sent, or to be sent again.
+    current: Option<Commit>,
+    next: Option<Commit>,
+    count: u64,
+    is_pending: bool,
+    retry_at: Duration,
+}
+
+impl Commits {
+    pub fn is_idle(&self) -> bool {
+        self.current.is_none() && self.next.is_none()
+    }
+
+    /// Returns the id of the commit that these positions have joined.
+    pub fn add(&mut self, positions: Positions) -> RequestId {
+        self.count += 1;
+        let id = RequestId::commit(self.count);
+        let next =
+            self.next.get_or_insert(Commit { id, positions: Positions::new(), deadline: None });
+        next.positions.extend(positions);
+        next.id
+    }
+
+    pub fn run(&mut self, cx: &mut Context, coordinator: &mut Coordinator, member: &Membership) {
+        if self.is_pending {
+            return coordinator.watch(cx);
+        }
+        while let Some(mut commit) = self.current.take().or_else(|| self.next.take()) {
+            let timeout = cx.options.delivery_timeout;
+            let deadline = *commit.deadline.get_or_insert_with(|| cx.clock.after(timeout));
+            if commit.positions.is_empty() {
+                end(cx, Some(commit), Ok(()));
+            } else if cx.clock.has_reached(deadline) {
+                end(cx, Some(commit), Err(Error::TimedOut));
+            } else {
+                if cx.clock.has_reached(self.retry_at)
+                    && let Some(connection) = coordinator.connection(cx)
+                {
+                    cx.send(connection, Call::Commit, Api::OFFSET_COMMIT, |out, metadata| {
+                        let group_id = coordinator.key();
+                        out.text(group_id);
+                        GroupOffsets::new(group_id, member.clone(), &commit.positions, metadata)
+                            .write(out);
+                        out.end();
+                    });
+                    self.is_pending = true;
+                }
+                self.current = Some(commit);
+                return;
+            }
+        }
+    }
+
+    /// Returns the response's code.
+    pub fn on_response(
+        &mut self,
+        cx: &mut Context,
+        coordinator: &mut Coordinator,
+        body: &mut Reader<'_>,
+    ) -> Parsed<Code> {
+        self.is_pending = false;
+        let Some(commit) = &self.current else { return Ok(Code::None) };
+        let code = decisive_code(body, commit.positions.len())?;
+        match code.known() {
+            Code::None => end(cx, self.current.take(), Ok(())),
+            // A heartbeat brings the new epoch, or shows that the partitions are lost.
+            Code::StaleMemberEpoch => self.retry_at = cx.retry_time(),
+            code if coordinator.should_retry(code) => self.retry_at = cx.retry_time(),
+            _ => end(cx, self.current.take(), Err(code.error())),
+        }
+        Ok(code.known())
+    }
+
+    pub fn on_lost(&mut self, cx: &mut Context) {
+        (self.is_pending, self.retry_at) = (false, cx.retry_time());
+    }
+
+    /// The response to a pending request is still awaited, and then ignored.
+    pub fn fail_all(&mut self, cx: &mut Context, error: &Error) {
+        end(cx, self.current.take(), Err(error.clone()));
+        end(cx, self.next.take(), Err(error.clone()));
+    }
+}
+
+fn end(cx: &mut Context, commit: Option<Commit>, result: Result<(), Error>) {
+    if let Some(Commit { id, .. }) = commit {
+        cx.events.push(Event::OffsetsCommitted { id, result });
+    }
+}

@@ -1,0 +1,167 @@
+//! Where each assigned partition is read, and where it is fetched.
+//!
+//! The receive buffer holds exactly what lies between `position` and the fetch position, under the
+//! cursor's `generation`. A new generation discards all of it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::Uuid;
+use record::BatchHeader;
+
+use crate::network::Serial;
+use crate::{Error, TopicPartition};
+
+/// Where to read a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// At the first record.
+    Earliest,
+    /// After the record that is the last when the broker is asked, during a later poll.
+    Latest,
+    /// At the group's committed offset, or else as [`Options::offset_reset`](crate::Options) says.
+    Committed,
+    /// At this offset.
+    Offset(i64),
+    /// At the first record whose timestamp is at least these Unix milliseconds, or else at the end.
+    TimestampMs(i64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Position {
+    /// Of the next record.
+    pub offset: i64,
+    /// The leader epoch of the record before it, or -1. With it a leader detects a truncation.
+    pub epoch: i32,
+}
+
+impl Position {
+    pub fn after(batch: &BatchHeader) -> Position {
+        Position { offset: batch.next_offset(), epoch: batch.partition_leader_epoch }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fetching {
+    /// The offset is being looked up.
+    Locating(Start),
+    From(Position),
+    /// An error waits in the receive buffer.
+    Stopped,
+}
+
+/// A request that includes the partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pending {
+    pub serial: Serial,
+    pub broker: i32,
+}
+
+#[derive(Debug)]
+pub(super) struct Cursor {
+    pub generation: u64,
+    /// Where reading starts while there is no position.
+    start: Start,
+    pub position: Option<Position>,
+    pub fetching: Fetching,
+    pub is_paused: bool,
+    /// The group wants the partition back.
+    pub is_revoked: bool,
+    /// A response to any other request is ignored.
+    pub pending: Option<Pending>,
+    pub retry_at: Duration,
+    /// The latest fetch that returned records for it, or in which it was first.
+    pub served_by: Serial,
+    /// The topic that the positions belong to, once it has been fetched.
+    pub topic_id: Option<Uuid>,
+    /// The metadata version whose replicas are held.
+    pub held_version: u64,
+}
+
+impl Cursor {
+    pub fn is_active(&self) -> bool {
+        !self.is_paused && !self.is_revoked
+    }
+
+    fn is_pending(&self, serial: Serial) -> bool {
+        self.pending.is_some_and(|pending| pending.serial == serial)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Cursors {
+    pub all: BTreeMap<TopicPartition, Cursor>,
+    generation: u64,
+}
+
+impl Cursors {
+    #[inline]
+    pub fn get(&mut self, partition: TopicPartition) -> Result<&mut Cursor, Error> {
+        let problem = "the partition is not assigned";
+        match self.all.get_mut(&partition) {
+            Some(cursor) => Ok(cursor),
+            None => Err(Error::WrongState { problem }),
+        }
+    }
+
+    /// Assigns the partition, or moves its cursor.
+    pub fn set(&mut self, partition: TopicPartition, start: Start) {
+        self.generation += 1;
+        let position = match start {
+            Start::Offset(offset) => Some(Position { offset, epoch: -1 }),
+            _ => None,
+        };
+        let cursor = Cursor {
+            generation: self.generation,
+            start,
+            position,
+            fetching: position.map_or(Fetching::Locating(start), Fetching::From),
+            is_paused: false,
+            is_revoked: self.all.get(&partition).is_some_and(|former| former.is_revoked),
+            pending: None,
+            retry_at: Duration::ZERO,
+            served_by: 0,
+            topic_id: None,
+            held_version: 0,
+        };
+        self.all.insert(partition, cursor);
+    }
+
+    /// Discards what is fetched and not read, so that fetching continues at the position.
+    pub fn discard(&mut self, partition: TopicPartition) -> Result<&mut Cursor, Error> {
+        self.generation += 1;
+        let generation = self.generation;
+        let cursor = self.get(partition)?;
+        cursor.generation = generation;
+        cursor.fetching = cursor.position.map_or(Fetching::Locating(cursor.start), Fetching::From);
+        cursor.pending = None;
+        Ok(cursor)
+    }
+
+    pub fn set_pending(&mut self, partitions: impl Iterator<Item = TopicPartition>, by: Pending) {
+        for partition in partitions {
+            if let Some(cursor) = self.all.get_mut(&partition) {
+                cursor.pending = Some(by);
+            }
+        }
+    }
+
+    /// The partition's cursor, if it was waiting for this response.
+    pub fn take_pending(
+        &mut self,
+        partition: TopicPartition,
+        serial: Serial,
+    ) -> Option<&mut Cursor> {
+        let cursor = self.all.get_mut(&partition).filter(|cursor| cursor.is_pending(serial))?;
+        cursor.pending = None;
+        Some(cursor)
+    }
+
+    /// Forgets a request that will get no response, or whose response left partitions out.
+    pub fn forget(&mut self, serial: Serial, retry_at: Duration) {
+        for cursor in self.all.values_mut().filter(|cursor| cursor.is_pending(serial)) {
+            (cursor.pending, cursor.retry_at) = (None, retry_at);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! The application's handle on the consumer.
+
+use super::commits::Positions;
+use super::cursor::Position;
+use super::receiver::{Group, Receiver};
+use crate::context::Context;
+use crate::{ConsumerRecord, Error, GroupOffsets, RequestId, Start, Topic, TopicPartition};
+
+/// A client's consumer, borrowed between two polls. No method does I/O.
+///
+/// It reads either the partitions that you [assign](Self::assign), or those that its group gives it
+/// after you [subscribe](Self::subscribe). It never commits by itself.
+pub struct Consumer<'a> {
+    pub(crate) receiver: &'a mut Receiver,
+    pub(crate) cx: &'a Context,
+}
+
+impl Consumer<'_> {
+    /// Takes the next record that has been fetched, and moves its partition's position past it.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`], after all earlier records of that partition.
+    #[inline]
+    pub fn next_record(&mut self) -> Result<Option<ConsumerRecord<'_>>, Error> {
+        let receiver = &mut *self.receiver;
+        receiver.can_fetch |= receiver.awaits_room;
+        receiver.buffer.next_record(&mut receiver.cursors)
+    }
+
+    /// Adds a partition, or moves to `start` in one that is assigned already.
+    ///
+    /// A partition that does not exist yields nothing until it does.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] for a member of a group, and as [`seek`](Self::seek).
+    pub fn assign(&mut self, partition: TopicPartition, start: Start) -> Result<(), Error> {
+        self.check_not_subscribed()?;
+        self.cx.metadata.check(partition.topic)?;
+        if partition.partition < 0 {
+            return Err(Error::invalid("partition", "it is negative"));
+        }
+        self.set(partition, start)
+    }
+
+    /// Removes an assigned partition.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] for a member of a group, or if the partition is not assigned.
+    pub fn unassign(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.check_not_subscribed()?;
+        self.receiver.cursors.get(partition)?;
+        self.receiver.cursors.all.remove(&partition);
+        Ok(())
+    }
+
+    fn check_not_subscribed(&self) -> Result<(), Error> {
+        match self.receiver.group.as_ref().is_some_and(|group| group.member.is_active()) {
+            true => {
+                Err(Error::WrongState { problem: "the group assigns this consumer's partitions" })
+            }
+            false => Ok(()),
+        }
+    }
+
+    fn group(&mut self) -> Result<&mut Group, Error> {
+        self.receiver.has_work = true;
+        let problem = "subscriptions and committed offsets need the option group_id";
+        self.receiver.group.as_mut().ok_or(Error::WrongState { problem })
+    }
+
+    /// Joins the group with these topics, or replaces the topics of a member.
+    ///
+    /// Heartbeats are sent only while you poll, and a rebalance proceeds only while you take the
+    /// [events](crate::Event).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without topics; [`Error::WrongState`] without a group id, or with assigned
+    /// partitions.
+    pub fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error> {
+        topics.iter().try_for_each(|topic| self.cx.metadata.check(*topic))?;
+        if topics.is_empty() {
+            return Err(Error::invalid("topics", "there are none; unsubscribe instead"));
+        }
+        if !self.group()?.member.is_active() && !self.receiver.cursors.all.is_empty() {
+            return Err(Error::WrongState { problem: "partitions are assigned; unassign them" });
+        }
+        self.group().map(|group| group.member.subscribe(topics))
+    }
+
+    /// Drops the group's partitions without an event, and leaves once the commits have ended.
+    pub fn unsubscribe(&mut self) {
+        if let Some(group) = self.group().ok().filter(|group| group.member.is_active()) {
+            group.member.subscribe(&[]);
+            self.receiver.cursors.all.clear();
+        }
+    }
+
+    /// The partitions that are assigned, by you or by the group.
+    pub fn assignment(&self) -> impl Iterator<Item = TopicPartition> {
+        self.receiver.cursors.all.keys().copied()
+    }
+
+    /// The offset of the next record to read, once it is known.
+    pub fn position(&self, partition: TopicPartition) -> Option<i64> {
+        Some(self.receiver.cursors.all.get(&partition)?.position?.offset)
+    }
+
+    /// Discards the partition's fetched records and continues at `start`, even if it was paused.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a negative offset or time; [`Error::WrongState`] if the partition is
+    /// not assigned, or for [`Start::Committed`] without a group id.
+    pub fn seek(&mut self, partition: TopicPartition, start: Start) -> Result<(), Error> {
+        self.receiver.cursors.get(partition)?;
+        self.set(partition, start)
+    }
+
+    fn set(&mut self, partition: TopicPartition, start: Start) -> Result<(), Error> {
+        match start {
+            Start::Offset(..0) | Start::TimestampMs(..0) => {
+                return Err(Error::invalid("start", "it is negative"));
+            }
+            Start::Committed => self.group().map(drop)?,
+            _ => {}
+        }
+        self.receiver.cursors.set(partition, start);
+        self.receiver.has_work = true;
+        Ok(())
+    }
+
+    /// Stops reading a partition at its position.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] if the partition is not assigned.
+    pub fn pause(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.receiver.cursors.discard(partition).map(|cursor| cursor.is_paused = true)
+    }
+
+    /// Continues a partition that was paused, or stopped by an error.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] if the partition is not assigned.
+    pub fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.receiver.has_work = true;
+        self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = false)
+    }
+
+    fn positions(&self) -> Positions {
+        let cursors = self.receiver.cursors.all.iter();
+        cursors.filter_map(|(partition, cursor)| Some((*partition, cursor.position?))).collect()
+    }
+
+    /// Commits the positions of all partitions, and so every record that has been taken.
+    ///
+    /// Ends with [`Event::OffsetsCommitted`](crate::Event::OffsetsCommitted), at the latest about
+    /// the [delivery timeout](crate::Options::delivery_timeout) after the commit before it. Commits
+    /// that wait for the same earlier one are merged, and return the same id.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] without a group id; [`Error::BufferFull`] if events are not taken.
+    pub fn commit(&mut self) -> Result<RequestId, Error> {
+        self.add_commit(self.positions())
+    }
+
+    /// Commits the offset of the next record to read in one partition.
+    ///
+    /// # Errors
+    /// As [`commit`](Self::commit) and [`seek`](Self::seek).
+    pub fn commit_offset(
+        &mut self,
+        partition: TopicPartition,
+        offset: i64,
+    ) -> Result<RequestId, Error> {
+        self.receiver.cursors.get(partition)?;
+        if offset < 0 {
+            return Err(Error::invalid("offset", "it is negative"));
+        }
+        self.add_commit([(partition, Position { offset, epoch: -1 })].into())
+    }
+
+    fn add_commit(&mut self, positions: Positions) -> Result<RequestId, Error> {
+        self.cx.events.check_room()?;
+        Ok(self.group()?.commits.add(positions))
+    }
+
+    /// The positions of all partitions, for a transaction to commit.
+    ///
+    /// If that transaction is aborted, [seek](Self::seek) each partition to [`Start::Committed`].
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] without a group id.
+    pub fn offsets(&mut self) -> Result<GroupOffsets, Error> {
+        let (positions, metadata) = (self.positions(), &self.cx.metadata);
+        let group = self.group()?;
+        Ok(GroupOffsets::new(group.coordinator.key(), group.membership(), &positions, metadata))
+    }
+
+    /// Whether no commit is unfinished, and no departure from the group.
+    pub fn is_idle(&self) -> bool {
+        self.receiver.is_idle()
+    }
+}

@@ -1,0 +1,265 @@
+//! A member of a consumer group (KIP-848), with ConsumerGroupHeartbeat version 1.
+//!
+//! Every heartbeat has all fields, so a lost response needs no special case. The partitions that the
+//! member reports as its own are those with cursors. A revoked one keeps its cursor until the
+//! application has seen the event and the commits have ended, so no two members read it at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::BufMut;
+use protocol::wire::Reader;
+use protocol::{ErrorCode as Code, Uuid};
+
+use super::cursor::Cursors;
+use crate::context::Context;
+use crate::metadata::{Coordinator, Metadata};
+use crate::network::Call;
+use crate::options::millis;
+use crate::wire::{Api, Parsed, ReadFields, WriteFields};
+use crate::{Error, Event, Start, Topic, TopicPartition};
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+/// The pause after a rejection.
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How a commit names its sender.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Membership {
+    pub id: String,
+    pub epoch: i32,
+}
+
+impl Membership {
+    /// Of a consumer with assigned partitions.
+    pub const NONE: Membership = Membership { id: String::new(), epoch: -1 };
+}
+
+pub(super) struct Member {
+    pub membership: Membership,
+    /// Empty while the member is leaving, and afterwards.
+    pub topics: Vec<Topic>,
+    /// Whether the coordinator may know the member.
+    has_joined: bool,
+    /// The coordinator's assignment, until the cursors match it.
+    target: Option<Vec<(Uuid, Vec<i32>)>>,
+    /// The application has not taken the event about revoked partitions yet.
+    pub awaits_application: bool,
+    /// The epoch in the pending heartbeat.
+    pending: Option<i32>,
+    /// Whether the coordinator has something to learn before the next regular heartbeat.
+    has_news: bool,
+    heartbeat_at: Duration,
+    retry_at: Duration,
+}
+
+impl Member {
+    pub fn new(seed: u128) -> Member {
+        Member {
+            membership: Membership { id: Uuid::from_u128(seed).to_string(), epoch: JOIN_EPOCH },
+            topics: Vec::new(),
+            has_joined: false,
+            target: None,
+            awaits_application: false,
+            pending: None,
+            has_news: false,
+            heartbeat_at: Duration::ZERO,
+            retry_at: Duration::ZERO,
+        }
+    }
+
+    /// Whether it is subscribed, or has not left yet.
+    pub fn is_active(&self) -> bool {
+        !self.topics.is_empty() || self.has_joined
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.topics.is_empty() && self.has_joined
+    }
+
+    pub fn subscribe(&mut self, topics: &[Topic]) {
+        self.topics = topics.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
+        self.target = self.target.take().filter(|_| !topics.is_empty());
+        self.has_news = true;
+    }
+
+    pub fn hurry(&mut self) {
+        self.has_news = true;
+    }
+
+    /// `is_committing` keeps the member from giving up partitions.
+    pub fn run(
+        &mut self,
+        cx: &mut Context,
+        coordinator: &mut Coordinator,
+        cursors: &mut Cursors,
+        is_committing: bool,
+    ) {
+        if !self.is_active() {
+            return;
+        }
+        if !self.awaits_application && !is_committing {
+            let count = cursors.all.len();
+            cursors.all.retain(|_, cursor| !cursor.is_revoked);
+            self.has_news |= cursors.all.len() < count;
+        }
+        self.reconcile(cx, cursors);
+        if self.pending.is_some() {
+            return coordinator.watch(cx);
+        }
+        let is_due = match self.is_leaving() {
+            true => !is_committing,
+            false => self.has_news || cx.clock.has_reached(self.heartbeat_at),
+        };
+        // Joining leads to events, for which there must be room.
+        let may_send = self.has_joined || cx.events.check_room().is_ok();
+        if is_due
+            && may_send
+            && cx.clock.has_reached(self.retry_at)
+            && let Some(connection) = coordinator.connection(cx)
+        {
+            if let Err(error) = cx.network.versions_of(connection).require(Api::HEARTBEAT) {
+                return self.on_rejected(cx, error);
+            }
+            let epoch = if self.is_leaving() { LEAVE_EPOCH } else { self.membership.epoch };
+            let timeout_ms = millis(cx.options.rebalance_timeout);
+            cx.send(connection, Call::Heartbeat, Api::HEARTBEAT, |out, metadata| {
+                out.text(coordinator.key());
+                self.write_heartbeat(out, epoch, timeout_ms, cursors, metadata);
+            });
+            (self.pending, self.has_joined, self.has_news) = (Some(epoch), true, false);
+        }
+    }
+
+    fn write_heartbeat(
+        &self,
+        out: &mut Vec<u8>,
+        epoch: i32,
+        timeout_ms: i32,
+        cursors: &Cursors,
+        metadata: &Metadata,
+    ) {
+        out.text(&self.membership.id);
+        out.put_i32(epoch);
+        out.nullable_text(None); // instance_id
+        out.nullable_text(None); // rack_id
+        out.put_i32(timeout_ms);
+        out.count(self.topics.len());
+        self.topics.iter().for_each(|topic| out.text(metadata.name(*topic)));
+        out.nullable_text(None); // subscribed_topic_regex
+        out.nullable_text(None); // server_assignor
+        let owned: Vec<TopicPartition> = cursors.all.keys().copied().collect();
+        out.topics(
+            &owned,
+            |it| it.topic,
+            |out, topic| out.put_slice(metadata.id(topic).as_bytes()),
+            |out, it| out.put_i32(it.partition),
+        );
+        out.end();
+    }
+
+    /// Takes a step towards the target: first revocations, then additions.
+    fn reconcile(&mut self, cx: &mut Context, cursors: &mut Cursors) {
+        let Some(assigned) = &self.target else { return };
+        if cursors.all.values().any(|cursor| cursor.is_revoked) || cx.events.check_room().is_err() {
+            return;
+        }
+        let (mut target, mut is_complete) = (BTreeSet::new(), true);
+        for (id, numbers) in assigned {
+            let topic = cx.metadata.by_id(*id);
+            let count = topic.and_then(|it| cx.metadata.partition_count(it).ok()).unwrap_or(0);
+            let known = numbers.iter().filter(|number| (0..count).contains(number));
+            is_complete &= known.clone().count() == numbers.len();
+            target.extend(known.filter_map(|number| Some(topic?.partition(*number))));
+        }
+        let revoked: Vec<_> =
+            cursors.all.keys().copied().filter(|it| !target.contains(it)).collect();
+        if !revoked.is_empty() {
+            for partition in &revoked {
+                if let Ok(cursor) = cursors.discard(*partition) {
+                    cursor.is_revoked = true;
+                }
+            }
+            self.awaits_application = true;
+            return cx.events.push(Event::Revoked { partitions: revoked });
+        }
+        let added: Vec<_> = target.into_iter().filter(|it| !cursors.all.contains_key(it)).collect();
+        if !added.is_empty() {
+            added.iter().for_each(|partition| cursors.set(*partition, Start::Committed));
+            cx.events.push(Event::Assigned { partitions: added });
+            self.has_news = true;
+        }
+        match is_complete {
+            true => self.target = None,
+            false => cx.refresh.want(),
+        }
+    }
+
+    /// Returns the error if the group has removed the member.
+    pub fn on_response(
+        &mut self,
+        cx: &mut Context,
+        coordinator: &mut Coordinator,
+        cursors: &mut Cursors,
+        body: &mut Reader<'_>,
+    ) -> Parsed<Option<Error>> {
+        let (code, message) = (body.code()?, body.nullable_string(true)?);
+        let (_member_id, epoch, interval_ms) =
+            (body.nullable_string(true)?, body.i32()?, body.i32()?);
+        let mut assignment = (body.i8()? >= 0).then(Vec::new);
+        if let Some(assignment) = &mut assignment {
+            body.structs(|topic| {
+                assignment.push((topic.uuid()?, topic.numbers()?));
+                Ok(())
+            })?;
+        }
+        let has_left = self.pending.take() == Some(LEAVE_EPOCH);
+        match code.known() {
+            code if coordinator.should_retry(code) => self.on_lost(cx),
+            _ if has_left => self.restart(),
+            Code::None => {
+                self.membership.epoch = epoch;
+                let interval = Duration::from_millis(interval_ms.max(0) as u64);
+                self.heartbeat_at = cx.clock.after(interval.max(cx.options.retry_backoff));
+                if assignment.is_some() && !self.topics.is_empty() {
+                    self.target = assignment;
+                }
+            }
+            Code::FencedMemberEpoch | Code::UnknownMemberId | Code::GroupIdNotFound
+                if self.membership.epoch != JOIN_EPOCH =>
+            {
+                self.restart();
+                self.retry_at = cx.retry_time();
+                let partitions: Vec<_> = std::mem::take(&mut cursors.all).into_keys().collect();
+                if !partitions.is_empty() {
+                    cx.events.push(Event::Lost { partitions });
+                }
+                return Ok(Some(code.with_message(message)));
+            }
+            _ => self.on_rejected(cx, code.with_message(message)),
+        }
+        Ok(None)
+    }
+
+    fn restart(&mut self) {
+        (self.membership.epoch, self.has_joined, self.has_news) = (JOIN_EPOCH, false, true);
+        self.target = None;
+    }
+
+    pub fn on_rejected(&mut self, cx: &mut Context, error: Error) {
+        if self.is_leaving() {
+            return self.restart();
+        }
+        cx.events.push_notice(Event::GroupFailed { error });
+        (self.has_news, self.retry_at) = (true, cx.clock.after(REJECTED_BACKOFF));
+    }
+
+    pub fn on_lost(&mut self, cx: &mut Context) {
+        // The coordinator may have served it, so a member that was leaving must not use its epoch.
+        if self.pending.take() == Some(LEAVE_EPOCH) {
+            self.membership.epoch = JOIN_EPOCH;
+        }
+        (self.has_news, self.retry_at) = (true, cx.retry_time());
+    }
+}

@@ -1,0 +1,144 @@
+//! The consumer's parts, and which of them gets each response.
+
+use super::buffer::Buffer;
+use super::commits::Commits;
+use super::cursor::Cursors;
+use super::fetcher::{Fetcher, on_fetch};
+use super::locator;
+use super::member::{Member, Membership};
+use crate::Options;
+use crate::context::Context;
+use crate::metadata::Coordinator;
+use crate::network::{Call, Lost, Response, Role};
+use crate::wire::Parsed;
+
+/// The parts that need a group id.
+pub(super) struct Group {
+    pub coordinator: Coordinator,
+    pub member: Member,
+    pub commits: Commits,
+}
+
+impl Group {
+    pub fn membership(&self) -> Membership {
+        if self.member.is_active() { self.member.membership.clone() } else { Membership::NONE }
+    }
+}
+
+pub(crate) struct Receiver {
+    pub(super) cursors: Cursors,
+    pub(super) buffer: Buffer,
+    pub(super) group: Option<Group>,
+    fetcher: Fetcher,
+    /// Whether [`Self::run`] has something new to look at.
+    pub has_work: bool,
+    /// Whether [`Self::fetch`] has.
+    pub can_fetch: bool,
+    /// Whether the buffer was full at the last fetch.
+    pub(super) awaits_room: bool,
+}
+
+impl Receiver {
+    pub fn new(options: &Options, seed: u128) -> Receiver {
+        let group = options.group_id.as_deref().map(|id| Group {
+            coordinator: Coordinator::new(Role::Group, id),
+            member: Member::new(seed),
+            commits: Commits::default(),
+        });
+        Receiver {
+            cursors: Cursors::default(),
+            buffer: Buffer::new(options),
+            group,
+            fetcher: Fetcher::default(),
+            has_work: false,
+            can_fetch: false,
+            awaits_room: false,
+        }
+    }
+
+    pub fn entry_count(&self) -> usize {
+        self.buffer.entry_count()
+    }
+
+    /// Whether no commit is unfinished, and no departure from the group.
+    pub fn is_idle(&self) -> bool {
+        self.group.as_ref().is_none_or(|it| it.commits.is_idle() && !it.member.is_leaving())
+    }
+
+    /// The application has taken an event, which may be what the member waits for.
+    pub fn on_event_taken(&mut self, is_revocation: bool, was_full: bool) {
+        if let Some(group) = self.group.as_mut().filter(|_| is_revocation || was_full) {
+            group.member.awaits_application &= !is_revocation;
+            self.has_work = true;
+        }
+    }
+
+    pub fn run(&mut self, cx: &mut Context, has_transactional_offsets: bool) {
+        self.has_work = false;
+        if let Some(group) = &mut self.group {
+            if !group.commits.is_idle() {
+                let membership = group.membership();
+                group.commits.run(cx, &mut group.coordinator, &membership);
+            }
+            let is_committing = has_transactional_offsets || !group.commits.is_idle();
+            group.member.run(cx, &mut group.coordinator, &mut self.cursors, is_committing);
+            // A lookup must not overtake a commit that the application made before it.
+            if !is_committing {
+                locator::fetch_committed(cx, &mut self.cursors, &mut group.coordinator);
+            }
+        }
+        locator::list_offsets(cx, &mut self.cursors);
+        self.fetch(cx);
+    }
+
+    pub fn fetch(&mut self, cx: &mut Context) {
+        self.can_fetch = false;
+        self.fetcher.run(cx, &mut self.cursors, &mut self.buffer);
+        self.awaits_room = self.buffer.is_full();
+    }
+
+    pub fn on_response(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+        let Receiver { cursors, buffer, .. } = self;
+        match (response.call, &mut self.group) {
+            (Call::Fetch, _) => {
+                self.can_fetch = true;
+                on_fetch(cx, cursors, buffer, response)?;
+            }
+            (Call::ListOffsets, _) => locator::on_list_offsets(cx, cursors, buffer, response)?,
+            (Call::OffsetFetch, Some(group)) => {
+                locator::on_committed(cx, cursors, buffer, &mut group.coordinator, response)?;
+            }
+            (Call::Commit, Some(Group { coordinator, member, commits })) => {
+                let code = commits.on_response(cx, coordinator, &mut response.body)?;
+                if code.is_error() {
+                    member.hurry();
+                }
+            }
+            (Call::Heartbeat, Some(Group { coordinator, member, commits })) => {
+                let removal = member.on_response(cx, coordinator, cursors, &mut response.body)?;
+                if let Some(error) = removal {
+                    commits.fail_all(cx, &error);
+                }
+            }
+            (Call::FindCoordinator(_), Some(Group { coordinator, member, commits })) => {
+                if let Some(error) = coordinator.on_found(cx, &mut response.body)? {
+                    commits.fail_all(cx, &error);
+                    locator::fail_committed(cursors, buffer, &error);
+                    if member.is_active() {
+                        member.on_rejected(cx, error);
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub fn on_lost(&mut self, cx: &mut Context, lost: &Lost) {
+        match (lost.call, &mut self.group) {
+            (Call::Commit, Some(group)) => group.commits.on_lost(cx),
+            (Call::Heartbeat, Some(group)) => group.member.on_lost(cx),
+            _ => self.cursors.forget(lost.serial, cx.clock.now()),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! The client that an application polls.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant, SystemTime};
+
+use super::sockets::Sockets;
+use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Session, Topic};
+
+/// A producer and a consumer on non-blocking TCP or Unix sockets, driven by the caller's thread.
+///
+/// Nothing is sent or received except in [`poll`](Self::poll) and the methods that wait. IP
+/// addresses and socket paths need no other thread. A host name is resolved on a short-lived one,
+/// again for every connection, so that a slow resolver never holds up a poll.
+///
+/// Dropping a client closes its sockets at once, and records without a delivery may or may not be
+/// written. For an orderly end, [unsubscribe](Consumer::unsubscribe) and [flush](Self::flush).
+pub struct Client {
+    session: Session,
+    pub(super) sockets: Sockets,
+    started: Instant,
+}
+
+impl Client {
+    /// A client that connects during its first polls.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an option; [`Error::Io`] if the process has no file descriptor left.
+    pub fn new(mut options: Options) -> Result<Client, Error> {
+        let sockets = Sockets::new(&mut options).map_err(|error| Error::io(&error))?;
+        let random = || u128::from(RandomState::new().hash_one(std::process::id()));
+        let session = Session::new(options, random() << 64 | random())?;
+        Ok(Client { session, sockets, started: Instant::now() })
+    }
+
+    /// Sends what is queued and handles what has arrived, without blocking.
+    ///
+    /// The requests for one broker leave in one `write`. Afterwards, take the
+    /// [records](Consumer::next_record), [deliveries](Producer::next_delivery) and
+    /// [events](Self::next_event).
+    ///
+    /// # Errors
+    /// [`Error::Io`] only if the operating system's poller fails. A broken connection is an event.
+    #[inline]
+    pub fn poll(&mut self) -> Result<(), Error> {
+        self.transmit();
+        self.receive(Duration::ZERO).map(drop)
+    }
+
+    /// Like [`poll`](Self::poll), but first sleeps until something happens, or for `timeout`.
+    ///
+    /// It may return early with nothing to take, and it does not return for what was left untaken
+    /// before the call. The timeout is rounded up to milliseconds.
+    ///
+    /// # Errors
+    /// As [`poll`](Self::poll).
+    pub fn wait(&mut self, timeout: Duration) -> Result<(), Error> {
+        let sleep = self.transmit_before_sleep();
+        self.receive(sleep.min(timeout)).map(drop)
+    }
+
+    #[inline]
+    fn transmit(&mut self) {
+        let mut io = self.session.io(self.started.elapsed());
+        io.prepare();
+        self.sockets.perform_actions(&mut io);
+    }
+
+    /// Returns how long the caller may sleep.
+    pub(super) fn transmit_before_sleep(&mut self) -> Duration {
+        let count = self.session.output_count();
+        self.transmit();
+        let now = self.started.elapsed();
+        match self.session.output_count() > count {
+            true => Duration::ZERO,
+            false => self.session.io(now).deadline().saturating_sub(now),
+        }
+    }
+
+    /// Returns whether more sockets may be ready.
+    #[inline]
+    pub(super) fn receive(&mut self, timeout: Duration) -> Result<bool, Error> {
+        let has_more = self.sockets.wait(timeout).map_err(|error| Error::io(&error))?;
+        let mut io = self.session.io(self.started.elapsed());
+        self.sockets.serve_ready(&mut io);
+        if has_more {
+            io.prepare()
+        } else {
+            io.advance()
+        }
+        self.sockets.perform_actions(&mut io);
+        Ok(has_more)
+    }
+
+    /// Names a topic, whose metadata the client keeps up to date from now on. It does not wait.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a name that Kafka does not allow.
+    pub fn topic(&mut self, name: &str) -> Result<Topic, Error> {
+        self.session.topic(name)
+    }
+
+    /// Like [`topic`](Self::topic), and polls until the topic's partitions are known.
+    ///
+    /// # Errors
+    /// At once after [`Error::Authentication`], or if the topic is not authorized. After the timeout,
+    /// the best explanation: the broker's error, the connection's, or [`Error::TimedOut`].
+    pub fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
+        let (topic, started) = (self.start_opening(name)?, Instant::now());
+        loop {
+            let left = timeout.saturating_sub(started.elapsed());
+            match self.opening_result(topic, left.is_zero()) {
+                Some(result) => return result,
+                None => self.wait(left)?,
+            }
+        }
+    }
+
+    pub(super) fn start_opening(&mut self, name: &str) -> Result<Topic, Error> {
+        self.session.connection_error = None;
+        self.topic(name)
+    }
+
+    pub(super) fn opening_result(
+        &self,
+        topic: Topic,
+        is_late: bool,
+    ) -> Option<Result<Topic, Error>> {
+        let error = match (self.cluster().partition_count(topic), &self.session.connection_error) {
+            (Ok(_), _) => return Some(Ok(topic)),
+            (Err(Error::MetadataPending), error) => error.clone().unwrap_or(Error::TimedOut),
+            (Err(error), _) => error,
+        };
+        let is_final = matches!(error, Error::Authentication { .. })
+            || error.code().is_some_and(|code| !code.known().is_retriable());
+        (is_final || is_late).then_some(Err(error))
+    }
+
+    /// Polls until the [producer](Producer::is_idle) and the [consumer](Consumer::is_idle) are idle.
+    /// The deliveries and events then say what succeeded.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`]; the work continues in later polls.
+    pub fn flush(&mut self, timeout: Duration) -> Result<(), Error> {
+        let started = Instant::now();
+        while !self.is_idle() {
+            let left = timeout.saturating_sub(started.elapsed());
+            self.wait(left)?;
+            if left.is_zero() && !self.is_idle() {
+                return Err(Error::TimedOut);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_idle(&mut self) -> bool {
+        let (producer, consumer) = self.session.split(0);
+        producer.is_idle() && consumer.is_idle()
+    }
+
+    /// What the client knows about the cluster.
+    pub fn cluster(&self) -> Cluster<'_> {
+        self.session.cluster()
+    }
+
+    /// The producer. This reads the wall clock, for records without a timestamp.
+    #[inline]
+    pub fn producer(&mut self) -> Producer<'_> {
+        self.split().0
+    }
+
+    /// The consumer.
+    #[inline]
+    pub fn consumer(&mut self) -> Consumer<'_> {
+        self.session.consumer()
+    }
+
+    /// The producer and the consumer at once, to send the bytes of a record that was read.
+    #[inline]
+    pub fn split(&mut self) -> (Producer<'_>, Consumer<'_>) {
+        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.session.split(since_epoch.as_millis() as i64)
+    }
+
+    /// Takes the oldest event.
+    pub fn next_event(&mut self) -> Option<Event> {
+        self.session.next_event()
+    }
+
+    /// Queues any other request, for the broker with this id or for any, on a connection of its own.
+    ///
+    /// `body` follows the request header; [`Cluster::api_versions`] helps to choose its version. The
+    /// request is never retried, must be one that gets a response, and ends with
+    /// [`Event::Response`]. That body is the broker's, unchecked.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for the SASL APIs and those that only brokers send; [`Error::BufferFull`].
+    pub fn request(
+        &mut self,
+        broker: Option<i32>,
+        api_key: i16,
+        version: i16,
+        body: &[u8],
+    ) -> Result<RequestId, Error> {
+        self.session.request(broker, api_key, version, body)
+    }
+}

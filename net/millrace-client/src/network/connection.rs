@@ -1,0 +1,152 @@
+//! One connection: its buffers, and the requests that await their responses in order.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::BufMut;
+use protocol::api::{request_header_version, response_header_version};
+use protocol::wire::{Reader, WriteWire};
+
+use super::handshake::{Handshake, Versions};
+use super::input::Input;
+use super::{Call, ConnectionId, Lane, Request, Response, Serial};
+use crate::wire::{Fault, Parsed};
+
+/// A larger output buffer is freed once it is written.
+const OUTPUT_BYTES_KEPT: usize = 8 << 20;
+
+pub(super) enum State {
+    Closed {
+        retry_at: Duration,
+    },
+    Opening(Handshake),
+    /// From `renew_at` it takes no requests, and logs in again once all have their responses.
+    Ready {
+        renew_at: Duration,
+    },
+}
+
+pub(super) struct Pending {
+    pub call: Call,
+    pub serial: Serial,
+    api_key: i16,
+    version: i16,
+    /// From this time the response is late.
+    due_at: Duration,
+}
+
+pub(super) struct Connection {
+    pub id: ConnectionId,
+    pub broker: i32,
+    pub lane: Lane,
+    pub state: State,
+    /// Whether it is opened again without a request for it.
+    pub is_held: bool,
+    /// Failures in a row, for the backoff.
+    pub failures: u32,
+    /// When its first handshake ended.
+    pub ready_since: Option<Duration>,
+    pub heard_at: Duration,
+    /// The end of a throttle (KIP-219).
+    pub muted_until: Duration,
+    pub versions: Versions,
+    pub pending: VecDeque<Pending>,
+    pub input: Input,
+    output: Vec<u8>,
+    written: usize,
+}
+
+impl Connection {
+    pub fn closed(id: ConnectionId, broker: i32, lane: Lane) -> Connection {
+        Connection {
+            id,
+            broker,
+            lane,
+            state: State::Closed { retry_at: Duration::ZERO },
+            is_held: false,
+            failures: 0,
+            ready_since: None,
+            heard_at: Duration::ZERO,
+            muted_until: Duration::ZERO,
+            versions: Versions::default(),
+            pending: VecDeque::new(),
+            input: Input::default(),
+            output: Vec::new(),
+            written: 0,
+        }
+    }
+
+    pub fn is_closed(&self) -> bool {
+        matches!(self.state, State::Closed { .. })
+    }
+
+    /// The time from which the broker's silence counts, if it owes a response.
+    pub fn silent_since(&self) -> Option<Duration> {
+        Some(self.pending.front()?.due_at.max(self.heard_at).max(self.muted_until))
+    }
+
+    /// Whether a partition waits for this connection. A first handshake does not count: it may be
+    /// with another replica.
+    pub fn awaits_leader(&self) -> bool {
+        let is_for_leader = |pending: &Pending| match pending.call {
+            Call::Handshake => self.ready_since.is_some(),
+            call => matches!(call, Call::Produce | Call::Fetch | Call::ListOffsets),
+        };
+        self.pending.iter().any(is_for_leader)
+    }
+
+    pub fn output(&self) -> &[u8] {
+        &self.output[self.written..]
+    }
+
+    pub fn wrote(&mut self, bytes: usize) {
+        let left = self.output().len();
+        assert!(bytes <= left, "{bytes} bytes were written from an output of {left}");
+        self.written += bytes;
+        if bytes == left && self.output.capacity() > OUTPUT_BYTES_KEPT {
+            (self.output, self.written) = (Vec::new(), 0);
+        } else if self.written >= left - bytes {
+            self.output.drain(..self.written);
+            self.written = 0;
+        }
+    }
+
+    /// Appends a request to the output. `body` is given the version.
+    pub fn push(
+        &mut self,
+        Request { call, api, wait }: Request,
+        serial: Serial,
+        client_id: &str,
+        now: Duration,
+        body: impl FnOnce(&mut Vec<u8>, i16),
+    ) {
+        let (api_key, version) = (api.key as i16, self.versions.choose(api).unwrap_or(api.min));
+        let out = &mut self.output;
+        let start = out.len();
+        out.put_i32(0);
+        out.put_i16(api_key);
+        out.put_i16(version);
+        out.put_i32(serial as i32);
+        out.put_string(false, client_id);
+        out.put_no_tags(request_header_version(api_key, version) == 2);
+        body(out, version);
+        let length = (out.len() - start - 4) as u32;
+        out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        let due_at = now.saturating_add(wait);
+        self.pending.push_back(Pending { call, serial, api_key, version, due_at });
+    }
+
+    /// Matches a frame to the oldest request.
+    pub fn pop<'a>(&mut self, frame: &'a [u8]) -> Parsed<Response<'a>> {
+        let mut body = Reader::new(frame);
+        let correlation_id = body.i32()?;
+        let oldest = self.pending.front().filter(|it| it.serial as i32 == correlation_id);
+        let &Pending { call, serial, api_key, version, .. } =
+            oldest.ok_or_else(|| Fault::malformed("it matches no request"))?;
+        if response_header_version(api_key, version) == 1 {
+            body.skip_tagged_fields()?;
+        }
+        self.pending.pop_front();
+        Ok(Response { call, connection: self.id, serial, version, body })
+    }
+}

@@ -1,0 +1,208 @@
+//! Holds records from their send until their delivery is taken, within the send buffer.
+//!
+//! `active` lists exactly the partitions whose queues have batches.
+
+use std::collections::VecDeque;
+
+use record::{BatchBuilder, partition_of_key};
+
+use super::batch::{BATCH_OVERHEAD_BYTES, Batch, BatchPool, TOKEN_BYTES};
+use super::queue::Queue;
+use crate::metadata::Metadata;
+use crate::{Delivery, Error, Options, Outcome, ProducerRecord, Topic, TopicPartition};
+
+#[derive(Default)]
+struct TopicQueues {
+    queues: Vec<Queue>,
+    /// The partition for records without a key.
+    sticky: i32,
+}
+
+/// The queues of all partitions that have had a record.
+#[derive(Default)]
+pub(super) struct Queues(Vec<TopicQueues>);
+
+impl Queues {
+    #[inline]
+    fn topic(&mut self, topic: Topic) -> &mut TopicQueues {
+        if self.0.len() <= topic.index() {
+            self.0.resize_with(topic.index() + 1, TopicQueues::default);
+        }
+        &mut self.0[topic.index()]
+    }
+
+    /// The partition must exist in the metadata.
+    #[inline]
+    pub fn of(&mut self, partition: TopicPartition) -> &mut Queue {
+        let (queues, index) =
+            (&mut self.topic(partition.topic).queues, partition.partition as usize);
+        if queues.len() <= index {
+            queues.resize_with(index + 1, Queue::default);
+        }
+        &mut queues[index]
+    }
+
+    /// For a partition that a response names.
+    pub fn find(&mut self, partition: TopicPartition) -> Option<&mut Queue> {
+        self.0.get_mut(partition.topic.index())?.queues.get_mut(partition.partition as usize)
+    }
+}
+
+pub(super) struct Accumulator {
+    pub queues: Queues,
+    pub active: Vec<TopicPartition>,
+    /// The topics that are produced to, each with the metadata version whose replicas are held.
+    pub topics: Vec<(Topic, u64)>,
+    pool: BatchPool,
+    batch_bytes_max: usize,
+    record_bytes_max: usize,
+    /// Keeps producers that start together from choosing the same partitions.
+    first_sticky: i32,
+    finished: VecDeque<(TopicPartition, Batch)>,
+    /// How many deliveries of the first finished batch have been taken.
+    delivered: usize,
+}
+
+impl Accumulator {
+    pub fn new(options: &Options, seed: u128) -> Accumulator {
+        Accumulator {
+            queues: Queues::default(),
+            active: Vec::new(),
+            topics: Vec::new(),
+            pool: BatchPool::new(options),
+            batch_bytes_max: options.batch_bytes_max,
+            record_bytes_max: options.record_bytes_max,
+            first_sticky: i32::from(seed as u16),
+            finished: VecDeque::new(),
+            delivered: 0,
+        }
+    }
+
+    pub fn add_topic(&mut self, topic: Topic) {
+        if let Err(position) = self.topics.binary_search_by_key(&topic, |(topic, _)| *topic) {
+            self.topics.insert(position, (topic, 0));
+            self.queues.topic(topic).sticky = self.first_sticky;
+        }
+    }
+
+    #[inline]
+    pub fn append(
+        &mut self,
+        record: &ProducerRecord<'_>,
+        timestamp_ms: i64,
+        metadata: &Metadata,
+    ) -> Result<TopicPartition, Error> {
+        let count = metadata.partition_count(record.topic)?;
+        let (bytes, bytes_max) = (record.payload_bytes(), self.record_bytes_max);
+        if bytes > bytes_max {
+            return Err(Error::RecordTooLarge { bytes, bytes_max });
+        }
+        let mut partition = record.topic.partition(match (record.partition, record.key) {
+            (Some(partition), _) if (0..count).contains(&partition) => partition,
+            (Some(partition), _) => {
+                let problem = format_args!("{partition} is not below the topic's count of {count}");
+                return Err(Error::invalid("partition", problem));
+            }
+            (None, Some(key)) => partition_of_key(key, count),
+            (None, None) => self.queues.topic(record.topic).sticky % count,
+        });
+        if self.append_to_open_batch(partition, record, timestamp_ms)? {
+            return Ok(partition);
+        }
+        self.add_topic(record.topic);
+        if record.partition.is_none() && record.key.is_none() {
+            partition = self.next_sticky(record.topic, count, metadata);
+            if self.append_to_open_batch(partition, record, timestamp_ms)? {
+                return Ok(partition);
+            }
+        }
+        let bytes = self.pool.first_record_bytes(|empty| size(empty, record, timestamp_ms));
+        self.pool.reserve(BATCH_OVERHEAD_BYTES + bytes + TOKEN_BYTES)?;
+        let mut batch = self.pool.take();
+        push(&mut batch, record, timestamp_ms);
+        let queue = self.queues.of(partition);
+        if queue.batches.is_empty() {
+            self.active.push(partition);
+        }
+        queue.batches.push_back(batch);
+        Ok(partition)
+    }
+
+    #[inline]
+    fn append_to_open_batch(
+        &mut self,
+        partition: TopicPartition,
+        record: &ProducerRecord<'_>,
+        timestamp_ms: i64,
+    ) -> Result<bool, Error> {
+        let Some(batch) = self.queues.of(partition).open_batch() else { return Ok(false) };
+        let bytes = size(&batch.builder, record, timestamp_ms);
+        if batch.builder.size() + bytes > self.batch_bytes_max {
+            return Ok(false);
+        }
+        self.pool.reserve(bytes + TOKEN_BYTES)?;
+        push(batch, record, timestamp_ms);
+        Ok(true)
+    }
+
+    /// Moves to the next partition, preferring one that has a leader.
+    fn next_sticky(&mut self, topic: Topic, count: i32, metadata: &Metadata) -> TopicPartition {
+        let sticky = &mut self.queues.topic(topic).sticky;
+        let next = (*sticky % count + 1) % count;
+        let mut order = (next..count).chain(0..next);
+        *sticky = order.find(|it| metadata.leader(topic.partition(*it)).is_some()).unwrap_or(next);
+        topic.partition(*sticky)
+    }
+
+    /// Moves finished batches from the heads of the queues to the deliveries. Returns the error of
+    /// the first one that failed.
+    pub fn collect_finished(&mut self) -> Option<Error> {
+        let mut failure = None;
+        self.active.retain(|partition| {
+            let batches = &mut self.queues.of(*partition).batches;
+            while let Some(batch) = batches.pop_front_if(|batch| batch.outcome.is_some()) {
+                if let Some(Outcome::NotWritten(error) | Outcome::Unknown(error)) = &batch.outcome {
+                    failure.get_or_insert_with(|| error.clone());
+                }
+                self.finished.push_back((*partition, batch));
+            }
+            !batches.is_empty()
+        });
+        failure
+    }
+
+    pub fn finished_count(&self) -> usize {
+        self.finished.len()
+    }
+
+    #[inline]
+    pub fn next_delivery(&mut self) -> Option<Delivery> {
+        let (partition, batch) = self.finished.front()?;
+        let outcome = match batch.outcome.as_ref()? {
+            Outcome::Written { offset } => Outcome::Written {
+                offset: offset.and_then(|first| first.checked_add(self.delivered as i64)),
+            },
+            failure => failure.clone(),
+        };
+        let delivery =
+            Delivery { token: batch.tokens[self.delivered], partition: *partition, outcome };
+        self.delivered += 1;
+        if self.delivered == batch.tokens.len() {
+            self.delivered = 0;
+            self.pool.release(self.finished.pop_front()?.1);
+        }
+        Some(delivery)
+    }
+}
+
+#[inline]
+fn size(builder: &BatchBuilder, record: &ProducerRecord<'_>, timestamp_ms: i64) -> usize {
+    builder.record_size(timestamp_ms, record.key, record.value, record.headers)
+}
+
+#[inline]
+fn push(batch: &mut Batch, record: &ProducerRecord<'_>, timestamp_ms: i64) {
+    let pushed = batch.builder.push(timestamp_ms, record.key, record.value, record.headers);
+    pushed.expect("the send buffer is smaller than the largest batch");
+    batch.tokens.push(record.token);
+}

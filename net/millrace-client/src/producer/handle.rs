@@ -1,0 +1,108 @@
+//! The application's handle on the producer.
+
+use super::Sender;
+use super::transaction::Transactions;
+use crate::context::Context;
+use crate::{Delivery, Error, GroupOffsets, ProducerRecord, Topic, TopicPartition};
+
+/// A client's producer, borrowed between two polls. No method does I/O.
+///
+/// It is idempotent and waits for all in-sync replicas. The next poll sends what has accumulated,
+/// with up to five batches of a partition in flight; there is no linger time.
+pub struct Producer<'a> {
+    pub(crate) sender: &'a mut Sender,
+    pub(crate) cx: &'a Context,
+    pub(crate) unix_time_ms: i64,
+}
+
+impl Producer<'_> {
+    /// Encodes the record into its partition's outgoing batch, and returns that partition.
+    ///
+    /// Every accepted record ends with one [`Delivery`], and counts towards the
+    /// [send buffer](crate::Options::send_buffer_bytes) until that is taken.
+    ///
+    /// # Errors
+    /// The record is not accepted after [`Error::BufferFull`], [`Error::RecordTooLarge`], an error
+    /// of [`Cluster::partition_count`](crate::Cluster::partition_count), or [`Error::Invalid`] for
+    /// its partition or timestamp. A transactional producer needs an open transaction, and repeats
+    /// the error that has made it fail.
+    #[inline]
+    pub fn send(&mut self, record: ProducerRecord<'_>) -> Result<TopicPartition, Error> {
+        if let Some(transactions) = &self.sender.transactions {
+            transactions.check_open()?;
+        }
+        let timestamp_ms = record.timestamp_ms.unwrap_or(self.unix_time_ms);
+        if timestamp_ms < 0 {
+            return Err(Error::invalid("timestamp", "it is negative"));
+        }
+        self.sender.has_work = true;
+        self.sender.accumulator.append(&record, timestamp_ms, &self.cx.metadata)
+    }
+
+    /// Takes the outcome of a record.
+    #[inline]
+    pub fn next_delivery(&mut self) -> Option<Delivery> {
+        self.sender.accumulator.next_delivery()
+    }
+
+    /// Whether every record has its outcome, and no transaction is being committed or aborted.
+    pub fn is_idle(&self) -> bool {
+        self.sender.is_idle()
+    }
+
+    /// Connects to the topic's replicas and gets a producer id, so that the first record need not.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the topic is not this client's.
+    pub fn warm_up(&mut self, topic: Topic) -> Result<(), Error> {
+        self.cx.metadata.check(topic)?;
+        self.sender.accumulator.add_topic(topic);
+        self.sender.has_work = true;
+        Ok(())
+    }
+
+    fn transactions(&mut self) -> Result<&mut Transactions, Error> {
+        self.sender.has_work = true;
+        let problem = "transactions need the option transactional_id";
+        self.sender.transactions.as_mut().ok_or(Error::WrongState { problem })
+    }
+
+    /// Opens a transaction. Records may follow at once.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] before the previous transaction's event, [`Error::BufferFull`] if
+    /// events are not taken, or the error of [`Event::ProducerFailed`](crate::Event::ProducerFailed).
+    pub fn begin_transaction(&mut self) -> Result<(), Error> {
+        self.cx.events.check_room()?;
+        self.transactions()?.begin()
+    }
+
+    /// Commits a consumer's [offsets](crate::Consumer::offsets) if the transaction commits.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send) without an open transaction, and [`Error::BufferFull`].
+    pub fn send_offsets(&mut self, offsets: GroupOffsets) -> Result<(), Error> {
+        self.transactions()?.add_offsets(offsets)
+    }
+
+    /// Commits once all records and offsets are written, or aborts if one of them fails.
+    ///
+    /// Ends with [`Event::TransactionCommitted`](crate::Event::TransactionCommitted),
+    /// [`Event::TransactionAborted`](crate::Event::TransactionAborted) or
+    /// [`Event::ProducerFailed`](crate::Event::ProducerFailed). The client retries until the
+    /// coordinator responds.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] without an open transaction, or the error of a failed producer.
+    pub fn commit_transaction(&mut self) -> Result<(), Error> {
+        self.transactions()?.end(true)
+    }
+
+    /// Aborts the transaction; records that are still queued end with [`Error::Aborted`].
+    ///
+    /// # Errors
+    /// As [`commit_transaction`](Self::commit_transaction).
+    pub fn abort_transaction(&mut self) -> Result<(), Error> {
+        self.transactions()?.end(false)
+    }
+}

@@ -1,0 +1,214 @@
+//! The unfinished batches of one partition, and the rules that keep them unique and in order.
+//!
+//! - Only the first [`WINDOW`] batches are sent, because a broker remembers that many.
+//! - A batch keeps its sequence in every retry, at any leader. Retries begin at the first batch,
+//!   once no attempt is pending.
+//! - A batch that fails leaves a gap in the sequences. When the broker reports the gap, the
+//!   partition begins a new epoch, which fences attempts that are still on their way. Only batches
+//!   that are certainly not written get new sequences; the others end as unknown.
+//! - A broker that does not know the producer accepts any sequence, so a second batch could
+//!   overtake a rejected first one. One batch is sent at a time until the broker has confirmed one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use protocol::ErrorCode as Code;
+use record::{ProducerFields, increment_sequence};
+
+use super::batch::{Attempt, Batch};
+use crate::clock::Clock;
+use crate::network::Serial;
+use crate::{Error, Outcome};
+
+const WINDOW: usize = 5;
+/// How long a confirmation is relied on. Brokers forget an idle producer after a day by default.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ProducerId {
+    pub id: i64,
+    pub epoch: i16,
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub batches: VecDeque<Batch>,
+    /// The id that the coordinator gave, and the fields of the next new batch under it.
+    numbering: Option<(ProducerId, ProducerFields)>,
+    confirmed_at: Option<Duration>,
+    /// The broker's report of a gap before the first batch.
+    gap: Option<Error>,
+    pub retry_at: Duration,
+}
+
+impl Queue {
+    fn window(&mut self) -> impl Iterator<Item = &mut Batch> {
+        self.batches.iter_mut().take(WINDOW)
+    }
+
+    pub fn is_in_flight(&self) -> bool {
+        self.batches.iter().take(WINDOW).any(|batch| batch.attempt.is_some())
+    }
+
+    /// The batch that takes records.
+    #[inline]
+    pub fn open_batch(&mut self) -> Option<&mut Batch> {
+        self.batches.back_mut().filter(|batch| batch.numbering.is_none() && batch.outcome.is_none())
+    }
+
+    /// Starts the delivery timeout of new batches.
+    pub fn set_deadlines(&mut self, timeout: Duration, clock: &mut Clock) {
+        for batch in self.batches.iter_mut().rev().take_while(|batch| batch.deadline.is_none()) {
+            batch.deadline = Some(clock.after(timeout));
+        }
+    }
+
+    /// Fails the batches whose time is over, with their latest error if they have one.
+    pub fn expire(&mut self, clock: &mut Clock) {
+        for batch in &mut self.batches {
+            if !batch.deadline.is_some_and(|deadline| clock.has_reached(deadline)) {
+                break;
+            }
+            let error = batch.error.take().unwrap_or(Error::TimedOut);
+            batch.fail(error);
+        }
+    }
+
+    pub fn fail_all(&mut self, error: &Error) {
+        self.batches.iter_mut().for_each(|batch| batch.fail(error.clone()));
+    }
+
+    /// Stops waiting for brokers other than the leader.
+    pub fn follow(&mut self, leader: i32) {
+        for batch in self.window() {
+            if batch.attempt.is_some_and(|attempt| attempt.broker != leader) {
+                batch.abandon_attempt();
+            }
+        }
+    }
+
+    /// The position of the batch that a request carries.
+    pub fn position_of(&self, serial: Serial) -> Option<usize> {
+        let mut window = self.batches.iter().take(WINDOW);
+        window.position(|batch| batch.attempt.is_some_and(|attempt| attempt.serial == serial))
+    }
+
+    /// Begins a new epoch if a gap calls for one. Returns the producer id if it has no epochs left.
+    pub fn close_gap(&mut self) -> Option<ProducerId> {
+        if self.gap.is_none() || self.is_in_flight() {
+            return None;
+        }
+        let error = self.gap.take()?;
+        let is_written = |batch: &Batch| matches!(batch.outcome, Some(Outcome::Written { .. }));
+        let overtaken = self.batches.iter().rposition(is_written).unwrap_or(0);
+        for (position, batch) in self.window().enumerate() {
+            if batch.is_in_doubt || position < overtaken {
+                batch.fail(error.clone());
+            }
+            batch.numbering = None;
+        }
+        self.confirmed_at = None;
+        let (given, next) = self.numbering.as_mut()?;
+        if next.producer_epoch == i16::MAX {
+            return self.numbering.take().map(|(given, _)| given);
+        }
+        debug_assert_eq!(given.id, next.producer_id);
+        (next.producer_epoch, next.base_sequence) = (next.producer_epoch + 1, 0);
+        None
+    }
+
+    /// The position of the batch to send now.
+    pub fn sendable(&self, clock: &mut Clock) -> Option<usize> {
+        let is_confirmed =
+            self.confirmed_at.is_some_and(|at| clock.now() - at < CONFIRMATION_AGE_MAX);
+        let mut window = self.batches.iter().take(if is_confirmed { WINDOW } else { 1 });
+        let position = window.position(|it| it.attempt.is_none() && it.outcome.is_none())?;
+        let is_draining = window.any(|later| later.attempt.is_some());
+        (self.gap.is_none() && !is_draining && clock.has_reached(self.retry_at)).then_some(position)
+    }
+
+    /// Adopts the producer's id, unless batches still have sequences under a former one.
+    pub fn use_id(&mut self, given: ProducerId) {
+        if self.numbering.is_none_or(|(known, _)| known != given)
+            && self.batches.front().is_none_or(|batch| batch.numbering.is_none())
+        {
+            let ProducerId { id: producer_id, epoch: producer_epoch } = given;
+            let first = ProducerFields { producer_id, producer_epoch, base_sequence: 0 };
+            (self.numbering, self.confirmed_at) = (Some((given, first)), None);
+        }
+    }
+
+    /// Gives the batch its sequence, if it has none, and notes the request that carries it.
+    pub fn start(&mut self, position: usize, attempt: Attempt) -> &mut Batch {
+        let batch = &mut self.batches[position];
+        if let (None, Some((_, next))) = (batch.numbering, &mut self.numbering) {
+            batch.numbering = Some(*next);
+            batch.builder.set_producer(*next);
+            next.base_sequence = increment_sequence(next.base_sequence, batch.tokens.len() as i32);
+        }
+        batch.attempt = Some(attempt);
+        batch
+    }
+
+    pub fn on_written(&mut self, position: usize, offset: Option<i64>, now: Duration) {
+        let batch = &mut self.batches[position];
+        (batch.attempt, batch.outcome) = (None, Some(Outcome::Written { offset }));
+        self.confirmed_at = Some(now);
+    }
+
+    /// The request's connection has closed.
+    pub fn on_lost(&mut self, position: usize, error: Error) {
+        let batch = &mut self.batches[position];
+        batch.abandon_attempt();
+        batch.error = Some(error);
+        self.confirmed_at = None;
+    }
+
+    /// A transactional producer cannot begin an epoch itself, so for it a gap is a failure.
+    pub fn on_rejected(&mut self, position: usize, code: Code, error: Error, can_bump: bool) {
+        let batch = &mut self.batches[position];
+        batch.attempt = None;
+        batch.is_in_doubt |= !is_before_append(code);
+        batch.error = Some(error.clone());
+        self.confirmed_at = None;
+        match code {
+            // The earlier batch explains it, and is retried first.
+            Code::OutOfOrderSequenceNumber | Code::UnknownProducerId if position > 0 => {}
+            Code::OutOfOrderSequenceNumber | Code::UnknownProducerId if can_bump => {
+                self.gap = Some(error);
+            }
+            // Retriable to Kafka, but also its response to a null key for a compacted topic.
+            Code::CorruptMessage => batch.fail(error),
+            code if code.is_retriable() => {}
+            _ => batch.fail(error),
+        }
+    }
+}
+
+/// Whether a broker returns this code only before it appends. NOT_LEADER_OR_FOLLOWER and
+/// UNKNOWN_TOPIC_OR_PARTITION also end a wait for replication.
+fn is_before_append(code: Code) -> bool {
+    matches!(
+        code,
+        Code::NotEnoughReplicas
+            | Code::MessageTooLarge
+            | Code::RecordListTooLarge
+            | Code::CorruptMessage
+            | Code::InvalidRecord
+            | Code::InvalidTimestamp
+            | Code::InvalidTopicException
+            | Code::UnsupportedCompressionType
+            | Code::PolicyViolation
+            | Code::TopicAuthorizationFailed
+            | Code::ClusterAuthorizationFailed
+            | Code::TransactionalIdAuthorizationFailed
+            | Code::OutOfOrderSequenceNumber
+            | Code::UnknownProducerId
+            | Code::InvalidProducerEpoch
+            | Code::InvalidProducerIdMapping
+            | Code::ProducerFenced
+            | Code::InvalidTxnState
+            | Code::ConcurrentTransactions
+            | Code::TransactionAbortable
+    )
+}

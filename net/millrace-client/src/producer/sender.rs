@@ -1,0 +1,289 @@
+//! Turns batches into Produce requests, and responses into outcomes.
+//!
+//! Nothing lingers: a batch is sent by the first poll at which its partition's window has room.
+
+use bytes::BufMut;
+use protocol::ErrorCode as Code;
+use protocol::wire::{Reader, WriteWire};
+use record::Compressor;
+
+use super::accumulator::Accumulator;
+use super::batch::Attempt;
+use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
+use super::queue::ProducerId;
+use super::transaction::Transactions;
+use crate::context::Context;
+use crate::metadata::Inquiry;
+use crate::network::{Call, Lane, Lost, Response, Role, Serial};
+use crate::options::millis;
+use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
+use crate::{Error, Options, TopicPartition};
+
+/// A request takes no further batch beyond this size.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+
+/// A batch that can be sent now. The order of the fields groups them into requests.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Sendable {
+    broker: i32,
+    partition: TopicPartition,
+    position: usize,
+    bytes: usize,
+}
+
+pub(crate) struct Sender {
+    pub(super) accumulator: Accumulator,
+    pub(super) transactions: Option<Transactions>,
+    /// Of a producer without transactions.
+    id: Option<ProducerId>,
+    id_inquiry: Inquiry,
+    compressor: Compressor,
+    sendable: Vec<Sendable>,
+    /// Whether [`Self::run`] has something new to look at.
+    pub has_work: bool,
+}
+
+impl Sender {
+    pub fn new(options: &Options, seed: u128) -> Sender {
+        Sender {
+            accumulator: Accumulator::new(options, seed),
+            transactions: options.transactional_id.as_deref().map(Transactions::new),
+            id: None,
+            id_inquiry: Inquiry::default(),
+            compressor: Compressor::default(),
+            sendable: Vec::new(),
+            has_work: false,
+        }
+    }
+
+    /// Whether every record has its outcome, and no transaction is being ended.
+    pub fn is_idle(&self) -> bool {
+        self.accumulator.active.is_empty()
+            && !self.transactions.as_ref().is_some_and(Transactions::is_ending)
+    }
+
+    pub fn finished_count(&self) -> usize {
+        self.accumulator.finished_count()
+    }
+
+    /// Whether a transaction has offsets that their group has not stored yet.
+    pub fn has_pending_offsets(&self) -> bool {
+        self.transactions.as_ref().is_some_and(Transactions::has_pending_offsets)
+    }
+
+    pub fn expire(&mut self, cx: &mut Context) {
+        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        active.iter().for_each(|partition| queues.of(*partition).expire(&mut cx.clock));
+    }
+
+    pub fn run(&mut self, cx: &mut Context) {
+        self.has_work = false;
+        self.hold_replicas(cx);
+        self.settle(cx);
+        let id = match &mut self.transactions {
+            Some(transactions) => transactions.run(cx, &self.accumulator.active),
+            None => self.request_id(cx),
+        };
+        while id.is_some_and(|id| self.find_sendable(cx, id)) && self.send(cx) {}
+    }
+
+    fn hold_replicas(&mut self, cx: &mut Context) {
+        for (topic, version) in &mut self.accumulator.topics {
+            if std::mem::replace(version, cx.metadata.version) != cx.metadata.version {
+                for partition in 0..cx.metadata.partition_count(*topic).unwrap_or(0) {
+                    cx.hold_replicas(topic.partition(partition), Lane::Produce);
+                }
+            }
+        }
+    }
+
+    /// Applies new leaders and gaps to the queues, and ends the batches that have an outcome.
+    fn settle(&mut self, cx: &mut Context) {
+        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        for partition in active {
+            let queue = queues.of(*partition);
+            queue.set_deadlines(cx.options.delivery_timeout, &mut cx.clock);
+            if let Some(leader) = cx.metadata.leader(*partition) {
+                queue.follow(leader.broker);
+            }
+            if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {
+                self.id = None;
+            }
+        }
+        let failure = self.accumulator.collect_finished();
+        let Some(transactions) = &mut self.transactions else { return };
+        if let Some(failure) = failure {
+            transactions.on_failure(cx, failure);
+        }
+        if let Some(error) = transactions.doom() {
+            let Accumulator { active, queues, .. } = &mut self.accumulator;
+            for partition in active {
+                // A pending attempt is awaited, so that its outcome is known.
+                if !queues.of(*partition).is_in_flight() {
+                    queues.of(*partition).fail_all(&error);
+                }
+            }
+            self.accumulator.collect_finished();
+        }
+    }
+
+    fn request_id(&mut self, cx: &mut Context) -> Option<ProducerId> {
+        if self.id.is_none()
+            && !self.accumulator.topics.is_empty()
+            && let Some(connection) = self.id_inquiry.connection(cx)
+        {
+            cx.send(connection, Call::ProducerId, Api::INIT_PRODUCER_ID, |out, _| {
+                write_init_producer_id(out, None, i32::MAX, None);
+            });
+        }
+        self.id
+    }
+
+    /// Finds the next batch of each partition, and returns whether there is any.
+    fn find_sendable(&mut self, cx: &mut Context, id: ProducerId) -> bool {
+        self.sendable.clear();
+        for &partition in &self.accumulator.active {
+            let queue = self.accumulator.queues.of(partition);
+            queue.use_id(id);
+            if let Some(position) = queue.sendable(&mut cx.clock)
+                && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
+                && let Some(leader) = cx.leader(partition)
+            {
+                let bytes = queue.batches[position].builder.size();
+                self.sendable.push(Sendable { broker: leader.broker, partition, position, bytes });
+            }
+        }
+        self.sendable.sort_unstable();
+        !self.sendable.is_empty()
+    }
+
+    /// Sends what was found, and returns whether any connection took it. A connection that has room
+    /// for one request takes all of a round, so that no partition starves the later ones.
+    fn send(&mut self, cx: &mut Context) -> bool {
+        let is_v2 = self.transactions.as_ref().is_none_or(Transactions::is_v2);
+        let api = Api::PRODUCE.in_transaction_version(is_v2);
+        let timeout_ms = millis(cx.options.request_timeout);
+        let mut has_sent = false;
+        for mut rest in self.sendable.chunk_by(|a, b| a.broker == b.broker) {
+            let broker = rest[0].broker;
+            let Some(connection) = cx.leader_connection(broker, Lane::Produce) else { continue };
+            while !rest.is_empty() {
+                let batches;
+                (batches, rest) = rest.split_at(fitting_count(rest));
+                let attempt = Attempt { serial: cx.network.next_serial(), broker };
+                cx.send(connection, Call::Produce, api, |out, metadata| {
+                    out.nullable_text(self.transactions.as_ref().map(Transactions::id));
+                    out.put_i16(-1); // acks=all, which idempotence requires
+                    out.put_i32(timeout_ms);
+                    let name = |out: &mut Vec<u8>, topic| out.text(metadata.name(topic));
+                    let batch = |out: &mut Vec<u8>, it: &Sendable| {
+                        let queue = self.accumulator.queues.of(it.partition);
+                        let builder = &mut queue.start(it.position, attempt).builder;
+                        let bytes = builder.finish_with(&mut self.compressor);
+                        let bytes = bytes.expect("compression into memory does not fail");
+                        out.put_i32(it.partition.partition);
+                        out.put_bytes_len(true, Some(bytes.len()));
+                        out.extend_from_slice(bytes);
+                        out.end();
+                    };
+                    out.topics(batches, |it| it.partition.topic, name, batch);
+                    out.end();
+                });
+            }
+            has_sent = true;
+        }
+        if let (true, Some(transactions)) = (has_sent, &mut self.transactions) {
+            transactions.on_produce_sent();
+        }
+        has_sent
+    }
+
+    pub fn on_produce(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+        self.has_work = true;
+        // Nothing of a response counts unless all of it parses.
+        let mut results = response.body.clone();
+        read_results(&mut response.body, |_| {})?;
+        cx.network.throttle(response.connection, response.body.i32()?, &mut cx.clock);
+        cx.read_endpoints(&mut response.body)?;
+        read_results(&mut results, |result| self.on_result(cx, response.serial, &result))?;
+        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        match active.iter().any(|it| queues.of(*it).position_of(response.serial).is_some()) {
+            true => Err(Fault::malformed("a produced partition has no result")),
+            false => Ok(()),
+        }
+    }
+
+    fn on_result(&mut self, cx: &mut Context, serial: Serial, result: &PartitionResult<'_>) {
+        let Some(topic) = cx.metadata.by_name(result.topic) else { return };
+        let partition = topic.partition(result.partition);
+        let Some(queue) = self.accumulator.queues.find(partition) else { return };
+        let Some(position) = queue.position_of(serial) else { return };
+        match result.code.known() {
+            Code::None | Code::DuplicateSequenceNumber => {
+                let offset = Some(result.base_offset).filter(|offset| *offset >= 0);
+                queue.on_written(position, offset, cx.clock.now());
+            }
+            code => {
+                let error = result.code.with_message(result.message);
+                queue.on_rejected(position, code, error, self.transactions.is_none());
+                if code.is_retriable() {
+                    queue.retry_at = cx.redirect(partition, result.leader);
+                } else if position == 0 {
+                    queue.retry_at = cx.retry_time();
+                }
+            }
+        }
+    }
+
+    pub fn on_producer_id(&mut self, cx: &mut Context, body: &mut Reader<'_>) -> Parsed {
+        let code = body.code()?;
+        self.id_inquiry.on_response(cx, code.known());
+        if !code.known().is_error() {
+            self.id = self.id.or(Some(read_producer_id(body)?));
+        } else if self.id.is_none() && !code.known().is_retriable() {
+            self.fail_all(&code.error());
+        }
+        Ok(())
+    }
+
+    fn fail_all(&mut self, error: &Error) {
+        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        active.iter().for_each(|partition| queues.of(*partition).fail_all(error));
+    }
+
+    pub fn on_transaction(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+        self.transactions.as_mut().map_or(Ok(()), |it| it.on_response(cx, response))
+    }
+
+    pub fn on_coordinator(
+        &mut self,
+        cx: &mut Context,
+        role: Role,
+        body: &mut Reader<'_>,
+    ) -> Parsed {
+        self.transactions.as_mut().map_or(Ok(()), |it| it.on_coordinator(cx, role, body))
+    }
+
+    pub fn on_lost(&mut self, cx: &mut Context, lost: &Lost) {
+        if let (Call::Transaction, Some(transactions)) = (lost.call, &mut self.transactions) {
+            return transactions.on_lost(cx);
+        }
+        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        for partition in active {
+            let queue = queues.of(*partition);
+            if let Some(position) = queue.position_of(lost.serial) {
+                queue.on_lost(position, lost.error.clone());
+            }
+        }
+    }
+}
+
+/// How many of the batches go into the next request: at least one.
+fn fitting_count(batches: &[Sendable]) -> usize {
+    let mut bytes = 0;
+    let fitting = batches.iter().take_while(|batch| {
+        bytes += batch.bytes;
+        bytes <= REQUEST_BYTES_MAX
+    });
+    fitting.count().max(1)
+}

@@ -1,0 +1,370 @@
+//! The client's side of transactions, in versions 1 and 2 (KIP-890).
+//!
+//! One request to a coordinator is pending at a time, and it is retried until it has a result. A
+//! transaction ends only once all its batches have outcomes. Every abort leads to a new epoch, which
+//! restarts the sequences and fences batches that are still on their way: in version 2 by EndTxn
+//! itself, in version 1 by an InitProducerId after it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::BufMut;
+use protocol::ErrorCode as Code;
+use protocol::wire::Reader;
+
+use super::message::{read_producer_id, write_init_producer_id, write_producer_id};
+use super::queue::ProducerId;
+use crate::context::Context;
+use crate::metadata::{Coordinator, Metadata};
+use crate::network::{Call, Response, Role};
+use crate::options::millis;
+use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code};
+use crate::{Error, Event, GroupOffsets, TopicPartition};
+
+const PENDING_OFFSETS_MAX: usize = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Idle,
+    Open,
+    Committing,
+    Aborting,
+    /// For good.
+    Failed,
+}
+
+#[derive(Debug)]
+enum Step {
+    Init,
+    AddPartitions(Vec<TopicPartition>),
+    AddGroup,
+    /// With the number of partitions.
+    CommitOffsets(usize),
+    End {
+        commits: bool,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Transactions {
+    coordinator: Coordinator,
+    producer: Option<ProducerId>,
+    needs_epoch: bool,
+    is_v2: bool,
+    phase: Phase,
+    /// Why the transaction cannot commit, or why the producer has failed.
+    failure: Option<Error>,
+    /// Whether the coordinator may know the transaction.
+    is_started: bool,
+    /// Version 1 only.
+    added: BTreeSet<TopicPartition>,
+    offsets: VecDeque<GroupOffsets>,
+    /// These three describe the first of `offsets`.
+    group_coordinator: Coordinator,
+    is_group_added: bool,
+    offsets_deadline: Option<Duration>,
+    pending: Option<Step>,
+    retry_at: Duration,
+}
+
+impl Transactions {
+    pub fn new(id: &str) -> Transactions {
+        Transactions {
+            coordinator: Coordinator::new(Role::Transaction, id),
+            producer: None,
+            needs_epoch: true,
+            is_v2: false,
+            phase: Phase::Idle,
+            failure: None,
+            is_started: false,
+            added: BTreeSet::new(),
+            offsets: VecDeque::new(),
+            group_coordinator: Coordinator::new(Role::TransactionGroup, ""),
+            is_group_added: false,
+            offsets_deadline: None,
+            pending: None,
+            retry_at: Duration::ZERO,
+        }
+    }
+
+    pub fn id(&self) -> &str {
+        self.coordinator.key()
+    }
+
+    pub fn is_v2(&self) -> bool {
+        self.is_v2
+    }
+
+    pub fn is_ending(&self) -> bool {
+        matches!(self.phase, Phase::Committing | Phase::Aborting)
+    }
+
+    pub fn has_pending_offsets(&self) -> bool {
+        !self.offsets.is_empty() && self.doom().is_none()
+    }
+
+    fn check_phase(&self, phase: Phase) -> Result<(), Error> {
+        let problem = match (self.phase, &self.failure) {
+            (current, _) if current == phase => return Ok(()),
+            (Phase::Failed, Some(failure)) => return Err(failure.clone()),
+            (Phase::Idle | Phase::Failed, _) => "no transaction is open; begin one",
+            (Phase::Open, _) => "a transaction is open; commit or abort it",
+            (Phase::Committing | Phase::Aborting, _) => "a transaction is ending; await its event",
+        };
+        Err(Error::WrongState { problem })
+    }
+
+    /// Whether the transaction takes records and offsets.
+    #[inline]
+    pub fn check_open(&self) -> Result<(), Error> {
+        self.check_phase(Phase::Open)?;
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    pub fn begin(&mut self) -> Result<(), Error> {
+        self.check_phase(Phase::Idle).map(|()| self.phase = Phase::Open)
+    }
+
+    pub fn end(&mut self, commits: bool) -> Result<(), Error> {
+        self.check_phase(Phase::Open)?;
+        let can_commit = commits && self.failure.is_none();
+        self.phase = if can_commit { Phase::Committing } else { Phase::Aborting };
+        Ok(())
+    }
+
+    pub fn add_offsets(&mut self, offsets: GroupOffsets) -> Result<(), Error> {
+        self.check_open()?;
+        if self.offsets.len() == PENDING_OFFSETS_MAX {
+            return Err(Error::BufferFull);
+        }
+        self.offsets.extend((offsets.len() > 0).then_some(offsets));
+        Ok(())
+    }
+
+    /// The error for the queued records, if the transaction will not commit.
+    pub fn doom(&self) -> Option<Error> {
+        self.failure.clone().or((self.phase == Phase::Aborting).then_some(Error::Aborted))
+    }
+
+    pub fn may_write(&self, partition: TopicPartition) -> bool {
+        self.doom().is_none() && (self.is_v2 || self.added.contains(&partition))
+    }
+
+    pub fn on_produce_sent(&mut self) {
+        self.is_started = true;
+    }
+
+    /// A batch or a step has failed, so the transaction can only be aborted.
+    pub fn on_failure(&mut self, cx: &mut Context, error: Error) {
+        let is_fatal = matches!(
+            error.code().map(|code| code.known()),
+            Some(
+                Code::ProducerFenced
+                    | Code::TransactionalIdAuthorizationFailed
+                    | Code::InvalidProducerIdMapping
+            )
+        );
+        match self.phase {
+            _ if is_fatal => self.fail_producer(cx, error),
+            Phase::Open => self.failure = self.failure.take().or(Some(error)),
+            Phase::Committing => (self.phase, self.failure) = (Phase::Aborting, Some(error)),
+            Phase::Idle | Phase::Aborting | Phase::Failed => {}
+        }
+    }
+
+    fn fail_producer(&mut self, cx: &mut Context, error: Error) {
+        if self.phase != Phase::Failed {
+            (self.phase, self.failure) = (Phase::Failed, Some(error.clone()));
+            cx.events.push(Event::ProducerFailed { error });
+        }
+    }
+
+    /// Sends the next request, given the partitions with unfinished batches. Returns the producer's
+    /// id while it is valid.
+    pub fn run(&mut self, cx: &mut Context, active: &[TopicPartition]) -> Option<ProducerId> {
+        if self.phase == Phase::Failed {
+            return None;
+        }
+        match &self.pending {
+            Some(Step::CommitOffsets(_)) => self.group_coordinator.watch(cx),
+            Some(_) => self.coordinator.watch(cx),
+            None => {
+                if let Some(step) = self.next_step(cx, active)
+                    && cx.clock.has_reached(self.retry_at)
+                {
+                    self.send(cx, step);
+                }
+            }
+        }
+        self.producer.filter(|_| !self.needs_epoch)
+    }
+
+    fn next_step(&mut self, cx: &mut Context, active: &[TopicPartition]) -> Option<Step> {
+        if self.has_pending_offsets() {
+            let timeout = cx.options.delivery_timeout;
+            let deadline = *self.offsets_deadline.get_or_insert_with(|| cx.clock.after(timeout));
+            if cx.clock.has_reached(deadline) {
+                self.on_failure(cx, Error::TimedOut);
+                cx.has_changed = true;
+            }
+        }
+        if self.is_ending() && active.is_empty() && !self.has_pending_offsets() {
+            let commits = self.phase == Phase::Committing;
+            if self.is_started {
+                return Some(Step::End { commits });
+            }
+            self.finish(cx, commits);
+        }
+        if self.needs_epoch {
+            return Some(Step::Init);
+        }
+        if self.doom().is_some() {
+            return None;
+        }
+        let mut new = active.iter().filter(|it| !self.is_v2 && !self.added.contains(it)).peekable();
+        if new.peek().is_some() {
+            let mut partitions: Vec<TopicPartition> = new.copied().collect();
+            partitions.sort_unstable();
+            return Some(Step::AddPartitions(partitions));
+        }
+        let offsets = self.offsets.front()?;
+        if self.group_coordinator.key() != offsets.group_id() {
+            self.group_coordinator = Coordinator::new(Role::TransactionGroup, offsets.group_id());
+        }
+        match self.is_v2 || self.is_group_added {
+            true => Some(Step::CommitOffsets(offsets.len())),
+            false => Some(Step::AddGroup),
+        }
+    }
+
+    fn coordinator_of(&mut self, step: &Step) -> &mut Coordinator {
+        match step {
+            Step::CommitOffsets(_) => &mut self.group_coordinator,
+            _ => &mut self.coordinator,
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context, step: Step) {
+        let Some(connection) = self.coordinator_of(&step).connection(cx) else { return };
+        let api = match step {
+            Step::Init => Api::INIT_PRODUCER_ID,
+            Step::AddPartitions(_) => Api::ADD_PARTITIONS,
+            Step::AddGroup => Api::ADD_OFFSETS,
+            Step::CommitOffsets(_) => Api::TXN_OFFSET_COMMIT.in_transaction_version(self.is_v2),
+            Step::End { .. } => Api::END_TXN.in_transaction_version(self.is_v2),
+        };
+        let timeout_ms = millis(cx.options.transaction_timeout);
+        cx.send(connection, Call::Transaction, api, |out, metadata| match (&step, self.producer) {
+            (Step::Init, current) | (_, current @ None) => {
+                write_init_producer_id(out, Some(self.id()), timeout_ms, current);
+            }
+            (step, Some(producer)) => self.write(out, step, producer, metadata),
+        });
+        self.is_started |= matches!(step, Step::CommitOffsets(_));
+        self.pending = Some(step);
+    }
+
+    fn write(&self, out: &mut Vec<u8>, step: &Step, producer: ProducerId, metadata: &Metadata) {
+        out.text(self.id());
+        if let Step::CommitOffsets(_) = step {
+            out.text(self.group_coordinator.key());
+        }
+        write_producer_id(out, producer);
+        match step {
+            Step::Init => {}
+            Step::AddPartitions(partitions) => out.partitions(partitions, metadata),
+            Step::AddGroup => out.text(self.group_coordinator.key()),
+            Step::CommitOffsets(_) => self.offsets[0].write(out),
+            Step::End { commits } => out.put_u8((*commits).into()),
+        }
+        out.end();
+    }
+
+    pub fn on_response(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+        let Some(step) = self.pending.take() else { return Ok(()) };
+        let code = match &step {
+            Step::AddPartitions(partitions) => decisive_code(&mut response.body, partitions.len())?,
+            Step::CommitOffsets(partitions) => decisive_code(&mut response.body, *partitions)?,
+            Step::Init | Step::AddGroup | Step::End { .. } => response.body.code()?,
+        };
+        match (code.known(), step) {
+            (Code::None, step) => self.on_success(cx, step, response)?,
+            (code, step) if self.coordinator_of(&step).should_retry(code) => {
+                self.retry_at = cx.retry_time();
+            }
+            (Code::TransactionAbortable, Step::End { commits: true }) => {
+                self.on_failure(cx, code.error());
+            }
+            (Code::InvalidProducerEpoch, _) | (_, Step::Init | Step::End { .. }) => {
+                self.fail_producer(cx, code.error());
+            }
+            _ => self.on_failure(cx, code.error()),
+        }
+        Ok(())
+    }
+
+    fn on_success(&mut self, cx: &mut Context, step: Step, response: &mut Response<'_>) -> Parsed {
+        match step {
+            Step::Init => {
+                self.producer = Some(read_producer_id(&mut response.body)?);
+                self.needs_epoch = false;
+                self.is_v2 = cx.network.versions_of(response.connection).has_transactions_v2;
+            }
+            Step::AddPartitions(partitions) => {
+                self.added.extend(partitions);
+                self.is_started = true;
+            }
+            Step::AddGroup => (self.is_group_added, self.is_started) = (true, true),
+            Step::CommitOffsets(_) => {
+                self.offsets.pop_front();
+                (self.is_group_added, self.offsets_deadline) = (false, None);
+            }
+            Step::End { commits } => {
+                if response.version == Api::END_TXN.max {
+                    self.producer = Some(read_producer_id(&mut response.body)?);
+                }
+                self.finish(cx, commits);
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, cx: &mut Context, commits: bool) {
+        if self.phase == Phase::Failed {
+            return;
+        }
+        cx.events.push(match commits {
+            true => Event::TransactionCommitted,
+            false => Event::TransactionAborted { cause: self.failure.take() },
+        });
+        self.needs_epoch |= !commits && !self.is_v2;
+        self.phase = Phase::Idle;
+        (self.is_started, self.is_group_added, self.offsets_deadline) = (false, false, None);
+        self.added.clear();
+        self.offsets.clear();
+        cx.has_changed = true;
+    }
+
+    pub fn on_coordinator(
+        &mut self,
+        cx: &mut Context,
+        role: Role,
+        body: &mut Reader<'_>,
+    ) -> Parsed {
+        if role == Role::Transaction {
+            if let Some(error) = self.coordinator.on_found(cx, body)? {
+                self.fail_producer(cx, error);
+            }
+        } else if let Some(error) = self.group_coordinator.on_found(cx, body)?
+            && self.has_pending_offsets()
+        {
+            self.on_failure(cx, error);
+        }
+        Ok(())
+    }
+
+    pub fn on_lost(&mut self, cx: &mut Context) {
+        self.pending = None;
+        self.retry_at = cx.retry_time();
+    }
+}

@@ -1,0 +1,134 @@
+//! The state of a client, and the application's side of it.
+
+use super::io::Io;
+use super::requests::Requests;
+use crate::clock::Clock;
+use crate::consumer::Receiver;
+use crate::context::Context;
+use crate::event::Events;
+use crate::metadata::{Metadata, Refresh};
+use crate::network::Network;
+use crate::producer::Sender;
+use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Topic};
+
+/// The whole client except for its sockets, its clock and TLS.
+///
+/// Use it to bring your own transport or event loop; otherwise use [`Client`](crate::Client), whose
+/// methods of the same names have the details. Given the same seed, times and bytes, a session
+/// behaves the same, apart from SCRAM's nonce.
+///
+/// ```
+/// use std::time::Duration;
+/// use millrace_client::{Action, Options, Session};
+///
+/// let mut session = Session::new(Options::new("broker:9092"), 7)?;
+/// let mut io = session.io(Duration::ZERO);
+/// io.advance();
+/// let Some(Action::Connect(connection, address)) = io.next_action() else { panic!() };
+/// assert_eq!(address.to_string(), "broker:9092");
+/// assert_eq!(io.next_action(), Some(Action::Write(connection)));
+/// let bytes = io.output(connection).len();
+/// io.wrote(connection, bytes);
+/// # Ok::<(), millrace_client::Error>(())
+/// ```
+pub struct Session {
+    pub(super) cx: Context,
+    pub(super) sender: Sender,
+    pub(super) receiver: Receiver,
+    pub(super) requests: Requests,
+    /// Why a connection last failed.
+    pub(crate) connection_error: Option<Error>,
+}
+
+impl Session {
+    /// A session that has not connected yet. The `seed` must be random, or at least differ among the
+    /// members of a group, since it becomes the member id.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an option, and for TLS, which is the transport's task.
+    pub fn new(options: Options, seed: u128) -> Result<Session, Error> {
+        #[cfg(feature = "tls")]
+        if options.tls.is_some() {
+            return Err(Error::invalid("tls", "a session's transport must provide TLS"));
+        }
+        let network = Network::new(&options, options.validate()?);
+        let (sender, receiver) = (Sender::new(&options, seed), Receiver::new(&options, seed));
+        let mut refresh = Refresh::default();
+        refresh.want_urgently();
+        let (clock, metadata, events) = (Clock::default(), Metadata::default(), Events::default());
+        let cx = Context { options, clock, network, metadata, refresh, events, has_changed: true };
+        Ok(Session { cx, sender, receiver, requests: Requests::default(), connection_error: None })
+    }
+
+    /// The transport's side, at the time `now`: any monotonic clock, from any start.
+    #[inline]
+    pub fn io(&mut self, now: std::time::Duration) -> Io<'_> {
+        self.cx.clock.set(now);
+        Io(self)
+    }
+
+    /// See [`Client::topic`](crate::Client::topic).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a name that Kafka does not allow.
+    pub fn topic(&mut self, name: &str) -> Result<Topic, Error> {
+        let (topic, is_new) = self.cx.metadata.add(name)?;
+        if is_new {
+            self.cx.refresh.want_urgently();
+            self.cx.has_changed = true;
+        }
+        Ok(topic)
+    }
+
+    /// What the session knows about the cluster.
+    pub fn cluster(&self) -> Cluster<'_> {
+        Cluster(&self.cx)
+    }
+
+    /// The producer. Records without a timestamp get `unix_time_ms`.
+    #[inline]
+    pub fn producer(&mut self, unix_time_ms: i64) -> Producer<'_> {
+        self.split(unix_time_ms).0
+    }
+
+    /// The consumer.
+    #[inline]
+    pub fn consumer(&mut self) -> Consumer<'_> {
+        self.split(0).1
+    }
+
+    /// The producer and the consumer at once.
+    #[inline]
+    pub fn split(&mut self, unix_time_ms: i64) -> (Producer<'_>, Consumer<'_>) {
+        let Session { cx, sender, receiver, .. } = self;
+        (Producer { sender, cx, unix_time_ms }, Consumer { receiver, cx })
+    }
+
+    /// Takes the oldest event.
+    pub fn next_event(&mut self) -> Option<Event> {
+        let was_full = self.cx.events.check_room().is_err();
+        let event = self.cx.events.pop()?;
+        self.receiver.on_event_taken(matches!(event, Event::Revoked { .. }), was_full);
+        Some(event)
+    }
+
+    /// See [`Client::request`](crate::Client::request).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] and [`Error::BufferFull`].
+    pub fn request(
+        &mut self,
+        broker: Option<i32>,
+        api_key: i16,
+        version: i16,
+        body: &[u8],
+    ) -> Result<RequestId, Error> {
+        self.cx.has_changed = true;
+        self.requests.add(&self.cx, broker, (api_key, version), body)
+    }
+
+    /// Grows whenever there is something new for the application to take.
+    pub(crate) fn output_count(&self) -> usize {
+        self.cx.events.len() + self.sender.finished_count() + self.receiver.entry_count()
+    }
+}
