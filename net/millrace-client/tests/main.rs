@@ -1,1 +1,11 @@
-//! x
+//! Tests of the core against a scripted cluster in memory, and of the drivers on sockets.
+
+mod allocations;
+mod bad_input;
+mod consuming;
+mod drivers;
+mod groups;
+mod mock;
+mod producing;
+mod properties;
+mod transactions;

@@ -14,6 +14,8 @@ const RING_OWNER: &str = "runtime";
 /// The crates that may use another executor: they run on side threads.
 const SIDE_THREADS: [&str; 3] = ["http_client", "http_server", "remote_store"];
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
+/// Brings tokio only with its feature of that name, which tests may turn on, but no crate that ships.
+const TOKIO_BY_FEATURE: &str = "millrace-client";
 
 fn members(metadata: &Metadata) -> Vec<&Package> {
     metadata.workspace_packages()
@@ -37,6 +39,14 @@ pub fn no_tokio_in_a_shard(tree: &Tree) -> Result<Findings> {
     let metadata = &tree.metadata;
     let mut findings = Findings::new();
     for package in members(metadata).iter().filter(|package| ships(&package.name)) {
+        let asks_for_tokio = package.dependencies.iter().any(|used| {
+            used.name == TOKIO_BY_FEATURE
+                && used.kind != DependencyKind::Development
+                && used.features.iter().any(|feature| feature == "tokio")
+        });
+        if asks_for_tokio {
+            findings.push(format!("{} turns on tokio in {TOKIO_BY_FEATURE}", package.name));
+        }
         for reached in reachable(metadata, &package.id)? {
             let reached = &metadata[&reached];
             if OTHER_EXECUTORS.contains(&reached.name.as_str()) {
@@ -62,6 +72,8 @@ fn reachable(metadata: &Metadata, from: &PackageId) -> Result<BTreeSet<PackageId
             .deps
             .iter()
             .filter(|dep| dep.dep_kinds.iter().any(|kind| kind.kind == DependencyKind::Normal));
+        let is_by_feature = metadata[id].name.as_str() == TOKIO_BY_FEATURE;
+        let linked = linked.filter(|dep| !(is_by_feature && dep.name == "tokio"));
         open.extend(linked.map(|dep| &dep.pkg));
     }
     Ok(seen)

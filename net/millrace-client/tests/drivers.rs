@@ -1,0 +1,119 @@
+//! The drivers, on real sockets to one mock broker.
+
+#![allow(clippy::disallowed_methods, reason = "the drivers run outside the runtime")]
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use millrace_client::{AsyncClient, Client, Error, Options, ProducerRecord, Start, Topic};
+
+use crate::mock::Brokers;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Larger than a socket's buffers, so that writes and reads are partial.
+const LARGE_BYTES: usize = 12 << 20;
+
+/// Serves each connection on a thread, as broker 0 at this address.
+fn serve<S: Read + Write + Send + 'static>(
+    address: (&str, u16),
+    mut accept: impl FnMut() -> S + Send + 'static,
+) {
+    let mut brokers = Brokers::new();
+    brokers.addresses = vec![(address.0.to_owned(), address.1.into())];
+    let brokers = Arc::new(Mutex::new(brokers));
+    std::thread::spawn(move || {
+        loop {
+            let (mut socket, brokers) = (accept(), brokers.clone());
+            std::thread::spawn(move || -> std::io::Result<()> {
+                loop {
+                    let mut length = [0; 4];
+                    socket.read_exact(&mut length)?;
+                    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+                    socket.read_exact(&mut frame)?;
+                    let response = brokers.lock().unwrap().respond_at_once(frame.into());
+                    socket.write_all(&response)?;
+                }
+            });
+        }
+    });
+}
+
+fn tcp_broker(host: &str) -> Options {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    serve((host, port), move || listener.accept().unwrap().0);
+    large(Options::new(format!("{host}:{port}")))
+}
+
+fn large(mut options: Options) -> Options {
+    options.record_bytes_max = LARGE_BYTES;
+    (options.request_timeout, options.delivery_timeout) = (TIMEOUT, TIMEOUT);
+    options
+}
+
+fn send_large(client: &mut Client, topic: Topic) -> Vec<u8> {
+    let value = b"0123456789ab".repeat(LARGE_BYTES / 12);
+    client.producer().send(ProducerRecord::to(topic).partition(0).value(&value)).unwrap();
+    value
+}
+
+fn has_read(client: &mut Client, value: &[u8]) -> bool {
+    let mut consumer = client.consumer();
+    consumer.next_record().unwrap().inspect(|it| assert!(it.value == Some(value))).is_some()
+}
+
+fn assert_round_trip(options: Options) {
+    let mut client = Client::new(options).unwrap();
+    let topic = client.open_topic("t", TIMEOUT).unwrap();
+    let value = send_large(&mut client, topic);
+    client.flush(TIMEOUT).unwrap();
+    client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
+    let began = Instant::now();
+    while !has_read(&mut client, &value) {
+        assert!(began.elapsed() < TIMEOUT);
+        client.poll().unwrap();
+    }
+}
+
+#[test]
+fn a_large_record_makes_the_round_trip_by_address_by_name_and_by_socket() {
+    assert_round_trip(tcp_broker("127.0.0.1"));
+    assert_round_trip(tcp_broker("localhost"));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("broker.sock").display().to_string();
+    let listener = UnixListener::bind(&path).unwrap();
+    serve((&path, 0), move || listener.accept().unwrap().0);
+    assert_round_trip(large(Options::new(format!("unix:{path}"))));
+}
+
+#[test]
+fn a_tokio_task_makes_the_round_trip() {
+    let options = tcp_broker("localhost");
+    let task = async move {
+        let mut client = AsyncClient::new(options).unwrap();
+        let topic = client.open_topic("t", TIMEOUT).await.unwrap();
+        let value = send_large(&mut client, topic);
+        client.flush().await.unwrap();
+        client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
+        while !has_read(&mut client, &value) {
+            client.wait().await.unwrap();
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let spawned = runtime.spawn(task);
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, spawned).await }).unwrap().unwrap();
+}
+
+#[test]
+fn opening_a_topic_reports_why_no_broker_was_reached() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new(dir.path().join("absent.sock").display().to_string());
+    let error = Client::new(options).unwrap().open_topic("t", Duration::from_millis(50));
+    assert!(
+        matches!(error, Err(Error::Io { kind: std::io::ErrorKind::NotFound, .. })),
+        "{error:?}"
+    );
+}
