@@ -6,7 +6,7 @@ use crate::{Address, Error, TopicPartition};
 
 /// With this many events waiting, nothing is started that would end with another.
 const EVENTS_MAX: usize = 1024;
-/// With this many events waiting, further notices are dropped.
+/// Failures that repeat with every retry leave the rest of the queue to other events.
 const NOTICES_MAX: usize = 256;
 
 /// Matches a commit or a request to the [`Event`] that ends it.
@@ -25,7 +25,8 @@ impl RequestId {
 
 /// Something that happened during a poll.
 ///
-/// The first three are notices, which are dropped while 256 events wait. No other event is.
+/// If events are not taken, `ConnectionFailed` and `GroupFailed` are dropped while 256 wait, and
+/// `PositionReset` while 1,024 wait. No other event is dropped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -57,8 +58,9 @@ pub enum Event {
         /// The additional partitions.
         partitions: Vec<TopicPartition>,
     },
-    /// The group wants these partitions back, and they yield no more records. Commit before the
-    /// next poll: they are released then, as soon as the commits have ended.
+    /// The group wants these partitions back, and they yield no more records. Commit their
+    /// offsets, or add them to the transaction, before the next poll: they are released then, as
+    /// soon as those offsets are stored.
     #[non_exhaustive]
     Revoked {
         /// The partitions to give up.
@@ -112,7 +114,8 @@ impl Events {
     }
 
     pub fn push_notice(&mut self, event: Event) {
-        if self.0.len() < NOTICES_MAX {
+        let is_reset = matches!(event, Event::PositionReset { .. });
+        if self.0.len() < if is_reset { EVENTS_MAX } else { NOTICES_MAX } {
             self.push(event);
         }
     }

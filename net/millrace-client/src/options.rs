@@ -26,10 +26,10 @@ pub struct Options {
     pub bootstrap: String,
     /// The name in the brokers' logs and quotas. Default: `millrace-client`.
     pub client_id: String,
-    /// Encrypts every connection. Default: none.
+    /// Encrypts every TCP connection. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::Tls>,
-    /// Logs in on every connection. Default: none.
+    /// Logs in on every connection, except on a Unix socket that has no login. Default: none.
     pub sasl: Option<Sasl>,
     /// Whether naming a missing topic asks the broker to create it. Default: no.
     pub auto_create_topics: bool,

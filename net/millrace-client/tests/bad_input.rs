@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use allocation_counter::measure;
-use millrace_client::{Error, Event, Options, Session};
+use millrace_client::{Error, Event, Options, Sasl, Session};
 use protocol::ApiKey;
 use record::{BatchBuilder, Codec, layout};
 
@@ -203,4 +203,45 @@ fn an_option_that_cannot_work_is_named() {
         let error = Session::new(options, 0).err().unwrap();
         assert!(matches!(error, Error::Invalid { name, .. } if name == expected), "{error}");
     }
+}
+
+#[test]
+fn a_local_node_is_reached_by_its_socket_although_other_nodes_advertise_its_port() {
+    let mut world = World::unconnected(Options::new("/run/m.sock"));
+    world.brokers.socket = Some("/run/m.sock");
+    world.run_ms(1);
+    let assert_on_socket = |world: &mut World, number| {
+        for _ in 0..5 {
+            world.run_ms(60_000);
+            let (_, address) = world.session.cluster().brokers().next().unwrap();
+            assert_eq!(address.to_string(), "unix:/run/m.sock");
+        }
+        world.send(0, number..number + 1);
+        assert_eq!(outcomes(world), "W");
+    };
+    world.session.producer(0).warm_up(world.topic).unwrap();
+    assert_on_socket(&mut world, 0);
+
+    world.brokers.socket = None;
+    world.disconnect(0);
+    world.send(0, 1..2);
+    world.run_ms(2000);
+    assert_eq!(outcomes(&mut world), "W");
+    world.brokers.socket = Some("/run/m.sock");
+    assert_on_socket(&mut world, 2);
+}
+
+#[test]
+fn a_listener_without_a_login_is_accepted_only_on_a_socket() {
+    let mut options = Options::new("/run/m.sock");
+    options.sasl = Some(Sasl::plain("ada", "secret"));
+    assert!(!format!("{options:?}").contains("secret"));
+    let mut world = World::unconnected(options);
+    world.brokers.socket = Some("/run/m.sock");
+    world.run_ms(1);
+    world.send(0, 0..1);
+    world.send(1, 1..2);
+    world.run_ms(30_000);
+    assert_eq!(outcomes(&mut world), "WN");
+    assert!(connection_errors(&mut world)[0].contains("does not use SASL"));
 }

@@ -171,3 +171,24 @@ fn commits_are_rejected_while_their_events_pile_up() {
     });
     assert_eq!(accepted.count(), 1024);
 }
+
+#[test]
+fn a_member_that_commits_without_a_pause_still_rebalances() {
+    let mut world = member();
+    world.brokers.logs.push(Default::default());
+    append(&mut world, 2, 7..8);
+    world.brokers.coordinators.assignment = vec![1, 2];
+    world.latency = std::time::Duration::from_millis(5);
+    for _ in 0..4000 {
+        world.events();
+        world.session.consumer().commit().unwrap();
+        world.run_ms(1);
+        if world.brokers.coordinators.owned.as_ref().is_some_and(|owned| !owned.contains(&0)) {
+            // The next owner's commit, which must not be overwritten.
+            let committed = world.brokers.coordinators.committed.get_mut(&0).unwrap();
+            assert!(*committed >= 3);
+            *committed = 99;
+        }
+    }
+    assert_eq!((world.read(), world.brokers.coordinators.committed[&0]), (vec![7], 99));
+}

@@ -92,6 +92,11 @@ impl Commits {
         self.current.is_none() && self.next.is_none()
     }
 
+    /// Whether an unfinished commit has an offset of the partition.
+    pub fn include(&self, partition: TopicPartition) -> bool {
+        self.current.iter().chain(&self.next).any(|it| it.positions.contains_key(&partition))
+    }
+
     /// Returns the id of the commit that these positions have joined.
     pub fn add(&mut self, positions: Positions) -> RequestId {
         self.count += 1;

@@ -137,17 +137,19 @@ fn wants_committed(cursor: &Cursor) -> bool {
     cursor.fetching == Fetching::Locating(Start::Committed)
 }
 
+/// A lookup does not overtake a commit that the application made before it.
 pub(super) fn fetch_committed(
     cx: &mut Context,
     cursors: &mut Cursors,
     coordinator: &mut Coordinator,
+    is_committing: impl Fn(TopicPartition) -> bool,
 ) {
     let mut wanted = Vec::new();
     for (&partition, cursor) in cursors.all.iter().filter(|(_, it)| wants_committed(it)) {
         if cursor.pending.is_some() {
             return coordinator.watch(cx);
         }
-        wanted.extend(is_due(cx, cursor).then_some(partition));
+        wanted.extend((!is_committing(partition) && is_due(cx, cursor)).then_some(partition));
     }
     if !wanted.is_empty()
         && let Some(connection) = coordinator.connection(cx)

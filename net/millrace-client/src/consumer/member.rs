@@ -44,8 +44,8 @@ pub(super) struct Member {
     has_joined: bool,
     /// The coordinator's assignment, until the cursors match it.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
-    /// The application has not taken the event about revoked partitions yet.
-    pub awaits_application: bool,
+    /// Events about revoked partitions that the application has not taken yet.
+    pub unseen_revocations: usize,
     /// The epoch in the pending heartbeat.
     pending: Option<i32>,
     /// Whether the coordinator has something to learn before the next regular heartbeat.
@@ -61,7 +61,7 @@ impl Member {
             topics: Vec::new(),
             has_joined: false,
             target: None,
-            awaits_application: false,
+            unseen_revocations: 0,
             pending: None,
             has_news: false,
             heartbeat_at: Duration::ZERO,
@@ -88,7 +88,23 @@ impl Member {
         self.has_news = true;
     }
 
-    /// `is_committing` keeps the member from giving up partitions.
+    /// Gives up revoked partitions that the application has had its chance to commit. Their
+    /// positions go first, or a steady stream of commits would hold them for ever.
+    pub fn release(
+        &mut self,
+        cursors: &mut Cursors,
+        is_committing: impl Fn(TopicPartition) -> bool,
+    ) {
+        let count = cursors.all.len();
+        cursors.all.retain(|partition, cursor| {
+            let is_leaving = cursor.is_revoked && self.unseen_revocations == 0;
+            cursor.position.take_if(|_| is_leaving);
+            !is_leaving || is_committing(*partition)
+        });
+        self.has_news |= cursors.all.len() < count;
+    }
+
+    /// `is_committing` keeps the member from leaving.
     pub fn run(
         &mut self,
         cx: &mut Context,
@@ -99,11 +115,7 @@ impl Member {
         if !self.is_active() {
             return;
         }
-        if !self.awaits_application && !is_committing {
-            let count = cursors.all.len();
-            cursors.all.retain(|_, cursor| !cursor.is_revoked);
-            self.has_news |= cursors.all.len() < count;
-        }
+
         self.reconcile(cx, cursors);
         if self.pending.is_some() {
             return coordinator.watch(cx);
@@ -181,7 +193,7 @@ impl Member {
                     cursor.is_revoked = true;
                 }
             }
-            self.awaits_application = true;
+            self.unseen_revocations += 1;
             return cx.events.push(Event::Revoked { partitions: revoked });
         }
         let added: Vec<_> = target.into_iter().filter(|it| !cursors.all.contains_key(it)).collect();

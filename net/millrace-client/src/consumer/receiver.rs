@@ -68,7 +68,7 @@ impl Receiver {
     /// The application has taken an event, which may be what the member waits for.
     pub fn on_event_taken(&mut self, is_revocation: bool, was_full: bool) {
         if let Some(group) = self.group.as_mut().filter(|_| is_revocation || was_full) {
-            group.member.awaits_application &= !is_revocation;
+            group.member.unseen_revocations -= usize::from(is_revocation);
             self.has_work = true;
         }
     }
@@ -80,12 +80,12 @@ impl Receiver {
                 let membership = group.membership();
                 group.commits.run(cx, &mut group.coordinator, &membership);
             }
-            let is_committing = has_transactional_offsets || !group.commits.is_idle();
-            group.member.run(cx, &mut group.coordinator, &mut self.cursors, is_committing);
-            // A lookup must not overtake a commit that the application made before it.
-            if !is_committing {
-                locator::fetch_committed(cx, &mut self.cursors, &mut group.coordinator);
-            }
+            let Group { coordinator, member, commits } = group;
+            let is_committing = |partition| has_transactional_offsets || commits.include(partition);
+            member.release(&mut self.cursors, is_committing);
+            let has_commits = has_transactional_offsets || !commits.is_idle();
+            member.run(cx, coordinator, &mut self.cursors, has_commits);
+            locator::fetch_committed(cx, &mut self.cursors, coordinator, is_committing);
         }
         locator::list_offsets(cx, &mut self.cursors);
         self.fetch(cx);

@@ -28,6 +28,7 @@ use crate::{Client, Error, Options, Topic};
 ///     }
 /// }
 /// ```
+#[derive(Debug)]
 pub struct AsyncClient {
     readiness: AsyncFd<Registry>,
     client: Client,

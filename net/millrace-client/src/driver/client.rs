@@ -20,6 +20,12 @@ pub struct Client {
     started: Instant,
 }
 
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Client").field(&self.session).finish()
+    }
+}
+
 impl Client {
     /// A client that connects during its first polls.
     ///

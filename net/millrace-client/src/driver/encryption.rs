@@ -9,7 +9,7 @@ use tls::rustls::{ClientConfig, ClientConnection};
 use tls::{Setting, Settings};
 
 use super::stream::Socket;
-use crate::{Address, Error};
+use crate::Error;
 
 /// The certificates that a client trusts, and its own key if it has one.
 #[derive(Clone)]
@@ -18,7 +18,7 @@ pub struct Tls(Arc<ClientConfig>);
 impl Tls {
     /// Loads the stores that Kafka's `ssl.*` properties name: PEM, PKCS12 or JKS. librdkafka's
     /// `ssl.ca.location`, `ssl.certificate.location` and `ssl.key.location` work too. Without a
-    /// trust store, the host's certificates are trusted. The name on a Unix socket is `localhost`.
+    /// trust store, the host's certificates are trusted.
     ///
     /// ```no_run
     /// let tls = millrace_client::Tls::from_properties([("ssl.ca.location", "/etc/kafka/ca.pem")])?;
@@ -60,12 +60,8 @@ pub(super) struct Encrypted {
 }
 
 impl Encrypted {
-    pub fn new(tls: &Tls, address: &Address, socket: Socket) -> io::Result<Encrypted> {
-        let host = match address {
-            Address::Tcp { host, .. } => host.clone(),
-            Address::Unix(_) => "localhost".to_owned(),
-        };
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+    pub fn new(tls: &Tls, host: &str, socket: Socket) -> io::Result<Encrypted> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let tls = ClientConnection::new(tls.0.clone(), name).map_err(io::Error::other)?;
         Ok(Encrypted { tls, socket })
     }

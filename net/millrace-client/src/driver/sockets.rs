@@ -144,8 +144,10 @@ impl Slots {
 
     #[cfg(feature = "tls")]
     fn stream(&self, socket: Socket, address: &Address) -> io::Result<Stream> {
-        let Some(tls) = &self.tls else { return Ok(Stream::Plain(socket)) };
-        Ok(Stream::Encrypted(Box::new(super::encryption::Encrypted::new(tls, address, socket)?)))
+        let (Some(tls), Address::Tcp { host, .. }) = (&self.tls, address) else {
+            return Ok(Stream::Plain(socket));
+        };
+        Ok(Stream::Encrypted(Box::new(super::encryption::Encrypted::new(tls, host, socket)?)))
     }
 
     #[cfg(not(feature = "tls"))]

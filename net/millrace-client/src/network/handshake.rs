@@ -12,7 +12,7 @@ use sasl::client::Client;
 
 use crate::metadata::{read_cluster, write_request};
 use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields, excerpt};
-use crate::{Error, Sasl};
+use crate::{Address, Error, Sasl};
 
 /// Above Kafka's highest API key.
 const API_KEYS_MAX: usize = 128;
@@ -99,18 +99,22 @@ enum Step {
 
 pub(super) struct Handshake {
     step: Step,
+    /// On a Unix socket the kernel identifies the client, so the listener may have no login.
+    is_on_socket: bool,
     /// The lifetime of the SASL session, if it has one.
     pub lifetime: Option<Duration>,
+    /// The brokers that this one advertises as sockets.
+    pub sockets: Vec<(i32, Address)>,
 }
 
 impl Handshake {
-    pub fn new() -> Handshake {
-        Handshake { step: Step::Versions, lifetime: None }
+    pub fn new(is_on_socket: bool) -> Handshake {
+        Handshake { step: Step::Versions, is_on_socket, lifetime: None, sockets: Vec::new() }
     }
 
     /// Logs in again on an open connection (KIP-368).
     pub fn renewal() -> Handshake {
-        Handshake { step: Step::Mechanism, lifetime: None }
+        Handshake { step: Step::Mechanism, ..Handshake::new(false) }
     }
 
     /// A listener with SASL closes the connection at the first request that needs a login.
@@ -161,9 +165,14 @@ impl Handshake {
             }
             (Step::Mechanism, None) => self.step = Step::ClusterId,
             (Step::Mechanism, Some(sasl)) => {
-                check_mechanism(body, sasl)?;
-                let (client, message) = sasl.0.start();
-                self.step = Step::Login(Box::new(client), message);
+                self.step = match body.code()?.known() {
+                    Code::None => {
+                        let (client, message) = sasl.0.start();
+                        Step::Login(Box::new(client), message)
+                    }
+                    Code::IllegalSaslState if self.is_on_socket => Step::ClusterId,
+                    code => return Err(mechanism_fault(code, sasl)),
+                };
             }
             (Step::Login(client, message), _) => {
                 let (code, reason) = (body.code()?, body.nullable_string(true)?);
@@ -181,7 +190,11 @@ impl Handshake {
             }
             (Step::ClusterId, _) => {
                 let _throttle_ms = body.i32()?;
-                let found = read_cluster(body, |_, _| {})?;
+                let found = read_cluster(body, |broker, address| {
+                    if let Address::Unix(_) = address {
+                        self.sockets.push((broker, address));
+                    }
+                })?;
                 let expected = cluster_id.get_or_insert_with(|| found.to_vec());
                 if expected != found {
                     let (found, expected) = (excerpt(found), excerpt(expected));
@@ -195,11 +208,10 @@ impl Handshake {
     }
 }
 
-fn check_mechanism(body: &mut Reader<'_>, sasl: &Sasl) -> Parsed {
-    let problem = match body.code()?.known() {
-        Code::None => return Ok(()),
+fn mechanism_fault(code: Code, sasl: &Sasl) -> Fault {
+    let problem = match code {
         Code::IllegalSaslState => "the listener does not use SASL".to_owned(),
         _ => format!("the listener does not offer {}", sasl.0.mechanism().name()),
     };
-    Err(Fault(Error::authentication(problem)))
+    Fault(Error::authentication(problem))
 }

@@ -96,12 +96,25 @@ impl Network {
         }
         if matches!(address, Address::Unix(_)) && !self.follows_socket_paths {
             let problem = "it is advertised as a socket, but no bootstrap address is one";
-            return self.failures.push_back((address, Error::protocol(problem)));
+            let is_first = self.failures.is_empty();
+            return self.failures.extend(is_first.then(|| (address, Error::protocol(problem))));
+        }
+        if matches!(address, Address::Tcp { .. }) && self.has_working_socket(broker) {
+            return;
         }
         self.remove_broker(broker);
         if self.addresses.len() < BROKERS_MAX {
             self.addresses.insert(broker, address);
         }
+    }
+
+    /// Nodes on other hosts advertise a local node's port, which must not displace its socket.
+    fn has_working_socket(&self, broker: i32) -> bool {
+        let routes = self.routes.range((broker, Lane::Produce)..=(broker, Lane::Raw));
+        let mut connections = routes.map(|(_, index)| &self.connections[*index]);
+        matches!(self.addresses.get(&broker), Some(Address::Unix(_)))
+            && (connections.clone().any(|it| it.ready_since.is_some())
+                || connections.all(|it| it.failures == 0))
     }
 
     pub fn remove_broker(&mut self, broker: i32) {
@@ -215,7 +228,7 @@ impl Network {
             && let Some(address) = self.addresses.get(&connection.broker)
         {
             connection.id.generation += 1;
-            connection.state = State::Opening(Handshake::new());
+            connection.state = State::Opening(Handshake::new(matches!(address, Address::Unix(_))));
             self.actions.push_back(Action::Connect(connection.id, address.clone()));
             self.send_handshake(index, clock);
         }
@@ -393,9 +406,15 @@ impl Network {
             return Ok(());
         }
         let renew_at = handshake.lifetime.map_or(Duration::MAX, |it| clock.after(it / 5 * 4));
+        let sockets = std::mem::take(&mut handshake.sockets);
         connection.state = State::Ready { renew_at };
         connection.ready_since.get_or_insert(clock.now());
         self.versions.clone_from(&connection.versions);
+        if matches!(self.addresses.get(&connection.broker), Some(Address::Unix(_))) {
+            // Only a socket leads back to sockets, once their node has returned from a restart.
+            connection.is_held |= connection.broker < 0;
+            sockets.into_iter().for_each(|(broker, address)| self.set_address(broker, address));
+        }
         Ok(())
     }
 }

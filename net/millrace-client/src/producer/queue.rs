@@ -108,11 +108,11 @@ impl Queue {
             batch.numbering = None;
         }
         self.confirmed_at = None;
-        let (given, next) = self.numbering.as_mut()?;
+        let (_, next) = self.numbering.as_mut()?;
         if next.producer_epoch == i16::MAX {
             return self.numbering.take().map(|(given, _)| given);
         }
-        debug_assert_eq!(given.id, next.producer_id);
+
         (next.producer_epoch, next.base_sequence) = (next.producer_epoch + 1, 0);
         None
     }
@@ -127,11 +127,10 @@ impl Queue {
         (self.gap.is_none() && !is_draining && clock.has_reached(self.retry_at)).then_some(position)
     }
 
-    /// Adopts the producer's id, unless batches still have sequences under a former one.
-    pub fn use_id(&mut self, given: ProducerId) {
-        if self.numbering.is_none_or(|(known, _)| known != given)
-            && self.batches.front().is_none_or(|batch| batch.numbering.is_none())
-        {
+    /// Adopts the producer's id if the partition has none. With transactions it also follows each
+    /// new epoch, which begins only when no batch has a sequence.
+    pub fn use_id(&mut self, given: ProducerId, is_transactional: bool) {
+        if self.numbering.is_none_or(|(known, _)| is_transactional && known != given) {
             let ProducerId { id: producer_id, epoch: producer_epoch } = given;
             let first = ProducerFields { producer_id, producer_epoch, base_sequence: 0 };
             (self.numbering, self.confirmed_at) = (Some((given, first)), None);

@@ -144,7 +144,7 @@ impl Sender {
         self.sendable.clear();
         for &partition in &self.accumulator.active {
             let queue = self.accumulator.queues.of(partition);
-            queue.use_id(id);
+            queue.use_id(id, self.transactions.is_some());
             if let Some(position) = queue.sendable(&mut cx.clock)
                 && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
                 && let Some(leader) = cx.leader(partition)

@@ -40,6 +40,12 @@ pub struct Session {
     pub(crate) connection_error: Option<Error>,
 }
 
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Session").field("options", &self.cx.options).finish_non_exhaustive()
+    }
+}
+
 impl Session {
     /// A session that has not connected yet. The `seed` must be random, or at least differ among the
     /// members of a group, since it becomes the member id.

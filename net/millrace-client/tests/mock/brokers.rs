@@ -13,6 +13,8 @@ pub struct Brokers {
     pub cluster_id: &'static str,
     /// The host and port of each broker.
     pub addresses: Vec<(String, i32)>,
+    /// A socket of broker 0, which is advertised only on connections to it.
+    pub socket: Option<&'static str>,
     pub topic_id: Uuid,
     pub logs: Vec<Log>,
     pub coordinators: Coordinators,
@@ -32,6 +34,7 @@ pub struct Call {
     pub error: Option<ErrorCode>,
     /// Whether a fetch must respond even without records.
     pub is_due: bool,
+    pub is_on_socket: bool,
 }
 
 impl Call {
@@ -43,7 +46,16 @@ impl Call {
             header.skip_tagged_fields().unwrap();
         }
         let (api, body) = (ApiKey::try_from(key).unwrap(), frame.slice(header.position()..));
-        Call { broker, api, version, correlation_id, body, error: None, is_due: false }
+        Call {
+            broker,
+            api,
+            version,
+            correlation_id,
+            body,
+            error: None,
+            is_due: false,
+            is_on_socket: false,
+        }
     }
 
     pub fn serve<T: ApiRequest>(&self, serve: impl FnOnce(T) -> T::Response) -> Option<BytesMut> {
@@ -78,6 +90,7 @@ impl Brokers {
         Brokers {
             cluster_id: "one",
             addresses: (0..3).map(|id| (format!("broker-{id}"), 9092)).collect(),
+            socket: None,
             topic_id: Uuid::from_u128(1),
             logs: vec![log(0), log(1)],
             coordinators: Coordinators::default(),
@@ -102,6 +115,9 @@ impl Brokers {
     fn serve(&mut self, call: &Call) -> Option<BytesMut> {
         match call.api {
             ApiKey::ApiVersions => call.serve(|_: ApiVersionsRequest| self.api_versions()),
+            ApiKey::SaslHandshake => call.serve(|_: SaslHandshakeRequest| {
+                SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code())
+            }),
             ApiKey::Metadata => call.serve(|request| self.metadata(call, request)),
             ApiKey::Produce => call.serve(|request| self.produce(call, request)),
             ApiKey::Fetch => call.serve_later(|request| self.fetch(call, request)),
@@ -137,7 +153,10 @@ impl Brokers {
         use metadata_response::*;
         let brokers = self.addresses.iter().zip(0..).map(|((host, port), id)| {
             let broker = MetadataResponseBroker::default().with_node_id(id.into());
-            broker.with_host(text(host)).with_port(*port)
+            match self.socket.filter(|_| id == 0 && call.is_on_socket) {
+                Some(path) => broker.with_host(text(path)),
+                None => broker.with_host(text(host)).with_port(*port),
+            }
         });
         let stale = self.stale.filter(|(broker, _)| *broker == call.broker);
         let partitions = self.logs.iter().zip(0..).map(|(log, index)| {

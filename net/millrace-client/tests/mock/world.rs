@@ -40,6 +40,7 @@ pub enum Fault {
 #[derive(Default)]
 struct Link {
     broker: i32,
+    is_socket: bool,
     requests: VecDeque<(Duration, Bytes)>,
     responses: Vec<u8>,
     is_closed: bool,
@@ -59,6 +60,8 @@ pub struct World {
     pub connects: Vec<Address>,
     /// The most bytes that one read returns.
     pub read_bytes_max: usize,
+    /// How long a request takes to reach its broker.
+    pub latency: Duration,
     links: BTreeMap<ConnectionId, Link>,
     /// The links that have bytes for the session.
     readable: Vec<ConnectionId>,
@@ -88,6 +91,7 @@ impl World {
             requests: Vec::new(),
             connects: Vec::new(),
             read_bytes_max: usize::MAX,
+            latency: Duration::ZERO,
             links: BTreeMap::new(),
             readable: Vec::with_capacity(64),
         }
@@ -102,7 +106,10 @@ impl World {
                 return;
             }
             let waiting = self.links.values().filter_map(|link| link.requests.front());
-            let due = waiting.map(|(at, _)| *at + FETCH_WAIT).filter(|due| *due > self.now).min();
+            let due = waiting
+                .flat_map(|(at, _)| [*at, *at + FETCH_WAIT])
+                .filter(|due| *due > self.now)
+                .min();
             self.now = self.session.io(self.now).deadline().min(due.unwrap_or(end)).min(end);
         }
     }
@@ -140,9 +147,12 @@ impl World {
                     [format!("{host}:{port}"), format!("unix:{host}")]
                         .contains(&address.to_string())
                 };
-                let broker = self.brokers.addresses.iter().position(is_there);
+                let is_socket =
+                    self.brokers.socket.is_some_and(|it| it.parse() == Ok(address.clone()));
+                let broker =
+                    self.brokers.addresses.iter().position(is_there).or(is_socket.then_some(0));
                 let (is_closed, broker) = (broker.is_none(), broker.unwrap_or(0) as i32);
-                self.links.insert(id, Link { broker, is_closed, ..Link::default() });
+                self.links.insert(id, Link { broker, is_socket, is_closed, ..Link::default() });
                 self.connects.push(address);
             }
             Action::Write(id) => {
@@ -154,7 +164,7 @@ impl World {
                     let frame = output.split_to(length);
                     let api = ApiKey::try_from(Reader::new(&frame).i16().unwrap()).unwrap();
                     self.requests.push((link.broker, api));
-                    link.requests.push_back((self.now, frame));
+                    link.requests.push_back((self.now + self.latency, frame));
                 }
             }
             Action::Close(id) => drop(self.links.remove(&id).unwrap()),
@@ -165,7 +175,11 @@ impl World {
     fn serve(&mut self) {
         for (id, link) in self.links.iter_mut().filter(|it| !self.silent.contains(&it.1.broker)) {
             while let (Some((at, frame)), false) = (link.requests.front(), link.is_closed) {
+                if *at > self.now {
+                    break;
+                }
                 let mut call = Call::parse(link.broker, frame);
+                call.is_on_socket = link.is_socket;
                 call.is_due = self.now >= *at + FETCH_WAIT;
                 let fault = self.faults.iter().position(|(api, _)| *api == call.api);
                 let fault = fault.map(|position| self.faults.remove(position).1);
