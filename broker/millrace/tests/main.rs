@@ -54,6 +54,7 @@ mod moving;
 mod node;
 mod offline_replicas;
 mod planned_work;
+mod polling_client;
 mod process_crash;
 mod produce_command;
 mod producer_bound;

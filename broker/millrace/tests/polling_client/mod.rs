@@ -1,0 +1,8 @@
+//! `millrace-client` against running nodes. Its own tests cover the faults that need a script.
+
+mod failover;
+mod groups;
+mod nodes;
+mod records;
+mod steps;
+mod transactions;
