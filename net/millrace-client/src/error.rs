@@ -61,7 +61,8 @@ pub enum Error {
         /// The reason, which may be the broker's text.
         problem: Arc<str>,
     },
-    /// A broker sent a malformed or oversized response, lacks an API, or belongs to another cluster.
+    /// A broker sent a malformed or oversized response, lacks an API, or belongs to another
+    /// cluster.
     #[error("unusable broker: {problem}")]
     #[non_exhaustive]
     Protocol {

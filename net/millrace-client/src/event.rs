@@ -88,8 +88,8 @@ pub enum Event {
         /// The failure that made a commit impossible, if there was one.
         cause: Option<Error>,
     },
-    /// The producer is fenced or not authorized, and cannot be used again. If it was committing, the
-    /// outcome is unknown; the next producer with its transactional id completes or aborts it.
+    /// The producer is fenced or not authorized, and cannot be used again. If it was committing,
+    /// the outcome is unknown; the next producer with its transactional id completes or aborts it.
     #[non_exhaustive]
     ProducerFailed {
         /// The reason.

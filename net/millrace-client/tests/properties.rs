@@ -118,7 +118,9 @@ fn use_everything(world: &mut World) -> usize {
 
 proptest! {
     #[test]
-    fn under_faults_each_outcome_is_true_and_no_record_is_doubled_or_reordered(steps in vec(step(), 0..60)) {
+    fn under_faults_each_outcome_is_true_and_no_record_is_doubled_or_reordered(
+        steps in vec(step(), 0..60),
+    ) {
         let (mut world, sent) = play(&steps);
         let (log, deliveries) = (world.brokers.logs[0].records(), world.deliveries());
         prop_assert!(log.is_sorted_by(|a, b| a.1 < b.1), "{log:?}");
@@ -127,7 +129,7 @@ proptest! {
         for delivery in deliveries {
             let stored = log.iter().find(|it| it.1 == delivery.token).map(|it| it.0);
             match delivery.outcome {
-                Outcome::Written { offset, .. } => prop_assert!(stored.is_some() && stored == offset),
+                Outcome::Written { offset, .. } => prop_assert_eq!(stored.map(Some), Some(offset)),
                 Outcome::NotWritten(_) => prop_assert_eq!(stored, None),
                 Outcome::Unknown(_) => {}
             }

@@ -1,7 +1,7 @@
 //! What is fetched and not yet read, in the order of arrival, for all partitions.
 //!
-//! Batches are copied here from their connection, so that the next fetch can leave at once. They lie
-//! back to back in `bytes[head..]`, in the order of their entries.
+//! Batches are copied here from their connection, so that the next fetch can leave at once. They
+//! lie back to back in `bytes[head..]`, in the order of their entries.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

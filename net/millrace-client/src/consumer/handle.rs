@@ -74,8 +74,8 @@ impl Consumer<'_> {
     /// [events](crate::Event).
     ///
     /// # Errors
-    /// [`Error::Invalid`] without topics; [`Error::WrongState`] without a group id, or with assigned
-    /// partitions.
+    /// [`Error::Invalid`] without topics; [`Error::WrongState`] without a group id, or with
+    /// assigned partitions.
     pub fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error> {
         topics.iter().try_for_each(|topic| self.cx.metadata.check(*topic))?;
         if topics.is_empty() {

@@ -1,7 +1,7 @@
 //! A member of a consumer group (KIP-848), with ConsumerGroupHeartbeat version 1.
 //!
-//! Every heartbeat has all fields, so a lost response needs no special case. The partitions that the
-//! member reports as its own are those with cursors. A revoked one keeps its cursor until the
+//! Every heartbeat has all fields, so a lost response needs no special case. The partitions that
+//! the member reports as its own are those with cursors. A revoked one keeps its cursor until the
 //! application has seen the event and the commits have ended, so no two members read it at once.
 
 use std::collections::BTreeSet;

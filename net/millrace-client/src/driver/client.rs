@@ -108,8 +108,8 @@ impl Client {
     /// Like [`topic`](Self::topic), and polls until the topic's partitions are known.
     ///
     /// # Errors
-    /// At once after [`Error::Authentication`], or if the topic is not authorized. After the timeout,
-    /// the best explanation: the broker's error, the connection's, or [`Error::TimedOut`].
+    /// At once after [`Error::Authentication`], or if the topic is not authorized. After the
+    /// timeout, the best explanation: the broker's error, the connection's, or [`Error::TimedOut`].
     pub fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
         let (topic, started) = (self.start_opening(name)?, Instant::now());
         loop {
@@ -141,8 +141,8 @@ impl Client {
         (is_final || is_late).then_some(Err(error))
     }
 
-    /// Polls until the [producer](Producer::is_idle) and the [consumer](Consumer::is_idle) are idle.
-    /// The deliveries and events then say what succeeded.
+    /// Polls until the [producer](Producer::is_idle) and the [consumer](Consumer::is_idle) are
+    /// idle. The deliveries and events then say what succeeded.
     ///
     /// # Errors
     /// [`Error::TimedOut`]; the work continues in later polls.
@@ -192,14 +192,16 @@ impl Client {
         self.session.next_event()
     }
 
-    /// Queues any other request, for the broker with this id or for any, on a connection of its own.
+    /// Queues any other request, for the broker with this id or for any, on a connection of its
+    /// own.
     ///
-    /// `body` follows the request header; [`Cluster::api_versions`] helps to choose its version. The
-    /// request is never retried, must be one that gets a response, and ends with
+    /// `body` follows the request header; [`Cluster::api_versions`] helps to choose its version.
+    /// The request is never retried, must be one that gets a response, and ends with
     /// [`Event::Response`]. That body is the broker's, unchecked.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the SASL APIs and those that only brokers send; [`Error::BufferFull`].
+    /// [`Error::Invalid`] for the SASL APIs and those that only brokers send;
+    /// [`Error::BufferFull`].
     pub fn request(
         &mut self,
         broker: Option<i32>,

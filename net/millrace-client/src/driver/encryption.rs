@@ -21,7 +21,7 @@ impl Tls {
     /// trust store, the host's certificates are trusted.
     ///
     /// ```no_run
-    /// let tls = millrace_client::Tls::from_properties([("ssl.ca.location", "/etc/kafka/ca.pem")])?;
+    /// let tls = millrace_client::Tls::from_properties([("ssl.ca.location", "ca.pem")])?;
     /// # Ok::<(), millrace_client::Error>(())
     /// ```
     ///

@@ -71,7 +71,8 @@ impl Producer<'_> {
     ///
     /// # Errors
     /// [`Error::WrongState`] before the previous transaction's event, [`Error::BufferFull`] if
-    /// events are not taken, or the error of [`Event::ProducerFailed`](crate::Event::ProducerFailed).
+    /// events are not taken, or the error of
+    /// [`Event::ProducerFailed`](crate::Event::ProducerFailed).
     pub fn begin_transaction(&mut self) -> Result<(), Error> {
         self.cx.events.check_room()?;
         self.transactions()?.begin()

@@ -1,9 +1,9 @@
 //! The client's side of transactions, in versions 1 and 2 (KIP-890).
 //!
 //! One request to a coordinator is pending at a time, and it is retried until it has a result. A
-//! transaction ends only once all its batches have outcomes. Every abort leads to a new epoch, which
-//! restarts the sequences and fences batches that are still on their way: in version 2 by EndTxn
-//! itself, in version 1 by an InitProducerId after it.
+//! transaction ends only once all its batches have outcomes. Every abort leads to a new epoch,
+//! which restarts the sequences and fences batches that are still on their way: in version 2 by
+//! EndTxn itself, in version 1 by an InitProducerId after it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -47,8 +47,8 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    /// A session that has not connected yet. The `seed` must be random, or at least differ among the
-    /// members of a group, since it becomes the member id.
+    /// A session that has not connected yet. The `seed` must be random, or at least differ among
+    /// the members of a group, since it becomes the member id.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an option, and for TLS, which is the transport's task.

@@ -1,6 +1,7 @@
 //! Connects a session to the brokers, injects faults, and moves the time.
 //!
-//! The session runs only when bytes arrive or at its own deadline, so a forgotten timer hangs a test.
+//! The session runs only when bytes arrive or at its own deadline, so a forgotten timer hangs a
+//! test.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;

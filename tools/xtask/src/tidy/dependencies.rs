@@ -14,7 +14,8 @@ const RING_OWNER: &str = "runtime";
 /// The crates that may use another executor: they run on side threads.
 const SIDE_THREADS: [&str; 3] = ["http_client", "http_server", "remote_store"];
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
-/// Brings tokio only with its feature of that name, which tests may turn on, but no crate that ships.
+/// Brings tokio only with its feature of that name, which tests may turn on, but no crate that
+/// ships.
 const TOKIO_BY_FEATURE: &str = "millrace-client";
 
 fn members(metadata: &Metadata) -> Vec<&Package> {
