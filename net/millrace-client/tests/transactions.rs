@@ -149,3 +149,22 @@ fn an_empty_transaction_needs_no_request_and_calls_out_of_order_are_errors() {
         );
     }
 }
+
+#[test]
+fn committed_offsets_are_looked_up_only_after_the_predecessor_is_fenced() {
+    let mut options = in_group();
+    options.transactional_id = Some("id".into());
+    let mut world = World::unconnected(options);
+    crate::consuming::append(&mut world, 0, 0..3);
+    for _ in 0..20 {
+        world.fault(ApiKey::InitProducerId, Fault::Reject(ErrorCode::ConcurrentTransactions));
+    }
+    world.session.consumer().assign(world.topic.partition(0), Start::Committed).unwrap();
+    world.run_ms(200);
+    let was_idle = world.session.producer(0).is_idle();
+    // The predecessor's last transaction.
+    world.brokers.coordinators.committed.insert(0, 2);
+    world.run_ms(1000);
+    assert_eq!(world.read(), [2]);
+    assert!(!was_idle && world.session.producer(0).is_idle());
+}

@@ -73,7 +73,8 @@ impl Receiver {
         }
     }
 
-    pub fn run(&mut self, cx: &mut Context, has_transactional_offsets: bool) {
+    /// While the producer `is_fencing`, its predecessor may still move the committed offsets.
+    pub fn run(&mut self, cx: &mut Context, has_transactional_offsets: bool, is_fencing: bool) {
         self.has_work = false;
         if let Some(group) = &mut self.group {
             if !group.commits.is_idle() {
@@ -85,7 +86,9 @@ impl Receiver {
             member.release(&mut self.cursors, is_committing);
             let has_commits = has_transactional_offsets || !commits.is_idle();
             member.run(cx, coordinator, &mut self.cursors, has_commits);
-            locator::fetch_committed(cx, &mut self.cursors, coordinator, is_committing);
+            if !is_fencing {
+                locator::fetch_committed(cx, &mut self.cursors, coordinator, is_committing);
+            }
         }
         locator::list_offsets(cx, &mut self.cursors);
         self.fetch(cx);

@@ -46,6 +46,10 @@ impl Producer<'_> {
     }
 
     /// Whether every record has its outcome, and no transaction is being committed or aborted.
+    ///
+    /// A new transactional producer is not idle until it has fenced its predecessors, which may
+    /// commit offsets until then. This client's consumer waits for that; one in another client must
+    /// not start at the committed offsets earlier.
     pub fn is_idle(&self) -> bool {
         self.sender.is_idle()
     }

@@ -56,10 +56,16 @@ impl Sender {
         }
     }
 
-    /// Whether every record has its outcome, and no transaction is being ended.
+    /// Whether every record has its outcome, and no transaction is being ended or fenced.
     pub fn is_idle(&self) -> bool {
         self.accumulator.active.is_empty()
             && !self.transactions.as_ref().is_some_and(Transactions::is_ending)
+            && !self.is_fencing()
+    }
+
+    /// Whether an earlier producer with the transactional id may still commit.
+    pub fn is_fencing(&self) -> bool {
+        self.transactions.as_ref().is_some_and(Transactions::is_fencing)
     }
 
     pub fn finished_count(&self) -> usize {

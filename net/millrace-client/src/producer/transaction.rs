@@ -99,6 +99,11 @@ impl Transactions {
         matches!(self.phase, Phase::Committing | Phase::Aborting)
     }
 
+    /// Whether an earlier producer with this id may still commit.
+    pub fn is_fencing(&self) -> bool {
+        self.producer.is_none() && self.phase != Phase::Failed
+    }
+
     pub fn has_pending_offsets(&self) -> bool {
         !self.offsets.is_empty() && self.doom().is_none()
     }
