@@ -227,3 +227,15 @@ fn aborted_records_are_read_only_without_isolation() {
         assert_eq!(world.session.consumer().position(world.topic.partition(0)), Some(6));
     }
 }
+
+#[test]
+fn a_stale_broker_that_names_a_deleted_topic_does_not_hide_its_successor_for_good() {
+    let mut world = with_reset(OffsetReset::Earliest);
+    let current = std::mem::replace(&mut world.brokers.topic_id, Uuid::from_u128(2));
+    world.run_ms(500);
+    world.brokers.topic_id = current;
+    world.read();
+    append(&mut world, 0, 20..21);
+    world.run_ms(15_000);
+    assert_eq!(world.read().last(), Some(&20));
+}

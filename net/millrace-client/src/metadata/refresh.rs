@@ -83,7 +83,7 @@ pub(crate) fn on_metadata(cx: &mut Context, body: &mut Reader<'_>) -> Parsed {
             Some(topic) if entry.code.known().is_error() => {
                 cx.metadata.set_error(topic, entry.code)
             }
-            Some(topic) => cx.metadata.update(topic, entry.id, entry.partitions),
+            Some(topic) => cx.metadata.update(topic, entry.id, entry.partitions, cx.clock.now()),
             None => {}
         }
     }

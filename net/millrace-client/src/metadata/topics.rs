@@ -4,6 +4,7 @@
 //! and no partition disappears.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::wire::{Reader, WireError};
 use protocol::{ErrorCode as Code, Uuid};
@@ -12,6 +13,8 @@ use crate::{Error, ErrorCode};
 
 /// Kafka's limit.
 const NAME_BYTES_MAX: usize = 249;
+/// How long a topic's former id counts as stale. Ids have no order, so it may be the current one.
+const FORMER_ID_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A topic that a client has been told about. It means nothing to another client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,8 +66,8 @@ pub(super) struct Partition {
 struct TopicState {
     name: String,
     id: Uuid,
-    /// The id before the topic was deleted and created again.
-    former_id: Option<Uuid>,
+    /// The id before the topic was deleted and created again, and when it was replaced.
+    former_id: Option<(Uuid, Duration)>,
     /// Empty until the first successful response.
     partitions: Vec<Partition>,
     error: Option<ErrorCode>,
@@ -173,15 +176,23 @@ impl Metadata {
         self.topics[topic.index()].error = Some(code).filter(|_| !is_transient);
     }
 
-    pub(super) fn update(&mut self, topic: Topic, id: Uuid, partitions: Vec<Partition>) {
+    pub(super) fn update(
+        &mut self,
+        topic: Topic,
+        id: Uuid,
+        partitions: Vec<Partition>,
+        now: Duration,
+    ) {
         let state = &mut self.topics[topic.index()];
-        if state.former_id == Some(id) || partitions.is_empty() {
+        let is_stale =
+            |(former, replaced_at)| former == id && now - replaced_at < FORMER_ID_AGE_MAX;
+        if state.former_id.is_some_and(is_stale) || partitions.is_empty() {
             return;
         }
         if state.id != id || state.partitions.is_empty() {
             self.by_id.remove(&state.id);
             self.by_id.insert(id, topic);
-            state.former_id = Some(state.id).filter(|_| !state.partitions.is_empty());
+            state.former_id = Some((state.id, now)).filter(|_| !state.partitions.is_empty());
             state.id = id;
             state.partitions.clear();
         }
