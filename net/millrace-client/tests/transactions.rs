@@ -168,3 +168,14 @@ fn committed_offsets_are_looked_up_only_after_the_predecessor_is_fenced() {
     assert_eq!(world.read(), [2]);
     assert!(!was_idle && world.session.producer(0).is_idle());
 }
+
+#[test]
+fn a_commit_that_was_sent_twice_leads_to_a_new_epoch_so_that_it_cannot_end_the_next_transaction() {
+    for mut world in both() {
+        let epoch = world.brokers.coordinators.producer_epoch;
+        world.fault(ApiKey::EndTxn, Fault::Drop);
+        assert_eq!(commit(&mut world), Event::TransactionCommitted);
+        assert_eq!(world.brokers.coordinators.producer_epoch, epoch + 1);
+        assert_next_commits(&mut world);
+    }
+}

@@ -3,7 +3,8 @@
 //! One request to a coordinator is pending at a time, and it is retried until it has a result. A
 //! transaction ends only once all its batches have outcomes. Every abort leads to a new epoch,
 //! which restarts the sequences and fences batches that are still on their way: in version 2 by
-//! EndTxn itself, in version 1 by an InitProducerId after it.
+//! EndTxn itself, in version 1 by an InitProducerId after it. So does a commit after a lost
+//! request, which could otherwise arrive late and end the next transaction (KAFKA-17754).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(super) struct Transactions {
     coordinator: Coordinator,
     producer: Option<ProducerId>,
     needs_epoch: bool,
+    /// Whether a request of this epoch got no response.
+    has_lost_request: bool,
     is_v2: bool,
     phase: Phase,
     /// Why the transaction cannot commit, or why the producer has failed.
@@ -73,6 +76,7 @@ impl Transactions {
             coordinator: Coordinator::new(Role::Transaction, id),
             producer: None,
             needs_epoch: true,
+            has_lost_request: false,
             is_v2: false,
             phase: Phase::Idle,
             failure: None,
@@ -312,7 +316,7 @@ impl Transactions {
         match step {
             Step::Init => {
                 self.producer = Some(read_producer_id(&mut response.body)?);
-                self.needs_epoch = false;
+                (self.needs_epoch, self.has_lost_request) = (false, false);
                 self.is_v2 = cx.network.versions_of(response.connection).has_transactions_v2;
             }
             Step::AddPartitions(partitions) => {
@@ -342,7 +346,7 @@ impl Transactions {
             true => Event::TransactionCommitted,
             false => Event::TransactionAborted { cause: self.failure.take() },
         });
-        self.needs_epoch |= !commits && !self.is_v2;
+        self.needs_epoch |= !self.is_v2 && (!commits || self.has_lost_request);
         self.phase = Phase::Idle;
         (self.is_started, self.is_group_added, self.offsets_deadline) = (false, false, None);
         self.added.clear();
@@ -369,7 +373,7 @@ impl Transactions {
     }
 
     pub fn on_lost(&mut self, cx: &mut Context) {
-        self.pending = None;
+        (self.pending, self.has_lost_request) = (None, true);
         self.retry_at = cx.retry_time();
     }
 }
