@@ -192,3 +192,14 @@ fn a_member_that_commits_without_a_pause_still_rebalances() {
     }
     assert_eq!((world.read(), world.brokers.coordinators.committed[&0]), (vec![7], 99));
 }
+
+#[test]
+fn the_last_commit_of_a_leaving_member_is_retried_with_a_new_epoch() {
+    let mut world = member();
+    world.brokers.coordinators.member_epoch += 1;
+    world.session.consumer().commit().unwrap();
+    world.session.consumer().unsubscribe();
+    world.run_ms(100);
+    assert_eq!(commit_results(&mut world), [true]);
+    assert_eq!(world.brokers.coordinators.owned, None);
+}

@@ -50,6 +50,8 @@ pub(super) struct Member {
     pending: Option<i32>,
     /// Whether the coordinator has something to learn before the next regular heartbeat.
     has_news: bool,
+    /// Whether a commit has failed since the last heartbeat, perhaps for its epoch.
+    doubts_epoch: bool,
     heartbeat_at: Duration,
     retry_at: Duration,
 }
@@ -64,6 +66,7 @@ impl Member {
             unseen_revocations: 0,
             pending: None,
             has_news: false,
+            doubts_epoch: false,
             heartbeat_at: Duration::ZERO,
             retry_at: Duration::ZERO,
         }
@@ -85,7 +88,7 @@ impl Member {
     }
 
     pub fn hurry(&mut self) {
-        self.has_news = true;
+        (self.has_news, self.doubts_epoch) = (true, true);
     }
 
     /// Gives up revoked partitions that the application has had its chance to commit. Their
@@ -121,7 +124,7 @@ impl Member {
             return coordinator.watch(cx);
         }
         let is_due = match self.is_leaving() {
-            true => !is_committing,
+            true => !is_committing || self.doubts_epoch,
             false => self.has_news || cx.clock.has_reached(self.heartbeat_at),
         };
         // Joining leads to events, for which there must be room.
@@ -134,13 +137,18 @@ impl Member {
             if let Err(error) = cx.network.versions_of(connection).require(Api::HEARTBEAT) {
                 return self.on_rejected(cx, error);
             }
-            let epoch = if self.is_leaving() { LEAVE_EPOCH } else { self.membership.epoch };
+            let epoch = if self.is_leaving() && !is_committing {
+                LEAVE_EPOCH
+            } else {
+                self.membership.epoch
+            };
             let timeout_ms = millis(cx.options.rebalance_timeout);
             cx.send(connection, Call::Heartbeat, Api::HEARTBEAT, |out, metadata| {
                 out.text(coordinator.key());
                 self.write_heartbeat(out, epoch, timeout_ms, cursors, metadata);
             });
             (self.pending, self.has_joined, self.has_news) = (Some(epoch), true, false);
+            self.doubts_epoch = false;
         }
     }
 
@@ -157,7 +165,11 @@ impl Member {
         out.nullable_text(None); // instance_id
         out.nullable_text(None); // rack_id
         out.put_i32(timeout_ms);
-        out.count(self.topics.len());
+        match self.topics.len() {
+            // Null keeps the subscription, and so the partitions, until the commits have ended.
+            0 if epoch != LEAVE_EPOCH => out.put_u8(0),
+            count => out.count(count),
+        }
         self.topics.iter().for_each(|topic| out.text(metadata.name(*topic)));
         out.nullable_text(None); // subscribed_topic_regex
         out.nullable_text(None); // server_assignor
