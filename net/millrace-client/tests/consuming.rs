@@ -239,3 +239,18 @@ fn a_stale_broker_that_names_a_deleted_topic_does_not_hide_its_successor_for_goo
     world.run_ms(15_000);
     assert_eq!(world.read().last(), Some(&20));
 }
+
+#[test]
+fn a_pause_does_not_bring_back_the_offset_of_a_deleted_topic() {
+    let mut world = with_reset(OffsetReset::Earliest);
+    assert_eq!(world.read().len(), 4);
+    (world.brokers.topic_id, world.brokers.logs[0].batches) = (Uuid::from_u128(2), Vec::new());
+    append(&mut world, 0, 20..26);
+    for expected in [20..26, 26..26] {
+        world.run_ms(500);
+        world.session.consumer().pause(world.topic.partition(0)).unwrap();
+        world.session.consumer().resume(world.topic.partition(0)).unwrap();
+        world.run_ms(500);
+        assert_eq!(world.read(), Vec::from_iter(expected));
+    }
+}

@@ -73,8 +73,10 @@ pub(super) struct Cursor {
     pub retry_at: Duration,
     /// The latest fetch that returned records for it, or in which it was first.
     pub served_by: Serial,
-    /// The topic that the positions belong to, once it has been fetched.
+    /// The topic that the fetch position belongs to, once it has been fetched.
     pub topic_id: Option<Uuid>,
+    /// The deleted topic that `position` belongs to, until reading has reached its successor.
+    pub former_topic_id: Option<Uuid>,
     /// The metadata version whose replicas are held.
     pub held_version: u64,
 }
@@ -123,6 +125,7 @@ impl Cursors {
             retry_at: Duration::ZERO,
             served_by: 0,
             topic_id: None,
+            former_topic_id: None,
             held_version: 0,
         };
         self.all.insert(partition, cursor);
@@ -135,6 +138,7 @@ impl Cursors {
         let cursor = self.get(partition)?;
         cursor.generation = generation;
         cursor.fetching = cursor.position.map_or(Fetching::Locating(cursor.start), Fetching::From);
+        cursor.topic_id = cursor.former_topic_id.take().or(cursor.topic_id);
         cursor.pending = None;
         Ok(cursor)
     }

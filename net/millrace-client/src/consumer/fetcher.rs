@@ -33,8 +33,9 @@ impl Fetcher {
             let Fetching::From(from) = cursor.fetching else { continue };
             let Some(leader) = cx.leader(partition) else { continue };
             let topic_id = cx.metadata.id(partition.topic);
-            if cursor.topic_id.replace(topic_id).is_some_and(|former| former != topic_id) {
+            if let Some(former) = cursor.topic_id.replace(topic_id).filter(|it| *it != topic_id) {
                 // The topic was created again, so the offset means nothing.
+                cursor.former_topic_id.get_or_insert(former);
                 reset(cx, partition, cursor, buffer, Error::broker(Code::InconsistentTopicId));
             } else if cx.clock.has_reached(cursor.retry_at) {
                 let is_pending = cursor.pending.is_some_and(|it| it.broker == leader.broker);
