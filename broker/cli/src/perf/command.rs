@@ -1,7 +1,9 @@
 //! The options of `perf`, and the threads of a run.
 
 use super::consumers::{self, Measure};
-use super::producers::{STAMP_BYTES, produce};
+use super::options;
+use super::polling::PollingProducer;
+use super::producers::{STAMP_BYTES, Sink, produce};
 use super::schedule::Schedule;
 use super::tally::{self, Tally};
 use crate::connect::{Connect, Target};
@@ -13,8 +15,11 @@ use crate::produce::CodecName;
 use crate::progress;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
-use client::{Client, ClientError, NewTopic, Partitions, Start, TopicOffsets};
+use client::{
+    Client, ClientError, ConfigResource, Configs, NewTopic, Partitions, Start, TopicOffsets,
+};
 use indicatif::ProgressBar;
+use millrace_client::Options;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread::{self, Scope, ScopedJoinHandle};
@@ -23,6 +28,7 @@ use std::time::{Duration, Instant};
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 /// How long the consumers may take after the last acknowledgement.
 const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(10);
+const PANICKED: &str = "a thread of the run panicked";
 const RECORD_BYTES_MAX: i64 = 32 * 1024 * 1024;
 
 #[derive(Debug, Subcommand)]
@@ -157,7 +163,7 @@ impl Run {
 
 fn join(threads: Threads<'_>) -> Result<Tally> {
     threads.into_iter().try_fold(Tally::new(), |sum, thread| {
-        Ok(sum.merge(thread.join().map_err(|_| anyhow!("a thread of the run panicked"))??))
+        Ok(sum.merge(thread.join().map_err(|_| anyhow!(PANICKED))??))
     })
 }
 
@@ -172,16 +178,14 @@ pub fn run(command: Command) -> Result<()> {
 fn write(load: &Load, is_end_to_end: bool) -> Result<()> {
     let (target, topic) = (load.connect.target()?, &load.topic);
     create_if_missing(&target, load)?;
-    let clients = (0..load.connections).map(|_| target.client());
-    let mut clients: Vec<Client> = clients.collect::<Result<_>>()?;
-    let mut writers = Vec::new();
-    for client in &mut clients {
-        let mut writer = client.writer(topic, None, load.codec.into())?;
-        writer.prepare()?;
-        writers.push(writer);
-    }
+    let options = options::choose(&load.connect, &target, topic)?;
+    let mut blocking_clients = Vec::new();
+    let mut writers = match &options {
+        Some(options) => polling_producers(&target, options.clone(), load)?,
+        None => blocking_producers(&target, &mut blocking_clients, load)?,
+    };
     let mut readers = match is_end_to_end {
-        true => consumers::open(&target, topic, Position::END)?,
+        true => consumers::open(&target, options.as_ref(), topic, Position::END)?,
         false => Vec::new(),
     };
     let schedule = load.schedule();
@@ -195,10 +199,10 @@ fn write(load: &Load, is_end_to_end: bool) -> Result<()> {
     };
     let measure = Measure::EndToEnd { warmup_ns: load.warmup_ns() };
     let (produced, consumed) = thread::scope(|scope| {
-        let readers =
-            run.spawn(scope, &mut readers, |it| consumers::consume(it, measure, &run, is_done));
+        let readers = run
+            .spawn(scope, &mut readers, |it| consumers::consume(&mut **it, measure, &run, is_done));
         let produced =
-            join(run.spawn(scope, &mut writers, |it| produce(it, load, &schedule, &run)));
+            join(run.spawn(scope, &mut writers, |it| produce(&mut **it, load, &schedule, &run)));
         sent.get_or_init(|| (produced.as_ref().map_or(0, |it| it.records), Instant::now()));
         (produced, join(readers))
     });
@@ -222,6 +226,44 @@ fn write(load: &Load, is_end_to_end: bool) -> Result<()> {
     Ok(())
 }
 
+/// They connect at the same time, because each spends some time warming up.
+fn polling_producers<'a>(
+    target: &Target,
+    mut options: Options,
+    load: &Load,
+) -> Result<Vec<Box<dyn Sink + 'a>>> {
+    // A user who may write but not describe configs gets the default.
+    let resource = ConfigResource::Topic(load.topic.clone());
+    let configs = Configs::of(&mut target.client()?).describe(&resource).unwrap_or_default();
+    let limit = configs.into_iter().find(|config| config.name == "max.message.bytes");
+    let limit = limit.and_then(|config| config.value?.parse().ok()).unwrap_or(usize::MAX);
+    options.batch_bytes_max = limit.clamp(1, options.batch_bytes_max);
+    options.compression = options::compression(load.codec);
+    thread::scope(|scope| {
+        let spawn = |_| scope.spawn(|| PollingProducer::open(&options, &load.topic));
+        let mut producers: Vec<Box<dyn Sink>> = Vec::new();
+        for thread in (0..load.connections).map(spawn).collect::<Vec<_>>() {
+            producers.push(Box::new(thread.join().map_err(|_| anyhow!(PANICKED))??));
+        }
+        Ok(producers)
+    })
+}
+
+fn blocking_producers<'a>(
+    target: &Target,
+    clients: &'a mut Vec<Client>,
+    load: &Load,
+) -> Result<Vec<Box<dyn Sink + 'a>>> {
+    *clients = (0..load.connections).map(|_| target.client()).collect::<Result<_>>()?;
+    let mut producers: Vec<Box<dyn Sink + 'a>> = Vec::new();
+    for client in clients {
+        let mut writer = client.writer(&load.topic, None, load.codec.into())?;
+        writer.prepare()?;
+        producers.push(Box::new(writer));
+    }
+    Ok(producers)
+}
+
 fn create_if_missing(target: &Target, load: &Load) -> Result<()> {
     let mut client = target.client()?;
     match Partitions::of(&mut client).offsets(&load.topic, None, Start::End) {
@@ -240,9 +282,10 @@ fn create_if_missing(target: &Target, load: &Load) -> Result<()> {
 
 fn read(args: &Read) -> Result<()> {
     let target = args.connect.target()?;
-    let mut readers = consumers::open(&target, &args.topic, args.from)?;
     let follows = args.from == Position::END;
     let ends = Partitions::of(&mut target.client()?).offsets(&args.topic, None, Start::End)?;
+    let options = options::choose(&args.connect, &target, &args.topic)?;
+    let mut readers = consumers::open(&target, options.as_ref(), &args.topic, args.from)?;
     let left = |positions: &TopicOffsets| -> u64 {
         let left = |((_, index), offset): (&(String, i32), &i64)| Some(ends.get(index)? - offset);
         positions.iter().filter_map(left).map(|left| left.max(0) as u64).sum()
@@ -255,9 +298,12 @@ fn read(args: &Read) -> Result<()> {
             || (!follows && left(positions) == 0)
     };
     let (name, measure) = if follows { ("age", Measure::Age) } else { ("fetch", Measure::Fetch) };
-    let consumed = thread::scope(|scope| {
-        join(run.spawn(scope, &mut readers, |it| consumers::consume(it, measure, &run, is_done)))
-    });
+    let consumed =
+        thread::scope(|scope| {
+            join(run.spawn(scope, &mut readers, |it| {
+                consumers::consume(&mut **it, measure, &run, is_done)
+            }))
+        });
     run.progress.finish_and_clear();
     tally::print(&[(name, consumed?)], args.connect.output)
 }

@@ -1,20 +1,22 @@
-//! The consumers of a run: one for each leader, so that a waiting fetch delays no other leader.
+//! The consumers of a run: one for each leader, each on a thread of its own.
 
+use super::blocking::BlockingConsumer;
 use super::command::Run;
+use super::polling::PollingConsumer;
 use super::producers::due_ns;
 use super::tally::Tally;
 use crate::connect::Target;
-use crate::consume::Outage;
 use crate::position::{Position, now_ms};
 use anyhow::Result;
-use client::{Consumer, Isolation, ReadRecord, TopicOffsets};
+use client::{Consumer, Isolation, TopicOffsets};
+use millrace_client::Options;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 /// The latency that the consumers record.
 #[derive(Clone, Copy)]
 pub enum Measure {
-    /// From sending a fetch to decoding its response.
+    /// From sending a fetch, which follows the previous response at once, to its response.
     Fetch,
     /// From a record's timestamp, which is in milliseconds and by the producer's clock.
     Age,
@@ -22,39 +24,58 @@ pub enum Measure {
     EndToEnd { warmup_ns: u64 },
 }
 
-/// Connected consumers that together have all partitions of the topic.
-pub fn open(target: &Target, topic: &str, from: Position) -> Result<Vec<Consumer>> {
-    let connect = || anyhow::Ok(Consumer::new(target.client()?, Isolation::ReadUncommitted));
-    let (mut planner, topics) = (connect()?, [topic.to_owned()]);
+/// A record as a consumer has read it.
+pub struct Arrival<'a> {
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+}
+
+/// A connected consumer.
+pub trait Source: Send {
+    /// Waits a short time for records.
+    fn wait(&mut self) -> Result<()>;
+    /// Passes on the records that have arrived.
+    fn drain(&mut self, each: &mut dyn FnMut(Arrival<'_>)) -> Result<()>;
+    fn positions(&self) -> &TopicOffsets;
+}
+
+/// Consumers that together have all partitions of the topic; blocking ones without `options`.
+pub fn open(
+    target: &Target,
+    options: Option<&Options>,
+    topic: &str,
+    from: Position,
+) -> Result<Vec<Box<dyn Source>>> {
+    let mut planner = Consumer::new(target.client()?, Isolation::ReadUncommitted);
+    let topics = [topic.to_owned()];
     let starts = from.locate(&mut planner, &topics, None)?;
     let leaders = planner.leaders(topic)?;
     let mut by_leader: BTreeMap<Option<i32>, TopicOffsets> = BTreeMap::new();
     for (partition, offset) in starts {
         by_leader.entry(leaders.get(&partition.1).copied()).or_default().insert(partition, offset);
     }
-    let open = |(leader, positions): (Option<i32>, TopicOffsets)| {
-        let mut consumer = connect()?;
-        consumer.assign(positions);
-        consumer.leaders(topic)?;
-        client::Partitions::of(consumer.client()).reach(leader.unwrap_or(-1))?;
-        Ok(consumer)
+    let open = |(leader, positions)| -> Result<Box<dyn Source>> {
+        Ok(match options {
+            Some(options) => Box::new(PollingConsumer::open(options, topic, positions)?),
+            None => Box::new(BlockingConsumer::open(target, topic, leader, positions)?),
+        })
     };
     by_leader.into_iter().map(open).collect()
 }
 
 /// Reads until `is_done`, which gets the consumer's positions.
 pub fn consume(
-    consumer: &mut Consumer,
+    consumer: &mut dyn Source,
     measure: Measure,
     run: &Run,
     is_done: impl Fn(&TopicOffsets) -> bool,
 ) -> Result<Tally> {
-    let (mut tally, mut outage) = (Tally::new(), Outage::bounded());
+    let (mut tally, mut sent_ns) = (Tally::new(), run.now_ns());
     while !is_done(consumer.positions()) && !run.interrupt.is_requested() {
-        let sent_ns = run.now_ns();
-        let polled = consumer.poll();
+        consumer.wait()?;
         let (now_ns, wall_ms, before) = (run.now_ns(), now_ms(), tally.records);
-        for record in polled.records.values().flatten() {
+        consumer.drain(&mut |record| {
             match measure {
                 Measure::Fetch => {}
                 Measure::Age => {
@@ -62,28 +83,27 @@ pub fn consume(
                     tally.time(age_ms.saturating_mul(1_000_000));
                 }
                 Measure::EndToEnd { warmup_ns } => {
-                    let value = record.value.as_deref().unwrap_or_default();
-                    let Some(due_ns) = due_ns(value, run.id) else { continue };
+                    let value = record.value.unwrap_or_default();
+                    let Some(due_ns) = due_ns(value, run.id) else { return };
                     if due_ns >= warmup_ns {
                         tally.time(now_ns.saturating_sub(due_ns));
                     }
                 }
             }
-            tally.count(now_ns, size(record));
-        }
+            tally.count(now_ns, size(&record));
+        })?;
         let count = tally.records - before;
         run.consumed.fetch_add(count, Ordering::Relaxed);
         if !matches!(measure, Measure::EndToEnd { .. }) {
             run.progress.inc(count);
         }
         if matches!(measure, Measure::Fetch) && count > 0 {
-            tally.time(now_ns - sent_ns);
+            tally.time(now_ns - std::mem::replace(&mut sent_ns, now_ns));
         }
-        outage.observe(polled.failure)?;
     }
     Ok(tally)
 }
 
-fn size(record: &ReadRecord) -> usize {
-    [&record.key, &record.value].into_iter().flatten().map(Vec::len).sum()
+fn size(record: &Arrival<'_>) -> usize {
+    [record.key, record.value].into_iter().flatten().map(<[u8]>::len).sum()
 }

@@ -4,15 +4,14 @@
 use super::command::{Load, Run};
 use super::schedule::{Claim, Schedule};
 use super::tally::Tally;
-use crate::position::now_ms;
 use anyhow::Result;
-use client::{BorrowedRecord, Writer};
+use std::slice::Chunks;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// A value begins with the run's id and the record's due time.
 pub const STAMP_BYTES: usize = 16;
-/// With the records' overhead, below the size at which the writer splits a batch.
+/// With the records' overhead, at most the size at which the clients split a batch.
 const BATCH_BYTES: usize = 256 * 1024;
 const RECORD_OVERHEAD_BYTES: usize = 12;
 /// How long a run keeps sending overdue records after its end.
@@ -20,8 +19,14 @@ const DRAIN_NS_MAX: u64 = 10_000_000_000;
 /// Bounds how long an interrupt goes unnoticed at a low rate.
 const SLEEP_NS_MAX: u64 = 100_000_000;
 
+/// A connected producer.
+pub trait Sink: Send {
+    /// Writes a record with each value, and waits for all acknowledgements.
+    fn send(&mut self, values: Chunks<'_, u8>) -> Result<()>;
+}
+
 pub fn produce(
-    writer: &mut Writer<'_>,
+    sink: &mut dyn Sink,
     load: &Load,
     schedule: &Mutex<Schedule>,
     run: &Run,
@@ -30,14 +35,11 @@ pub fn produce(
     let count_max = (BATCH_BYTES / (size + RECORD_OVERHEAD_BYTES)).max(1);
     let mut values = random_bytes(run.id, count_max * size);
     while let Some(due_times) = claim(schedule, count_max, run) {
-        let timestamp_ms = now_ms();
         for (due_ns, value) in due_times.iter().zip(values.chunks_mut(size)) {
             value[..8].copy_from_slice(&run.id.to_be_bytes());
             value[8..STAMP_BYTES].copy_from_slice(&due_ns.to_be_bytes());
-            let value = Some(&*value);
-            writer.write_borrowed(&BorrowedRecord { timestamp_ms, value, ..Default::default() })?;
         }
-        writer.flush()?;
+        sink.send(values[..due_times.len() * size].chunks(size))?;
         let now_ns = run.now_ns();
         run.progress.inc(due_times.len() as u64);
         for due_ns in due_times {

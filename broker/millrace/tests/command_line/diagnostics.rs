@@ -30,6 +30,21 @@ fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
 }
 
 #[test]
+fn perf_follows_the_size_limit_of_the_topic_with_every_codec_and_reports_a_rejected_record() {
+    let shell = Shell::start(&[]);
+    shell.transcript(&["millrace topic create t -c max.message.bytes=4096 => created"]);
+    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+        let result = shell.json(&format!("millrace perf e2e t --rate max -n 40 --codec {codec}"));
+        assert_eq!(result["e2e"]["bytes"], 40 * 1024, "{result}");
+    }
+    shell.transcript(&[
+        "millrace perf consume t --from -7 => fetch 7",
+        "millrace perf consume t --from end --duration 1ms => age 0",
+        "millrace perf produce t -n 1 --record-size 5000 !> MESSAGE_TOO_LARGE",
+    ]);
+}
+
+#[test]
 fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
     let metrics = format!("millrace.metrics.listen={}:9644", own_host());
     let shell =

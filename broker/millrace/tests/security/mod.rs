@@ -7,6 +7,7 @@ mod kerberos;
 mod listeners;
 mod oauth;
 mod peers;
+mod perf;
 mod reload;
 pub mod site;
 mod token_rights;
