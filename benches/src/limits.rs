@@ -1,6 +1,6 @@
 //! The host's own speed, measured while no broker runs, and the limit that it sets for a metric.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
@@ -44,8 +44,7 @@ impl Probes {
 
     /// Adds `count` synced writes, half as many round trips, and one measurement of each rate.
     pub fn measure(&mut self, place: &Place, count: u32) -> Result<()> {
-        let cpu = place.broker_cpus.split([',', '-']).next().and_then(|it| it.parse().ok());
-        let cpu = cpu.context("--broker-cpus must be a list such as 0,1 or 0-3")?;
+        let cpu = place.first_broker_cpu()?;
         self.round_trips.add(loopback::round_trips(cpu, count / 2)?)?;
         self.loopback_rates.push(loopback::bandwidth(cpu)?);
         self.synced_writes.add(device::synced_writes(&place.dir, count)?)?;

@@ -1,10 +1,12 @@
 //! Raw performance of TCP on the loopback interface, between the load's CPU and the broker's. It
 //! bounds every latency and every read rate on this machine.
 //!
-//! The far end blocks like an idle broker, and the near end spins like the load.
+//! The far end blocks like an idle broker, and the near end spins like the load. On a Unix socket,
+//! which bounds the latency of `--trading`, both ends spin.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
@@ -29,19 +31,36 @@ pub fn round_trips(broker_cpu: usize, count: u32) -> Result<Histogram<u64>> {
             Ok(far.write_all(&message)?)
         })
     };
-    connected(broker_cpu, echo, |mut near| {
-        let (mut latencies, mut message) = (Histogram::new(3)?, [0; MESSAGE_BYTES]);
-        for _ in 0..count {
-            let due = Instant::now() + INTERVAL;
-            while Instant::now() < due {
-                std::hint::spin_loop();
-            }
-            near.write_all(&message)?;
-            receive(&mut message, |room| near.read(room))?;
-            latencies.record(due.elapsed().as_micros() as u64)?;
+    connected(broker_cpu, echo, |near| time_echoes(near, count, Duration::from_micros(1)))
+}
+
+/// Like [`round_trips`], but in nanoseconds, on a Unix socket whose far end polls.
+pub fn polled_round_trips(broker_cpu: usize, count: u32) -> Result<Histogram<u64>> {
+    let (near, mut far) = UnixStream::pair()?;
+    near.set_nonblocking(true)?;
+    far.set_nonblocking(true)?;
+    let echo = move || {
+        let mut message = [0; MESSAGE_BYTES];
+        (0..count).try_for_each(|_| {
+            receive(&mut message, |room| far.read(room))?;
+            Ok(far.write_all(&message)?)
+        })
+    };
+    on_two_cpus(broker_cpu, echo, || time_echoes(near, count, Duration::from_nanos(1)))
+}
+
+fn time_echoes(mut near: impl Read + Write, count: u32, unit: Duration) -> Result<Histogram<u64>> {
+    let (mut latencies, mut message) = (Histogram::new(3)?, [0; MESSAGE_BYTES]);
+    for _ in 0..count {
+        let due = Instant::now() + INTERVAL;
+        while Instant::now() < due {
+            std::hint::spin_loop();
         }
-        Ok(latencies)
-    })
+        near.write_all(&message)?;
+        receive(&mut message, |room| near.read(room))?;
+        latencies.record((due.elapsed().as_nanos() / unit.as_nanos()) as u64)?;
+    }
+    Ok(latencies)
 }
 
 /// MB/s of one connection whose sender copies from memory and whose receiver discards, like the
@@ -68,11 +87,19 @@ fn connected<T>(
     near_end.set_nodelay(true)?;
     near_end.set_nonblocking(true)?;
     far_end.set_nodelay(true)?;
+    on_two_cpus(far_cpu, || far(far_end), || near(near_end))
+}
+
+fn on_two_cpus<T>(
+    far_cpu: usize,
+    far: impl FnOnce() -> Result<()> + Send,
+    near: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     std::thread::scope(|scope| {
-        let thread = scope.spawn(move || pin_to(far_cpu).and_then(|()| far(far_end)));
+        let thread = scope.spawn(move || pin_to(far_cpu).and_then(|()| far()));
         // The new thread needs this CPU until it has moved to its own.
         std::thread::sleep(INTERVAL);
-        let measured = near(near_end);
+        let measured = near();
         thread.join().map_err(|_| anyhow!("the loopback probe panicked"))?.and(measured)
     })
 }

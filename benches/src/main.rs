@@ -28,6 +28,7 @@ mod sample;
 mod scenarios;
 mod statistics;
 mod systems;
+mod trading;
 mod wire;
 
 use std::net::SocketAddr;
@@ -44,7 +45,9 @@ use systems::{MillraceOptions, Place, Remote, System};
 fn main() -> Result<()> {
     let args = Args::parse();
     if let Some(json) = &args.redraw {
-        return headline::redraw(json, &args.out);
+        let redraw =
+            if trading::is_results_file(json) { trading::redraw } else { headline::redraw };
+        return redraw(json, &args.out);
     }
     host::pin_to(args.load_cpu)?;
     raise_open_files();
@@ -63,6 +66,7 @@ fn main() -> Result<()> {
     match (args.hot_path, args.agreement) {
         (true, _) => count_hot_path(&args, &place, &settings),
         (_, true) => compare_generators(&args, &place, &settings),
+        _ if args.trading => measure_trading(&args, place, settings),
         _ if args.is_headline() => measure_headline(&args, remotes, place, settings),
         _ => compare_systems(&args, remotes, place, settings),
     }
@@ -122,6 +126,21 @@ fn measure_headline(
     })
 }
 
+fn measure_trading(args: &Args, place: Place, settings: Settings) -> Result<()> {
+    trading::run(&trading::Request {
+        stacks: args.stacks(),
+        scenarios: args.scenario.clone(),
+        durabilities: args.durabilities(),
+        rounds: args.blocks.unwrap_or(if args.quick { 1 } else { 3 }),
+        steady_seconds: args.steady_seconds.unwrap_or(if args.quick { 2.0 } else { 600.0 }),
+        probes_host: !args.no_probes,
+        load_cpu: args.load_cpu,
+        place,
+        settings,
+        out: args.out.clone(),
+    })
+}
+
 fn compare_systems(
     args: &Args,
     remotes: Vec<Remote>,
@@ -133,6 +152,7 @@ fn compare_systems(
     let scenarios = if args.scenario.is_empty() { known.clone() } else { args.scenario.clone() };
     match scenarios.iter().find(|n| !known.contains(n)) {
         None => {}
+        Some(n @ 80..=83) => bail!("scenario {n} needs --trading"),
         Some(n) if is_local => bail!("unknown scenario {n}; the scenarios are {known:?}"),
         Some(n) => bail!("scenario {n} does not run with --bootstrap; these do: {known:?}"),
     }

@@ -8,6 +8,7 @@ use clap::{ArgGroup, Parser, ValueEnum};
 use crate::load::Wait;
 use crate::scenarios::Settings;
 use crate::systems::{Bootstrap, Departure, Durability, KafkaThreads, System};
+use crate::trading::Stack;
 
 /// Options whose values a headline run chooses itself.
 const FIXED_IN_HEADLINE: [&str; 7] = [
@@ -18,6 +19,18 @@ const FIXED_IN_HEADLINE: [&str; 7] = [
     "total_rate",
     "partitions",
     "departure",
+];
+
+/// Options that do not apply to a trading run.
+const FIXED_IN_TRADING: [&str; 8] = [
+    "against_itself",
+    "bootstrap",
+    "departure",
+    "load_nap",
+    "load_wait",
+    "nodes",
+    "only",
+    "partitions",
 ];
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -64,7 +77,7 @@ impl Leave {
 #[derive(Parser)]
 #[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
 #[command(group(ArgGroup::new("mode")
-    .args(["headline", "backends", "redraw", "hot_path", "agreement"])))]
+    .args(["headline", "backends", "trading", "redraw", "hot_path", "agreement"])))]
 pub struct Args {
     /// Measure the published figures within 19 minutes, and draw their plots
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE)]
@@ -72,7 +85,16 @@ pub struct Args {
     /// Compare Millrace's io_uring, epoll and glommio back ends instead
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE, conflicts_with_all = ["only", "bootstrap"])]
     pub backends: bool,
-    /// Write the tables and plots of an earlier headline.json or backends.json instead
+    /// Measure millrace-client beside librdkafka and Aeron instead (scenarios 80 to 83)
+    #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
+    pub trading: bool,
+    /// The stacks of --trading; all by default
+    #[arg(long, value_delimiter = ',', requires = "trading")]
+    stack: Vec<Stack>,
+    /// Seconds of load in scenario 83 (default: 600)
+    #[arg(long, value_parser = seconds, requires = "trading")]
+    pub steady_seconds: Option<f64>,
+    /// Write the tables and plots of an earlier headline.json, backends.json or trading.json instead
     #[arg(long, value_name = "JSON")]
     pub redraw: Option<PathBuf>,
     /// Measure running brokers instead of starting any; give one node of each system
@@ -91,13 +113,13 @@ pub struct Args {
     /// Run one short pair: a quick check, not a measurement
     #[arg(long)]
     pub quick: bool,
-    /// Pairs of blocks, one block per side in each; rounds of --headline
+    /// Pairs of blocks, one block per side in each; rounds of --headline and --trading
     #[arg(long)]
     pub blocks: Option<usize>,
-    /// Rates of scenarios 1 and 3; all by default
+    /// Rates of scenarios 1, 3 and 80; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Records per second in scenarios 9 and 24, at least 500; for hosts that the defaults saturate
+    /// Records per second in scenarios 9, 24 and 83, at least 500; for hosts that the defaults saturate
     #[arg(long, value_parser = clap::value_parser!(u32).range(500..))]
     total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
@@ -175,6 +197,11 @@ impl Args {
         self.headline || self.backends
     }
 
+    pub fn stacks(&self) -> Vec<Stack> {
+        let all = Stack::value_variants().iter().copied();
+        all.filter(|stack| self.stack.is_empty() || self.stack.contains(stack)).collect()
+    }
+
     pub fn durabilities(&self) -> Vec<Durability> {
         let level = |level: &Level| match level {
             Level::Memory => Durability::Memory,
@@ -185,14 +212,19 @@ impl Args {
 
     pub fn settings(&self) -> Settings {
         let quick = self.quick;
-        let (lead_in, warm_up, backlog_mb) = match (self.is_headline(), quick) {
+        let (lead_in, warm_up, backlog_mb) = match (self.is_headline() || self.trading, quick) {
             (false, false) => (3.0, 60.0, 1_000),
             (false, true) => (1.0, 10.0, 256),
             (true, false) => (1.0, 60.0, 640),
             (true, true) => (0.3, 1.0, 64),
         };
+        let seconds = match (self.trading, quick) {
+            (false, false) => 15.0,
+            (false, true) | (true, false) => 5.0,
+            (true, true) => 0.5,
+        };
         Settings {
-            seconds: self.seconds.unwrap_or(if quick { 5.0 } else { 15.0 }),
+            seconds: self.seconds.unwrap_or(seconds),
             lead_in,
             warm_up: self.warm_up.unwrap_or(warm_up),
             nap: Duration::from_micros(self.load_nap),

@@ -23,6 +23,14 @@ pub struct Figure<'a> {
 pub struct Latencies(BTreeMap<u64, u64>);
 
 impl Latencies {
+    pub fn merge<'a>(buckets: impl IntoIterator<Item = &'a (u64, u64)>) -> Latencies {
+        let mut merged = BTreeMap::new();
+        for (bucket, count) in buckets {
+            *merged.entry(*bucket).or_default() += count;
+        }
+        Latencies(merged)
+    }
+
     /// In microseconds; `None` without any count.
     pub fn at(&self, quantile: f64) -> Option<f64> {
         let rank = quantile * self.0.values().sum::<u64>() as f64;
@@ -96,13 +104,7 @@ impl<'a> Figure<'a> {
     /// The merged histograms behind a latency metric.
     pub fn latencies(&self) -> Latencies {
         let name = self.metric.rsplit_once(' ').map_or(self.metric, |(name, _)| name);
-        let mut merged = BTreeMap::new();
-        for (bucket, count) in
-            self.samples.iter().filter_map(|it| it.histograms.get(name)).flatten()
-        {
-            *merged.entry(*bucket).or_default() += count;
-        }
-        Latencies(merged)
+        Latencies::merge(self.samples.iter().filter_map(|it| it.histograms.get(name)).flatten())
     }
 
     /// Whether most windows were.

@@ -20,21 +20,32 @@ const PANEL_HEIGHT: f64 = 140.0;
 const LINE_HEIGHT: f64 = 17.0;
 const AXIS_WIDTH: f64 = 52.0;
 
-struct Series {
-    name: String,
-    class: &'static str,
-    latencies: Latencies,
+pub struct Series {
+    pub name: String,
+    pub class: &'static str,
+    pub latencies: Latencies,
 }
 
 /// `None` if no latency was measured.
 pub fn draw(results: &Results) -> Option<String> {
+    let rows = ROWS.into_iter().filter_map(|(experiment, metric, title)| {
+        let section = results.section(experiment)?;
+        Some((title.to_owned(), PAIRS.map(|(durability, _)| series(section, durability, metric))))
+    });
+    let (svg, bottom) = percentile_rows(rows)?;
+    Some(svg.finish("Latency by percentile; lower is better", bottom, None, results.is_quick))
+}
+
+/// Draws titled rows with a panel for each of [`PAIRS`], and returns where they end. `None` if no
+/// row has a series.
+pub fn percentile_rows(
+    rows: impl Iterator<Item = (String, [Vec<Series>; PAIRS.len()])>,
+) -> Option<(Svg, f64)> {
     let (mut svg, mut y) = (Svg::default(), 0.0);
     let width = (WIDTH - MARGIN) / PAIRS.len() as f64;
-    for (experiment, metric, title) in ROWS {
-        let Some(section) = results.section(experiment) else { continue };
-        let panels = PAIRS.map(|(durability, _)| series(section, durability, metric));
+    for (title, panels) in rows {
         let Some(legend @ 1..) = panels.iter().map(Vec::len).max() else { continue };
-        svg.text((MARGIN, y + 26.0), "title", title);
+        svg.text((MARGIN, y + 26.0), "title", &title);
         let top = y + 54.0;
         for (index, (series, (_, pair))) in panels.iter().zip(PAIRS).enumerate() {
             let left = MARGIN + index as f64 * width;
@@ -44,7 +55,7 @@ pub fn draw(results: &Results) -> Option<String> {
         }
         y = top + PANEL_HEIGHT + LINE_HEIGHT * (legend as f64 + 1.5);
     }
-    (y > 0.0).then(|| svg.finish("Latency by percentile; lower is better", y, results))
+    (y > 0.0).then_some((svg, y))
 }
 
 fn series(section: &Section, durability: Durability, metric: &'static str) -> Vec<Series> {

@@ -18,6 +18,9 @@ mod svg;
 mod table;
 mod throughput_plot;
 
+pub use experiment::PAIRS;
+pub use figure::{Latencies, rounded};
+pub use latency_plot::{Series, percentile_rows};
 pub use request::Request;
 pub use results::redraw;
 pub use session::run;

@@ -3,8 +3,6 @@
 
 use std::fmt::Write as _;
 
-use super::results::Results;
-
 pub const WIDTH: f64 = 760.0;
 pub const MARGIN: f64 = 16.0;
 
@@ -46,10 +44,16 @@ impl Svg {
     }
 
     /// Adds the conditions below `bottom`, and returns the document.
-    pub fn finish(mut self, title: &str, bottom: f64, results: &Results) -> String {
-        let quick = results.is_quick.then_some("Quick check, not a measurement.");
+    pub fn finish(
+        mut self,
+        title: &str,
+        bottom: f64,
+        note: Option<&str>,
+        is_quick: bool,
+    ) -> String {
+        let quick = is_quick.then_some("Quick check, not a measurement.");
         let mut y = bottom + 4.0;
-        for line in FOOTER.into_iter().chain(quick) {
+        for line in FOOTER.into_iter().chain(note).chain(quick) {
             y += 16.0;
             self.text((MARGIN, y), "muted", line);
         }

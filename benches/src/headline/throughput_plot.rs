@@ -58,7 +58,7 @@ pub fn draw(results: &Results) -> Option<String> {
             y = y.max(top + BAR_STEP * bars.len() as f64);
         }
     }
-    (y > 0.0).then(|| svg.finish("Throughput; higher is better", y + 4.0, results))
+    (y > 0.0).then(|| svg.finish("Throughput; higher is better", y + 4.0, None, results.is_quick))
 }
 
 fn bars(

@@ -45,5 +45,6 @@ mod unbatched;
 mod warm_up;
 
 pub use list::{OWN, REMOTE, SHARED, run_own, run_shared, title};
+pub use own_node::scrape as scrape_metrics;
 pub use stage::{Settings, Stage};
 pub use warm_up::warm_up;

@@ -31,6 +31,13 @@ pub struct Place {
     pub millrace: MillraceOptions,
 }
 
+impl Place {
+    pub fn first_broker_cpu(&self) -> Result<usize> {
+        let cpu = self.broker_cpus.split([',', '-']).next().and_then(|it| it.parse().ok());
+        cpu.context("--broker-cpus must be a list such as 0,1 or 0-3")
+    }
+}
+
 /// How a node is taken down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {

@@ -32,9 +32,7 @@ fn libs() -> PathBuf {
     if let Some(libs) = std::env::var_os("KAFKA_LIBS") {
         return PathBuf::from(libs);
     }
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache");
-    cache.unwrap_or_else(home).join(format!("millrace-benches/kafka-{VERSION}"))
+    super::cache_dir().join(format!("kafka-{VERSION}"))
 }
 
 pub fn fetch() -> Result<PathBuf> {

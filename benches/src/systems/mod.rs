@@ -14,6 +14,7 @@ pub use millrace::{MillraceOptions, binary as millrace_binary, check_glommio};
 pub use remote::{Bootstrap, Remote};
 pub use tls_listener::{add_tls_listeners, tls_address};
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -75,9 +76,16 @@ impl System {
     }
 }
 
+/// Where downloads are kept between runs.
+pub fn cache_dir() -> PathBuf {
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache");
+    cache.unwrap_or_else(home).join("millrace-benches")
+}
+
 /// A command prefix that pins the child to `cpus` and kills it if this process exits first. The
 /// tools exec their argument, so the process id is the broker's.
-fn pinned(cpus: &str, is_unprivileged: bool) -> Command {
+pub fn pinned(cpus: &str, is_unprivileged: bool) -> Command {
     const DROPPED: &str = "-sys_nice,-sys_resource,-sys_admin,-ipc_lock";
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]);

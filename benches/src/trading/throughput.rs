@@ -1,0 +1,48 @@
+//! Scenario 81: how many small records one thread can have acknowledged.
+
+use anyhow::Result;
+use millrace_client::{Client, Error, Options, ProducerRecord};
+
+use super::feed::{TIMEOUT, written};
+use crate::clock::now_ns;
+use crate::load::{Payload, Window};
+use crate::scenarios::Settings;
+
+pub const RECORD_BYTES: usize = 100;
+/// About one full batch between two polls.
+const RECORDS_PER_POLL: usize = 2_500;
+/// Keeps the batches that are being written in the CPU's cache.
+const SEND_BUFFER_BYTES: usize = 4 << 20;
+/// At the target rate, each second takes more than half a gigabyte of disk.
+const LEAD_IN_SECONDS_MAX: f64 = 0.5;
+const SECONDS_MAX: f64 = 2.0;
+
+/// Acknowledged records per second.
+pub fn measure(bootstrap: &str, topic: &str, settings: &Settings) -> Result<f64> {
+    let mut options = Options::new(bootstrap);
+    options.send_buffer_bytes = SEND_BUFFER_BYTES;
+    let mut client = Client::new(options)?;
+    let topic = client.open_topic(topic, TIMEOUT)?;
+    let values = Payload::new(1).bytes(RECORD_BYTES * RECORDS_PER_POLL);
+    let start_ns = now_ns() + (settings.lead_in.min(LEAD_IN_SECONDS_MAX) * 1e9) as u64;
+    let end_ns = start_ns + (settings.seconds.min(SECONDS_MAX) * 1e9) as u64;
+    let (window, mut acknowledged) = (Window { start_ns, end_ns }, 0u64);
+    while now_ns() < end_ns {
+        let mut producer = client.producer();
+        for value in values.chunks(RECORD_BYTES) {
+            match producer.send(ProducerRecord::to(topic).partition(0).value(value)) {
+                Ok(_) => {}
+                Err(Error::BufferFull) => break,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        client.poll()?;
+        let (counts, mut producer) = (window.contains(now_ns()), client.producer());
+        while let Some(delivery) = producer.next_delivery() {
+            written(delivery)?;
+            acknowledged += u64::from(counts);
+        }
+    }
+    client.flush(TIMEOUT)?;
+    Ok(acknowledged as f64 / window.seconds())
+}
