@@ -18,7 +18,7 @@ use crate::host::Snapshot;
 use crate::load::Payload;
 use crate::sample::Sample;
 use crate::systems::{Cluster, Durability, Place, System};
-use crate::wire::{Admin, PartitionBatch};
+use crate::wire::{Admin, PartitionBatch, scan};
 
 const KEYS: [i32; 2] = [200_000, 2_000_000];
 /// With the key and the record's framing, 64 bytes.
@@ -59,10 +59,11 @@ pub fn run(system: System, place: &Place, settings: &Settings) -> Result<Vec<Sam
             (Sample::new(66, &point, system, Durability::Synced), format!("keys-{nth}"));
         compact(&cluster, &mut admin, &topic, place, &mut sample)
             .with_context(|| cluster.log_tail())?;
-        sample.set(
-            "obsolete records left",
-            admin.count_records_before(&topic, (*keys).into())? as f64,
-        );
+        let mut obsolete = 0u32;
+        scan(cluster.address(), &topic, [0], |record| {
+            obsolete += u32::from(record.offset < i64::from(*keys));
+        })?;
+        sample.set("obsolete records left", obsolete.into());
         samples.push(sample);
     }
     cluster.kill()?;

@@ -1,6 +1,8 @@
 //! Kafka's protocol, client side: the `protocol` crate's encoders and readers on plain sockets.
 //!
 //! The wire versions are Produce 11 and Fetch 12, which both systems serve and which name topics.
+//! Timed loads do not use `millrace-client`: they fix the shape of each request, never retry, and
+//! must not change when that client does.
 
 mod admin;
 mod bulk_topics;
@@ -11,6 +13,7 @@ mod fetch;
 mod header;
 mod moves;
 mod produce;
+mod scan;
 mod setup;
 mod skim;
 mod transactions;
@@ -23,4 +26,5 @@ pub use deletion::{DELETE_TOPICS_VERSION, check_deleted, delete_request};
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
 pub use header::header;
 pub use produce::{PartitionBatch, encode_produce, parse_produce};
+pub use scan::scan;
 pub use transactions::TransactionalProducer;

@@ -14,14 +14,10 @@ use protocol::messages::{
     IncrementalAlterConfigsRequest, TopicName,
 };
 
-use super::{
-    Admin, FetchPosition, PartitionBatch, encode_fetch, encode_produce, parse_fetch, parse_produce,
-    text,
-};
+use super::{Admin, PartitionBatch, encode_produce, parse_produce, text};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
-const FETCH_BYTES: i32 = 8 << 20;
 /// The pause between two probes, by which the result may be too low.
 const PROBE_PAUSE: Duration = Duration::from_micros(500);
 
@@ -60,24 +56,6 @@ impl Admin {
         parse_produce(&self.receive()?, |code| error = if code == 0 { error } else { code })?;
         ensure!(error == 0, "producing to {topic}: error {error}");
         Ok(())
-    }
-
-    /// The number of records in the batches of partition 0 that begin before `end`.
-    pub fn count_records_before(&mut self, topic: &str, end: i64) -> Result<i64> {
-        let (mut offset, mut count) = (0, 0);
-        while offset < end {
-            let position = FetchPosition { partition: 0, offset };
-            self.send(&encode_fetch(1, topic, &[position], FETCH_BYTES)?.concat())?;
-            let (asked, mut results) = (offset, Vec::new());
-            parse_fetch(&self.receive()?, |result| results.push(result))?;
-            let batches = results.iter().flat_map(|result| record::batches(&result.records));
-            for header in batches.map_while(Result::ok).map(|batch| batch.header) {
-                count += if header.base_offset < end { i64::from(header.records_count) } else { 0 };
-                offset = header.next_offset();
-            }
-            ensure!(offset > asked, "a fetch of {topic} at offset {asked} returned no batch");
-        }
-        Ok(count)
     }
 
     /// The bytes of each replica by partition, as every node reports its own.
