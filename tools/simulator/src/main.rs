@@ -50,6 +50,8 @@ mod scenario;
 #[cfg(simulation)]
 mod seeds;
 #[cfg(simulation)]
+mod session_driver;
+#[cfg(simulation)]
 mod shard_moves;
 #[cfg(simulation)]
 mod shared;

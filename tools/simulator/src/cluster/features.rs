@@ -93,6 +93,8 @@ pub enum Feature {
     Tombstones,
     /// Two operators put nodes into maintenance; with reassignments, leaders are pinned and moved
     PlannedWork,
+    /// Producers, consumers and, with `transactions`, processors that use `millrace-client`
+    PollingClient,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -138,6 +140,7 @@ impl Feature {
             Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,
+            Feature::PollingClient => 30,
             Feature::SmallVolume => 5,
             Feature::ExtentFaults => 2,
         }

@@ -42,6 +42,7 @@ mod modern;
 mod partition_view;
 mod plan;
 mod planned_work;
+mod polling;
 mod processor;
 mod produce;
 mod progress;

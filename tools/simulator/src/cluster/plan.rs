@@ -433,8 +433,11 @@ impl Plan {
             properties.push(("millrace.disk.reserve.bytes", RESERVE_BYTES));
             properties.push(("millrace.wal.file.bytes", self.wal_file_bytes));
         }
-        if self.has(Feature::ModernGroups) {
+        if self.has(Feature::ModernGroups) || self.has(Feature::PollingClient) {
             properties.extend(super::modern::PROPERTIES);
+        }
+        if self.has(Feature::PollingClient) {
+            properties.extend(super::polling::PROPERTIES);
         }
         if self.has(Feature::Balancing) {
             properties.extend(super::balancing::PROPERTIES);

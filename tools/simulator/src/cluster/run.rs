@@ -416,4 +416,6 @@ mod link_tests;
 #[cfg(test)]
 mod planned_work_tests;
 #[cfg(test)]
+mod polling_tests;
+#[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use super::features::Feature;
 use super::partition_view::LATEST;
 use super::topic_kind::TopicKind;
 use super::transactional::{Stopped, TransactionalProducer};
-use super::{Cluster, TopicPartition, lost_marker, processor};
+use super::{Cluster, TopicPartition, lost_marker, polling, processor};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use checker::{Observation, OpKind, Outcome};
 use protocol::ErrorCode;
@@ -100,7 +100,7 @@ pub async fn wait_until_ended(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     // One that added a partition and wrote nothing holds back no reader, but still gets a marker.
     let ids = TRANSACTIONAL_IDS.into_iter().chain([lost_marker::TRANSACTIONAL_ID]);
-    for id in ids.chain(fence_ids(cluster)) {
+    for id in ids.chain(fence_ids(cluster)).chain(polling::transactional_ids(cluster)) {
         let ended = timeout(END_TIMEOUT, wait_for_coordinator(cluster, id)).await;
         ended.map_err(|_| format!("transaction {id} is open {END_TIMEOUT:?} after healing"))??;
     }

@@ -60,6 +60,7 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     }
     tasks.extend(super::link::start(cluster));
     tasks.extend(transactions::start_clients(cluster));
+    tasks.extend(super::polling::start_clients(cluster));
     tasks
 }
 

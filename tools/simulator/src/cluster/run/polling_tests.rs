@@ -1,0 +1,173 @@
+//! Scripted scenarios for `millrace-client`.
+
+use super::form;
+use crate::cluster::client::Client;
+use crate::cluster::partition_view::PartitionView;
+use crate::cluster::plan::{CLIENT_PORT, Topic};
+use crate::cluster::{Cluster, Features, stored};
+use crate::session_driver::SessionDriver;
+use crate::shared::topic_name;
+use millrace_client::{Options, Outcome, ProducerRecord, Start, TopicPartition};
+use protocol::ErrorCode;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{BrokerId, FetchRequest};
+use runtime::sim::World;
+use runtime::time::{Instant, timeout, wall_clock_ms};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A producer and a consumer of one partition. The nth record must get offset n.
+struct Application {
+    driver: SessionDriver,
+    partition: TopicPartition,
+    sent: i64,
+    written: i64,
+    read: i64,
+}
+
+fn value(nth: i64) -> Vec<u8> {
+    format!("the record number {nth:04}").into_bytes()
+}
+
+impl Application {
+    async fn connect(cluster: &Cluster, topic: &str) -> Application {
+        let address = SocketAddr::new(cluster.nodes[0].ip(), CLIENT_PORT);
+        let mut options = Options::new(address.to_string());
+        // No timeout helps: only the suspicion of a silent leader does.
+        options.request_timeout = 2 * SCENARIO_TIMEOUT;
+        options.delivery_timeout = 2 * SCENARIO_TIMEOUT;
+        let mut driver = SessionDriver::new(options).unwrap();
+        let partition = driver.session.topic(topic).unwrap().partition(0);
+        driver.session.consumer().assign(partition, Start::Earliest).unwrap();
+        while driver.session.cluster().leader(partition).is_none() {
+            driver.wait(Instant::now() + POLL_INTERVAL).await;
+        }
+        Application { driver, partition, sent: 0, written: 0, read: 0 }
+    }
+
+    /// Sends records, each in a batch of its own while the window has room.
+    async fn send(&mut self, count: usize) {
+        for _ in 0..count {
+            let value = value(self.sent);
+            let record = ProducerRecord::to(self.partition.topic).partition(0).value(&value);
+            self.driver.session.producer(wall_clock_ms()).send(record).unwrap();
+            self.sent += 1;
+            self.poll().await;
+        }
+    }
+
+    async fn poll(&mut self) {
+        self.driver.wait(Instant::now() + POLL_INTERVAL).await;
+        let (mut producer, mut consumer) = self.driver.session.split(0);
+        while let Some(delivery) = producer.next_delivery() {
+            let Outcome::Written { offset, .. } = delivery.outcome else { panic!("{delivery:?}") };
+            assert_eq!(offset, Some(self.written));
+            self.written += 1;
+        }
+        while let Some(record) = consumer.next_record().unwrap() {
+            assert_eq!((record.offset, record.value), (self.read, Some(&value(self.read)[..])));
+            self.read += 1;
+        }
+    }
+
+    async fn settle(&mut self) {
+        while (self.written, self.read) != (self.sent, self.sent) {
+            self.poll().await;
+        }
+    }
+}
+
+/// The leader replicates three batches whose responses never arrive, and then stops without closing
+/// a connection. It returns later, with further batches in its sockets.
+async fn silence_a_leader(cluster: Rc<Cluster>) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let (mut client, at) = (Client::new(&cluster), ("t".to_owned(), 0));
+    let topic = Topic { partitions: 1, replication: 3 };
+    client.create_configured(&at.0, topic, Vec::new()).await.unwrap();
+    let mut application = Application::connect(&cluster, &at.0).await;
+    application.send(3).await;
+    application.settle().await;
+
+    let view = PartitionView::from_leader(&mut client, &at).await;
+    let leader = &cluster.nodes[view.leader.unwrap()];
+    cluster.world.cut_one_way(leader, cluster.world.driver());
+    application.send(3).await;
+    let has_last = |node: &usize| stored::contains(&cluster.nodes[*node], &at, &value(5));
+    while !view.replicas.iter().all(has_last) {
+        application.poll().await;
+    }
+    assert_eq!(application.written, 3, "the client does not know that they are written");
+    leader.pause();
+    application.send(10).await;
+    application.settle().await;
+
+    cluster.world.heal_all();
+    leader.resume();
+    application.send(3).await;
+    let has_last = |node: &usize| stored::contains(&cluster.nodes[*node], &at, &value(18));
+    while !view.replicas.iter().all(has_last) {
+        application.poll().await;
+    }
+    // A duplicate from the former leader would take this record's offset.
+    application.send(1).await;
+    application.settle().await;
+}
+
+/// Fetches from a follower as a consumer does that has read more from the leader, in the same epoch
+/// or in a later one. A former leader gets such fetches when it restarts.
+async fn fetch_ahead_of_a_follower(cluster: Rc<Cluster>) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let (mut client, at) = (Client::new(&cluster), ("t".to_owned(), 0));
+    let topic = Topic { partitions: 1, replication: 3 };
+    client.create_configured(&at.0, topic, Vec::new()).await.unwrap();
+    let mut application = Application::connect(&cluster, &at.0).await;
+    application.send(3).await;
+    application.settle().await;
+    let view = PartitionView::from_leader(&mut client, &at).await;
+    let follower = *view.replicas.iter().find(|node| Some(**node) != view.leader).unwrap();
+    for last_fetched_epoch in [view.leader_epoch, view.leader_epoch + 1] {
+        let partition = FetchPartition::default()
+            .with_current_leader_epoch(-1)
+            .with_fetch_offset(10)
+            .with_last_fetched_epoch(last_fetched_epoch)
+            .with_partition_max_bytes(1 << 20);
+        let topic =
+            FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![partition]);
+        let request = FetchRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_max_wait_ms(100)
+            .with_min_bytes(1)
+            .with_session_epoch(-1)
+            .with_topics(vec![topic]);
+        let response = client.send_request(follower, &request).await.unwrap();
+        let data = &response.responses[0].partitions[0];
+        let found = (ErrorCode::from_code(data.error_code), data.diverging_epoch.end_offset);
+        assert_eq!(found, (Some(ErrorCode::OffsetNotAvailable), -1));
+    }
+}
+
+fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
+    for seed in 1..6 {
+        let world = World::with_seed(seed);
+        let (cluster, _) = form(&world, Features::default());
+        let scenario = scenario(cluster.clone());
+        let ended = cluster.world.run(async { timeout(SCENARIO_TIMEOUT, scenario).await });
+        raft_group::observer::observe(None);
+        assert!(ended.is_ok(), "seed {seed}");
+        assert_eq!(cluster.violations.take(), Vec::<String>::new(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_polling_client_follows_the_failover_of_a_silent_leader_without_duplicates() {
+    assert_ends(silence_a_leader);
+}
+
+#[test]
+fn a_lagging_follower_neither_resets_nor_truncates_a_consumer_that_is_ahead_of_it() {
+    assert_ends(fetch_ahead_of_a_follower);
+}
