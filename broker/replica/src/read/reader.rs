@@ -116,11 +116,14 @@ impl PartitionReader {
                 return Err(ReadError::NotLeader);
             }
             let mut read = empty_read(&state);
-            read.diverging = diverging(&state, part)?;
+            let is_within = part.offset <= read.high_watermark;
+            // A follower that lags cannot tell a divergence from epochs that it has yet to get.
+            if state.leads() || is_within {
+                read.diverging = diverging(&state, part)?;
+            }
             if read.diverging.is_some() {
                 return Ok(read);
             }
-            let is_within = part.offset <= read.high_watermark;
             if state.leads() && is_within && part.offset >= read.log_start_offset {
                 read.preferred = part.preferred;
             }
