@@ -29,6 +29,15 @@ fn records_are_written_and_read() {
 }
 
 #[test]
+fn records_and_transactions_pass_through_a_unix_socket() {
+    let site = crate::unix_sockets::site::Site::new();
+    let _node = site.start("");
+    let options = Options::new(&site.address);
+    records::many_records_reach_their_partitions_once(&options);
+    transactions::only_committed_records_are_read(&options);
+}
+
+#[test]
 fn a_group_rebalances_without_reading_a_record_twice() {
     on_a_node(&[groups::members_share_a_topic_and_read_each_record_once]);
 }

@@ -1,6 +1,6 @@
 //! Listeners on Unix sockets.
 
 mod files;
-mod site;
+pub mod site;
 mod traffic;
 mod users;
