@@ -34,9 +34,10 @@ fn settings() -> String {
     let names = ["SigBlk", "SigIgn", "SigCgt", "Umask", "Cpus_allowed", "THP_enabled"];
     let fields = names.map(|name| (name, field(&status, name)));
     let limits = fs::read_to_string("/proc/self/limits").unwrap();
-    // SAFETY: plain system calls about this thread.
-    let scheduling =
-        unsafe { (libc::sched_getscheduler(0), libc::getpriority(libc::PRIO_PROCESS, 0)) };
+    let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let after_name: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
+    // The nice value, the real-time priority and the policy, as proc_pid_stat(5) numbers them.
+    let scheduling = [19, 40, 41].map(|number| after_name[number - 3]);
     let (variables, dir) = (Vec::from_iter(std::env::vars_os()), std::env::current_dir());
     let has_logger = tracing::dispatcher::has_been_set();
     format!("{fields:?} {limits} {scheduling:?} {variables:?} {dir:?} {has_logger}")
@@ -44,14 +45,10 @@ fn settings() -> String {
 
 /// The bytes in use on the heap, and the resident bytes, which include slabs.
 fn memory() -> (usize, usize) {
-    // SAFETY: both calls are thread-safe and take no pointers.
-    let heap = unsafe {
-        libc::malloc_trim(0);
-        libc::mallinfo2()
-    };
+    let heap = runtime::memory::trim_and_measure_heap();
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let resident_kib: usize = field(&status, "RssAnon").trim_end_matches(" kB").parse().unwrap();
-    (heap.uordblks + heap.hblkhd, resident_kib << 10)
+    (heap, resident_kib << 10)
 }
 
 /// Ends nodes in each way: by a shutdown, by a failure, and by a drop with clients connected.
