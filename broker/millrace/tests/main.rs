@@ -24,7 +24,7 @@ mod corrupt_removals;
 mod corruption;
 mod drives;
 mod durability;
-#[cfg(not(feature = "glommio"))]
+#[cfg(not(any(simulation, feature = "glommio")))]
 mod embedded;
 mod failing_disk;
 mod formation;
