@@ -64,7 +64,7 @@ pub async fn trim_heap() {
 /// Trims the heap of the whole process on this thread, and returns the bytes that are in use on it.
 /// This is for finding leaks: it walks all free blocks. It is inline so that only its callers need
 /// glibc 2.33.
-#[cfg(target_env = "gnu")]
+#[cfg(all(target_env = "gnu", not(simulation)))]
 #[inline]
 pub fn trim_and_measure_heap() -> usize {
     // SAFETY: both calls are thread-safe and take no pointers.
