@@ -24,7 +24,7 @@ mod corrupt_removals;
 mod corruption;
 mod drives;
 mod durability;
-#[cfg(not(any(simulation, feature = "glommio")))]
+#[cfg(all(not(simulation), not(feature = "glommio")))]
 mod embedded;
 mod failing_disk;
 mod formation;
