@@ -1,6 +1,6 @@
 //! Opens a socket without blocking.
 //!
-//! The system's resolver can only block, so a host name is looked up on a thread of its own, anew
+//! The system's resolver can only block, so a host name is looked up on a thread of its own, again
 //! for each connection. Its addresses are tried in turn.
 
 use std::io::{self, ErrorKind};

@@ -125,7 +125,7 @@ fn listen(path: PathBuf, mode: u32, backlog: i32) -> io::Result<Listening> {
         tracing::info!(path = %path.display(), "removed the file of a dead socket");
     }
     let kind = libc::SOCK_STREAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
-    // SAFETY: plain system call, whose new descriptor nobody else owns.
+    // SAFETY: plain system call, whose new descriptor has no other owner.
     let socket = unsafe { OwnedFd::from_raw_fd(cvt(libc::socket(libc::AF_UNIX, kind, 0))?) };
     let (fd, len) = (socket.as_raw_fd(), size_of_val(&address) as libc::socklen_t);
     // The file is created with the socket's mode less the umask, which belongs to the whole process.

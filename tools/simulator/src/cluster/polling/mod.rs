@@ -1,7 +1,7 @@
 //! Feature `polling-client`: applications of the crate `millrace-client`, on the partitions of the
 //! other clients and in the same history.
 //!
-//! They never retry or look for a leader themselves, so the checker judges the crate. Their options
+//! They never retry or look for a leader themselves, so the checker tests the crate. Their options
 //! are drawn so that timeouts expire and buffers fill. After healing, each must make progress.
 
 mod client;
