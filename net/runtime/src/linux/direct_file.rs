@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
@@ -17,6 +17,9 @@ use crate::fs::{ALIGNMENT, AlignedBuf, WriteBackend};
 
 /// Bytes zeroed at a time.
 const ZERO_CHUNK: usize = 1 << 20;
+
+/// Shared by all writes of zeros: filling a new buffer stalls a shard for a millisecond of faults.
+static ZEROS: LazyLock<Bytes> = LazyLock::new(|| AlignedBuf::zeroed(ZERO_CHUNK).freeze());
 
 thread_local! {
     /// The commit threads for the further copies of a mirrored WAL, started when first used.
@@ -135,10 +138,9 @@ async fn zero(fd: &Arc<OwnedFd>, from: u64, size: u64) -> io::Result<()> {
     // Direct I/O cannot write a partial last block, so start at its beginning. It holds no data,
     // because a file shorter than its size was never given to a writer.
     let mut pos = from - from % ALIGNMENT as u64;
-    let zeros = AlignedBuf::zeroed(ZERO_CHUNK.min((size - pos) as usize)).freeze();
     while pos < size {
         let len = (size - pos).min(ZERO_CHUNK as u64) as usize;
-        shard.files.write(fd, pos, vec![zeros.slice(..len)], 0).await?;
+        shard.files.write(fd, pos, vec![ZEROS.slice(..len)], 0).await?;
         pos += len as u64;
     }
     shard.files.sync_data(fd).await
