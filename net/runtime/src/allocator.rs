@@ -20,7 +20,10 @@ const SMALL_BYTES_MAX: usize = 8 << 10;
 const STEP_BYTES: usize = 16;
 /// glibc's blocks hold 24, 40, 56, … bytes, so rounding up to these sizes takes no memory.
 const FIRST_CLASS_BYTES: usize = 24;
-const CLASSES: usize = (SMALL_BYTES_MAX - FIRST_CLASS_BYTES).div_ceil(STEP_BYTES) + 1;
+/// The last class is for aligned pages, the smallest WAL frames, which glibc is slow to find.
+const PAGE_CLASS: Class = Class((SMALL_BYTES_MAX - FIRST_CLASS_BYTES).div_ceil(STEP_BYTES) + 1);
+const PAGE_BYTES: usize = crate::fs::ALIGNMENT;
+const CLASSES: usize = PAGE_CLASS.0 + 1;
 /// An eviction from the tail cache frees far more blocks of one size, and must not displace others.
 const CLASS_BLOCKS_MAX: usize = 2_048;
 
@@ -59,19 +62,23 @@ struct Class(usize);
 impl Class {
     #[inline]
     fn of(bytes: usize, align: usize) -> Option<Class> {
-        (bytes <= SMALL_BYTES_MAX && align <= STEP_BYTES)
+        if align > STEP_BYTES {
+            return ((bytes, align) == (PAGE_BYTES, PAGE_BYTES)).then_some(PAGE_CLASS);
+        }
+        (bytes <= SMALL_BYTES_MAX)
             .then(|| Class(bytes.saturating_sub(FIRST_CLASS_BYTES).div_ceil(STEP_BYTES)))
     }
 
     #[inline]
     fn bytes(self) -> usize {
-        FIRST_CLASS_BYTES + self.0 * STEP_BYTES
+        if self == PAGE_CLASS { PAGE_BYTES } else { FIRST_CLASS_BYTES + self.0 * STEP_BYTES }
     }
 
     #[inline]
     fn layout(self) -> Layout {
+        let align = if self == PAGE_CLASS { PAGE_BYTES } else { STEP_BYTES };
         // SAFETY: the alignment is a power of two, and the size is small.
-        unsafe { Layout::from_size_align_unchecked(self.bytes(), STEP_BYTES) }
+        unsafe { Layout::from_size_align_unchecked(self.bytes(), align) }
     }
 }
 
@@ -286,6 +293,17 @@ mod tests {
         assert_eq!(Block::zeroed(104, 16).start, start);
         release_cache();
         assert_eq!(cached_bytes(), 0);
+    }
+
+    #[test]
+    fn an_aligned_page_is_reused_only_as_one() {
+        enable_cache(1 << 20);
+        let start = Block::zeroed(PAGE_BYTES, PAGE_BYTES).start;
+        let others = [(PAGE_BYTES, 8), (PAGE_BYTES, 2 * PAGE_BYTES), (2 * PAGE_BYTES, PAGE_BYTES)];
+        let others = others.map(|(bytes, align)| Block::zeroed(bytes, align));
+        assert_eq!(cached_bytes(), PAGE_BYTES);
+        drop(others);
+        assert_eq!(Block::zeroed(PAGE_BYTES, PAGE_BYTES).start, start);
     }
 
     #[test]

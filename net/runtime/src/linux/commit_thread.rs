@@ -79,6 +79,8 @@ impl CommitThread {
     pub async fn write(&self, fd: Arc<OwnedFd>, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let small = bytes_of(&bufs) <= INLINE_BYTES_MAX;
         let (completer, completion) = completion_pair();
+        // The frames are then freed on this thread, whose allocator keeps them for the next ones.
+        let _frames = bufs.clone();
         let request = Request { fd: Some(fd), pos, bufs, priority: self.priority.get(), completer };
         let _busy = Busy::new(&self.in_flight);
         self.requests.send(request).map_err(|_| io::Error::other("the commit thread has ended"))?;
