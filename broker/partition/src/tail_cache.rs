@@ -12,6 +12,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+/// A read looks at this many of the newest batches before it searches all of them.
+const RECENT_BATCHES: usize = 16;
+
 /// The memory of a cached batch beyond its bytes: its slot in a queue that is half full, the
 /// allocator's header and a reference count. That is more than the smallest batches take.
 const BATCH_OVERHEAD_BYTES: usize = 2 * size_of::<TailBatch>() + 48;
@@ -108,9 +111,8 @@ impl TailCache {
         if self.start()? > offset {
             return None;
         }
-        let first = self.batches.partition_point(|b| b.last_offset < offset);
         let mut total = 0;
-        for b in self.batches.range(first..) {
+        for b in self.batches.range(self.position(offset)..) {
             let forced = at_least_one && total == 0;
             if b.last_offset >= limit || (total + b.bytes.len() > bytes_max && !forced) {
                 break;
@@ -119,6 +121,17 @@ impl TailCache {
             out.push(b.bytes.clone());
         }
         Some(total)
+    }
+
+    /// The index of the first batch that ends at or after `offset`.
+    ///
+    /// Most readers are at the end, and each step of a binary search is a cache miss.
+    fn position(&self, offset: i64) -> usize {
+        let is_before = |batch: &TailBatch| batch.last_offset < offset;
+        match self.batches.iter().rev().take(RECENT_BATCHES).position(is_before) {
+            Some(later) => self.batches.len() - later,
+            None => self.batches.partition_point(is_before),
+        }
     }
 
     /// The batches that have not been flushed to segments, oldest first.
@@ -236,6 +249,16 @@ mod tests {
         out.clear();
         assert_eq!(c.read(0, 10, 5, true, &mut out), Some(10), "the first batch always fits");
         assert_eq!(c.read(0, 10, 5, false, &mut out), Some(0));
+    }
+
+    #[test]
+    fn every_offset_is_found_among_recent_and_older_batches() {
+        for count in [0, 1, RECENT_BATCHES, RECENT_BATCHES + 1, 3 * RECENT_BATCHES] {
+            let c = cache(count as i64);
+            for offset in 0..2 * count + 3 {
+                assert_eq!(c.position(offset as i64), count.min(offset / 2), "{offset} of {count}");
+            }
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::{
     frame::{FrameError, FrameSplitter, LENGTH_BYTES},
 };
 
-/// The shared chunk is replaced, or reused when no request holds it any more, at this size.
+/// The size of the shared chunk. It is replaced if requests still hold it when it is full.
 const CHUNK_BYTES: usize = 128 << 10;
 /// The minimum capacity for one read from a socket.
 const READ_BYTES_MIN: usize = 16 << 10;
@@ -80,7 +80,8 @@ impl ReadPool {
         read: impl FnOnce(&mut BytesMut) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<BytesMut>> {
         let mut chunk = self.chunk.borrow_mut();
-        if chunk.capacity() < READ_BYTES_MIN {
+        // Whenever no request holds the chunk, start again where the CPU's cache has it.
+        if !chunk.try_reclaim(CHUNK_BYTES) && chunk.capacity() < READ_BYTES_MIN {
             chunk.reserve(CHUNK_BYTES);
         }
         ready!(read(&mut chunk))?;
@@ -278,6 +279,23 @@ mod tests {
             self.bytes = later;
             Poll::Ready(Ok(now.len()))
         }
+    }
+
+    #[test]
+    fn the_chunk_is_reused_from_its_start_only_when_no_request_holds_it() {
+        let pool = ReadPool::default();
+        let read = |bytes: &[u8]| {
+            let mut stream = Stream { bytes, per_read: usize::MAX };
+            let Poll::Ready(Ok(part)) = pool.poll_read_chunk(|into| stream.read(into)) else {
+                panic!("the stream is ready");
+            };
+            part
+        };
+        let (first, second) = (read(b"first"), read(b"second"));
+        let start = first.as_ptr();
+        assert_eq!((&first[..], second.as_ptr()), (&b"first"[..], start.wrapping_add(5)));
+        drop((first, second));
+        assert_eq!(read(b"third").as_ptr(), start);
     }
 
     #[test]
