@@ -95,6 +95,7 @@ impl NodeContext {
             limits.connections_per_ip_max,
             limits.address_overrides(),
         );
+        connections.set_shared_memory_capacity(memory.shared_memory_connections_max());
         Arc::new(NodeContext {
             connections,
             drives: Drives::new(config.data_dir.clone(), config.drives.cordoned.clone()),

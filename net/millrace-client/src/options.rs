@@ -31,6 +31,9 @@ pub struct Options {
     pub tls: Option<crate::Tls>,
     /// Logs in on every connection, except on a Unix socket that has no login. Default: none.
     pub sasl: Option<Sasl>,
+    /// Whether connections to a Unix socket offer shared memory, on Linux. A broker that declines
+    /// is used through the socket. Default: yes.
+    pub shared_memory: bool,
     /// Whether naming a missing topic asks the broker to create it. Default: no.
     pub auto_create_topics: bool,
 
@@ -128,6 +131,7 @@ impl Options {
             #[cfg(feature = "tls")]
             tls: None,
             sasl: None,
+            shared_memory: true,
             auto_create_topics: false,
             suspect_after: Duration::from_millis(100),
             request_timeout: Duration::from_secs(10),

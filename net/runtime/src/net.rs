@@ -201,6 +201,32 @@ impl TcpStream {
         self.0.send_file(range).await
     }
 
+    /// Whether a request on a Unix socket, without its length, offers shared memory that this
+    /// build can accept. glommio and the simulation cannot.
+    pub fn is_memory_offer(&self, _frame: &[u8]) -> bool {
+        #[cfg(not(any(simulation, feature = "glommio")))]
+        return shared_memory::is_offer(_frame) && !self.shares_memory();
+        #[cfg(any(simulation, feature = "glommio"))]
+        return false;
+    }
+
+    /// Responds to that offer, and moves all further bytes through the memory. No write may be in
+    /// progress. After an error nothing has been sent, and the socket still works.
+    pub fn share_memory(&self) -> io::Result<()> {
+        #[cfg(not(any(simulation, feature = "glommio")))]
+        return self.0.share_memory();
+        #[cfg(any(simulation, feature = "glommio"))]
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+
+    /// Whether the bytes pass through shared memory.
+    pub fn shares_memory(&self) -> bool {
+        #[cfg(not(any(simulation, feature = "glommio")))]
+        return self.0.shares_memory();
+        #[cfg(any(simulation, feature = "glommio"))]
+        return false;
+    }
+
     /// Ends one or both directions; a pending read or write returns.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.0.shutdown(how)

@@ -12,6 +12,7 @@
 //! that a client sees a rejection and not a hang.
 
 use std::{
+    cell::Cell,
     collections::BTreeMap,
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -47,6 +48,9 @@ struct State {
     per_address_max: usize,
     overrides: BTreeMap<IpAddr, usize>,
     total: usize,
+    /// The connections with shared memory, and their limit.
+    shared: usize,
+    shared_max: usize,
     /// The number of connections ever admitted, which is the id of the next.
     admitted: u64,
     by_address: BTreeMap<IpAddr, usize>,
@@ -55,6 +59,8 @@ struct State {
 impl ConnectionLimits {
     pub const PER_NODE_MAX: usize = 10_000;
     pub const PER_ADDRESS_MAX: usize = 1_000;
+    /// A shard looks at each of its connections with shared memory in every turn.
+    pub const SHARED_MEMORY_MAX: usize = 256;
 
     /// Limits as in `max.connections`, `max.connections.per.ip` and
     /// `max.connections.per.ip.overrides`.
@@ -69,6 +75,8 @@ impl ConnectionLimits {
             per_address_max,
             overrides: canonical(overrides),
             total: 0,
+            shared: 0,
+            shared_max: Self::SHARED_MEMORY_MAX,
             admitted: 0,
             by_address: BTreeMap::new(),
         };
@@ -91,6 +99,11 @@ impl ConnectionLimits {
     /// Caps connections at the number that there are descriptors for, whatever the other limits.
     pub fn set_descriptor_capacity(&self, room: usize) {
         self.lock().room = room;
+    }
+
+    /// Limits the connections with shared memory. Further ones stay on their sockets.
+    pub fn set_shared_memory_capacity(&self, connections: usize) {
+        self.lock().shared_max = connections;
     }
 
     /// The limits that are on by default.
@@ -117,7 +130,7 @@ impl ConnectionLimits {
         let id = ConnectionId(state.admitted);
         state.admitted += 1;
         drop(state);
-        Ok(Admission { limits: Arc::clone(self), address, id })
+        Ok(Admission { limits: Arc::clone(self), address, id, shares_memory: Cell::new(false) })
     }
 
     /// How many connections the node has.
@@ -141,11 +154,26 @@ pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
     id: ConnectionId,
+    shares_memory: Cell<bool>,
 }
 
 impl Admission {
     pub fn id(&self) -> ConnectionId {
         self.id
+    }
+
+    /// Calls `share` if the node has room for one more connection with shared memory, and counts
+    /// this one if it succeeds.
+    pub fn share_memory(&self, share: impl FnOnce() -> bool) -> bool {
+        let mut state = self.limits.lock();
+        if state.shared >= state.shared_max {
+            return false;
+        }
+        state.shared += 1;
+        drop(state);
+        self.shares_memory.set(share());
+        self.limits.lock().shared -= usize::from(!self.shares_memory.get());
+        self.shares_memory.get()
     }
 }
 
@@ -153,6 +181,7 @@ impl Drop for Admission {
     fn drop(&mut self) {
         let mut state = self.limits.lock();
         state.total -= 1;
+        state.shared -= usize::from(self.shares_memory.get());
         if let Some(count) = state.by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {

@@ -36,6 +36,9 @@ pub struct Counters {
     pub accepts_delayed: Count,
     /// Connections that this shard passed to another one.
     pub moved: Count,
+    /// Offers of shared memory on a Unix socket.
+    pub shared_memory_accepted: Count,
+    pub shared_memory_declined: Count,
     pub requests: Count,
     pub bytes_in: Count,
     pub bytes_out: Count,
@@ -86,6 +89,16 @@ impl Counters {
                 "connection_moves",
                 "Times that a client connection moved to another shard",
                 self.moved.get(),
+            ),
+            (
+                "shared_memory_accepted",
+                "Connections that switched from a Unix socket to shared memory",
+                self.shared_memory_accepted.get(),
+            ),
+            (
+                "shared_memory_declined",
+                "Connections that offered shared memory and stayed on the Unix socket",
+                self.shared_memory_declined.get(),
             ),
             (
                 "accept_errors",

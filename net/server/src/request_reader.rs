@@ -9,6 +9,7 @@
 
 use std::{
     future::{Future, poll_fn},
+    io,
     rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -20,6 +21,7 @@ use runtime::{
     task::yield_if_needed,
     time::{Instant, sleep_until, timeout},
 };
+use tracing::warn;
 
 use crate::{
     byte_budget::{SMALL_BYTES_MAX, Want},
@@ -110,6 +112,9 @@ where
 
     async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
         let Connection { shard, service, start, info, gate, .. } = &self.connection;
+        if info.local_user.is_some() && self.accept_shared_memory(&frame) {
+            return Ok(());
+        }
         let request_bytes = frame.len() + LENGTH_BYTES;
         let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
         if gate.intercepts(api_key, received) {
@@ -143,6 +148,31 @@ where
         .await;
         self.queue_responses();
         Ok(())
+    }
+
+    /// Moves the connection to shared memory if `frame` offers that. An offer that is declined is
+    /// an ordinary ApiVersions request.
+    fn accept_shared_memory(&self, frame: &[u8]) -> bool {
+        let Connection { shard, info, deadlines, transport, admission, .. } = &self.connection;
+        if !transport.is_memory_offer(frame) {
+            return false;
+        }
+        let is_idle = self.requests.borrow().is_empty() && deadlines.unsent.get() == 0;
+        let share = || {
+            let log = |error: &io::Error| {
+                if shard.may_log() {
+                    warn!(%error, "failed to share memory with a client; it will use the socket");
+                }
+            };
+            transport.share_memory().inspect_err(log).is_ok()
+        };
+        let is_accepted = is_idle && admission.share_memory(share);
+        match is_accepted {
+            true => shard.counters.shared_memory_accepted.add(1),
+            false => shard.counters.shared_memory_declined.add(1),
+        }
+        info.sends_files.set(transport.is_plain());
+        is_accepted
     }
 
     /// Passes a frame to the login gate, as a barrier.

@@ -109,9 +109,19 @@ impl Stream {
         }
     }
 
-    /// Whether the bytes are sent as they are, so that a file can be sent without a copy.
+    /// Whether the socket carries the bytes as they are, so that a file can be sent without a copy.
     pub fn is_plain(&self) -> bool {
-        self.tls.is_none()
+        self.tls.is_none() && !self.socket.shares_memory()
+    }
+
+    /// As [`TcpStream::is_memory_offer`].
+    pub fn is_memory_offer(&self, frame: &[u8]) -> bool {
+        self.tls.is_none() && self.socket.is_memory_offer(frame)
+    }
+
+    /// As [`TcpStream::share_memory`].
+    pub fn share_memory(&self) -> io::Result<()> {
+        self.socket.share_memory()
     }
 
     /// Writes all of `range`: from the page cache if possible, and otherwise through memory. The

@@ -5,6 +5,7 @@
 
 use config::NodeConfig;
 use raft_group::RaftOptions;
+use server::ConnectionLimits;
 
 use super::budget::MemoryBudget;
 use super::share::MemoryShare;
@@ -28,6 +29,8 @@ const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
 pub const CONNECTION_BYTES: usize = 2 * KIB;
 /// The same with a TLS session that holds most of a record.
 const TLS_CONNECTION_BYTES: usize = 24 * KIB;
+/// The memory that a node shares with a local client, for each connection.
+const SHARED_CONNECTION_BYTES: usize = 516 * KIB;
 /// The most memory of a peer's or an HTTP client's connection before its login.
 const HANDSHAKE_BYTES: usize = 256 * KIB;
 
@@ -168,6 +171,12 @@ impl MemoryBudget {
     /// The bytes that a shard may queue for one peer, at most `default`.
     pub fn peer_queue_bytes_max(&self, default: usize) -> usize {
         default.min(self.shard_bytes(MemoryShare::Peers).max(4 * MIB))
+    }
+
+    /// The node's connections with shared memory, which may fill a quarter of their share.
+    pub fn shared_memory_connections_max(&self) -> usize {
+        let fitting = self.bytes(MemoryShare::Connections) / 4 / SHARED_CONNECTION_BYTES;
+        fitting.min(ConnectionLimits::SHARED_MEMORY_MAX)
     }
 
     /// How many items of `item_bytes` one kind of client state may have on a shard, at most

@@ -6,3 +6,6 @@ mod nodes;
 mod records;
 mod steps;
 mod transactions;
+
+#[cfg(all(not(simulation), not(feature = "glommio")))]
+mod shared_memory;

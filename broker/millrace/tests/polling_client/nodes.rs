@@ -32,7 +32,8 @@ fn records_are_written_and_read() {
 fn records_and_transactions_pass_through_a_unix_socket() {
     let site = crate::unix_sockets::site::Site::new();
     let _node = site.start("");
-    let options = Options::new(&site.address);
+    let mut options = Options::new(&site.address);
+    options.shared_memory = false;
     records::many_records_reach_their_partitions_once(&options);
     transactions::only_committed_records_are_read(&options);
 }

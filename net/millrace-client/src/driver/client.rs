@@ -76,7 +76,7 @@ impl Client {
         let count = self.session.output_count();
         self.transmit();
         let now = self.started.elapsed();
-        match self.session.output_count() > count {
+        match self.session.output_count() > count || !self.sockets.prepare_sleep() {
             true => Duration::ZERO,
             false => self.session.io(now).deadline().saturating_sub(now),
         }

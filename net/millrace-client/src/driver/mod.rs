@@ -9,6 +9,8 @@ mod client;
 mod dialer;
 #[cfg(feature = "tls")]
 mod encryption;
+#[cfg(target_os = "linux")]
+mod shared;
 mod sockets;
 mod stream;
 

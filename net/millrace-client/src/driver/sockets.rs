@@ -1,20 +1,23 @@
 //! Performs a session's actions on sockets, and passes it what they receive.
 //!
 //! Readiness is edge-triggered, so a socket is read until it is drained, and written until it is
-//! full or the output is empty. An idle poll is one system call.
+//! full or the output is empty. An idle poll is one system call, and usually none if all connections
+//! use shared memory.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token};
 
 use super::dialer::{Dialer, Resolver};
 use super::stream::{Socket, Stream};
-use crate::{Action, Address, ConnectionId, Error, Io};
+use crate::{Action, Address, ConnectionId, Io};
 
 const RESOLVER: Token = Token(usize::MAX);
 const EVENTS_MAX: usize = 256;
+/// With shared memory, the poller has only closed connections to report to a client that is awake.
+const POLLER_INTERVAL: Duration = Duration::from_millis(1);
 
 enum State {
     Dialing(Dialer),
@@ -26,9 +29,18 @@ struct Slot {
     state: State,
 }
 
+/// Why a slot is served.
+#[derive(Clone, Copy)]
+enum Cause {
+    Output,
+    Memory,
+    Readable { is_closing: bool },
+}
+
 /// The sockets by [`ConnectionId::index`].
 struct Slots {
     all: Vec<Option<Slot>>,
+    offers_memory: bool,
     #[cfg(feature = "tls")]
     tls: Option<crate::Tls>,
 }
@@ -40,6 +52,10 @@ pub(super) struct Sockets {
     resolver: Arc<Resolver>,
     /// How often each slot has been dialed since it last received something.
     attempts: Vec<usize>,
+    /// When the poller was last asked.
+    polled: Instant,
+    /// The brokers have been asked for wake-ups.
+    is_asleep: bool,
 }
 
 impl Sockets {
@@ -49,14 +65,15 @@ impl Sockets {
         let resolver = Resolver::new(poll.registry(), RESOLVER)?;
         let slots = Slots::new(options);
         let events = Events::with_capacity(EVENTS_MAX);
-        Ok(Sockets { poll, events, slots, resolver, attempts: Vec::new() })
+        let (attempts, polled) = (Vec::new(), Instant::now());
+        Ok(Sockets { poll, events, slots, resolver, attempts, polled, is_asleep: false })
     }
 
     #[inline]
     pub fn perform_actions(&mut self, io: &mut Io<'_>) {
         while let Some(action) = io.next_action() {
             match action {
-                Action::Write(id) => self.slots.serve(io, &self.poll, id.index(), None),
+                Action::Write(id) => self.slots.serve(io, &self.poll, id.index(), Cause::Output),
                 Action::Connect(id, address) => self.connect(io, id, address),
                 Action::Close(id) => self.slots.all[id.index()] = None,
             }
@@ -74,27 +91,53 @@ impl Sockets {
         self.attempts[index] += 1;
     }
 
+    /// Must precede every sleep on the poller. Returns whether the caller may sleep.
+    pub fn prepare_sleep(&mut self) -> bool {
+        self.is_asleep = true;
+        self.slots.streams().flatten().all(Stream::prepare_sleep)
+    }
+
     /// Waits for readiness, and returns whether there may be more than was collected.
     #[inline]
     pub fn wait(&mut self, timeout: Duration) -> io::Result<bool> {
-        match self.poll.poll(&mut self.events, Some(timeout)) {
+        let uses_memory = |it: Option<&Stream>| it.and_then(Stream::is_memory_ready).is_some();
+        if !self.is_asleep && self.slots.streams().all(uses_memory) {
+            let now = Instant::now();
+            if now < self.polled + POLLER_INTERVAL {
+                self.events.clear();
+                return Ok(false);
+            }
+            self.polled = now;
+        }
+        let result = self.poll.poll(&mut self.events, Some(timeout));
+        if std::mem::take(&mut self.is_asleep) {
+            self.slots.streams().flatten().for_each(Stream::end_sleep);
+        }
+        match result {
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
             result => result.map(|()| self.events.iter().count() == EVENTS_MAX),
         }
     }
 
-    /// Serves the sockets that [`Self::wait`] found ready.
+    /// Serves the shared memory that is ready, and the sockets that [`Self::wait`] found ready.
     #[inline]
     pub fn serve_ready(&mut self, io: &mut Io<'_>) {
+        for index in 0..self.slots.all.len() {
+            let stream = self.slots.all[index].as_ref().and_then(Slot::stream);
+            if stream.and_then(Stream::is_memory_ready) == Some(true) {
+                self.slots.serve(io, &self.poll, index, Cause::Memory);
+            }
+        }
         for event in &self.events {
             let is_closing = event.is_read_closed() || event.is_error();
-            let read = (event.is_readable() || is_closing).then_some(is_closing);
+            let is_readable = event.is_readable() || is_closing;
+            let cause = if is_readable { Cause::Readable { is_closing } } else { Cause::Output };
             match event.token() {
                 RESOLVER => (0..self.slots.all.len())
-                    .for_each(|index| self.slots.serve(io, &self.poll, index, None)),
+                    .for_each(|index| self.slots.serve(io, &self.poll, index, Cause::Output)),
                 Token(index) => {
-                    self.slots.serve(io, &self.poll, index, read);
-                    if read == Some(false) {
+                    self.slots.serve(io, &self.poll, index, cause);
+                    if is_readable && !is_closing {
                         self.attempts[index] = 0;
                     }
                 }
@@ -103,33 +146,52 @@ impl Sockets {
     }
 }
 
+impl Slot {
+    #[inline]
+    fn stream(&self) -> Option<&Stream> {
+        if let State::Open(stream) = &self.state { Some(stream) } else { None }
+    }
+}
+
 impl Slots {
-    #[cfg(feature = "tls")]
     fn new(options: &mut crate::Options) -> Slots {
-        Slots { all: Vec::new(), tls: options.tls.take() }
+        Slots {
+            all: Vec::new(),
+            offers_memory: options.shared_memory,
+            #[cfg(feature = "tls")]
+            tls: options.tls.take(),
+        }
     }
 
-    #[cfg(not(feature = "tls"))]
-    fn new(_: &mut crate::Options) -> Slots {
-        Slots { all: Vec::new() }
+    /// The stream of each slot; `None` while it is dialing.
+    #[inline]
+    fn streams(&self) -> impl Iterator<Item = Option<&Stream>> {
+        self.all.iter().flatten().map(Slot::stream)
     }
 
-    /// Dials, reads and writes as far as possible. `read` says whether the peer is closing.
-    fn serve(&mut self, io: &mut Io<'_>, poll: &Poll, index: usize, read: Option<bool>) {
+    /// Dials, reads and writes as far as possible.
+    fn serve(&mut self, io: &mut Io<'_>, poll: &Poll, index: usize, cause: Cause) {
         let Some(mut slot) = self.all[index].take() else { return };
         let result = self.open(&mut slot, poll).and_then(|()| match &mut slot.state {
             State::Dialing(_) => Ok(()),
             State::Open(stream) => {
-                read.map_or(Ok(()), |is_closing| receive(stream, io, slot.id, is_closing))?;
+                match cause {
+                    Cause::Output => {}
+                    Cause::Memory => receive(stream, io, slot.id, false)?,
+                    Cause::Readable { is_closing } => {
+                        stream.on_readable(is_closing)?;
+                        receive(stream, io, slot.id, is_closing)?;
+                    }
+                }
                 transmit(stream, io, slot.id)
             }
         });
-        match result {
-            Ok(()) => self.all[index] = Some(slot),
-            Err(error) if error.kind() == ErrorKind::InvalidData => {
-                io.fail(slot.id, Error::authentication(error));
+        match (result, slot.stream()) {
+            (Ok(()), _) => self.all[index] = Some(slot),
+            (Err(error), Some(stream)) if error.kind() == ErrorKind::InvalidData => {
+                io.fail(slot.id, stream.explain_invalid_data(error));
             }
-            Err(error) => io.failed(slot.id, &error),
+            (Err(error), _) => io.failed(slot.id, &error),
         }
     }
 
@@ -137,7 +199,10 @@ impl Slots {
         if let State::Dialing(dialer) = &mut slot.state
             && let Some(socket) = dialer.advance(poll.registry(), Token(slot.id.index()))?
         {
-            slot.state = State::Open(self.stream(socket, &dialer.address)?);
+            slot.state = State::Open(match socket {
+                Socket::Unix(socket) if self.offers_memory => Stream::local(socket)?,
+                socket => self.stream(socket, &dialer.address)?,
+            });
         }
         Ok(())
     }

@@ -1,8 +1,10 @@
-//! A connected, non-blocking byte stream, with or without TLS.
+//! A connected, non-blocking byte stream, plain, with TLS, or through shared memory.
 
 use std::io::{self, Read, Write};
 
 use mio::net::{TcpStream, UnixStream};
+
+use crate::Error;
 
 pub(super) enum Socket {
     Tcp(TcpStream),
@@ -36,15 +38,80 @@ pub(super) enum Stream {
     Plain(Socket),
     #[cfg(feature = "tls")]
     Encrypted(Box<super::encryption::Encrypted>),
+    #[cfg(target_os = "linux")]
+    Local(Box<super::shared::LocalStream>),
+}
+
+#[cfg(target_os = "linux")]
+impl Stream {
+    /// A stream that offers shared memory.
+    pub fn local(socket: UnixStream) -> io::Result<Stream> {
+        Ok(Stream::Local(Box::new(super::shared::LocalStream::new(socket)?)))
+    }
+
+    /// `None` if the poller reports this stream's progress; otherwise whether it can make some.
+    #[inline]
+    pub fn is_memory_ready(&self) -> Option<bool> {
+        if let Stream::Local(stream) = self { stream.is_memory_ready() } else { None }
+    }
+
+    /// Makes sure that the poller will report progress. Returns whether the caller may sleep.
+    pub fn prepare_sleep(&self) -> bool {
+        if let Stream::Local(stream) = self { stream.prepare_sleep() } else { true }
+    }
+
+    pub fn end_sleep(&self) {
+        if let Stream::Local(stream) = self {
+            stream.end_sleep();
+        }
+    }
+
+    /// Handles the poller's report that the socket is readable, before the stream is read.
+    pub fn on_readable(&mut self, is_closing: bool) -> io::Result<()> {
+        if let Stream::Local(stream) = self { stream.on_readable(is_closing) } else { Ok(()) }
+    }
+}
+
+/// Only Linux has the shared memory.
+#[cfg(not(target_os = "linux"))]
+impl Stream {
+    pub fn local(socket: UnixStream) -> io::Result<Stream> {
+        Ok(Stream::Plain(Socket::Unix(socket)))
+    }
+
+    pub fn is_memory_ready(&self) -> Option<bool> {
+        None
+    }
+
+    pub fn prepare_sleep(&self) -> bool {
+        true
+    }
+
+    pub fn end_sleep(&self) {}
+
+    pub fn on_readable(&mut self, _: bool) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Stream {
+    /// What it means that a read or a write has found invalid data.
+    pub fn explain_invalid_data(&self, error: io::Error) -> Error {
+        match self {
+            #[cfg(feature = "tls")]
+            Stream::Encrypted(_) => Error::authentication(error),
+            _ => Error::protocol(error),
+        }
+    }
+
     /// Returns the bytes read, and whether that was certainly all that had arrived.
     pub fn read(&mut self, space: &mut [u8]) -> io::Result<(usize, bool)> {
         match self {
             Stream::Plain(socket) => socket.read(space).map(|bytes| (bytes, bytes < space.len())),
             #[cfg(feature = "tls")]
             Stream::Encrypted(stream) => stream.read(space).map(|bytes| (bytes, false)),
+            #[cfg(target_os = "linux")]
+            Stream::Local(stream) => stream.read(space).map(|bytes| (bytes, bytes < space.len())),
         }
     }
 
@@ -55,6 +122,8 @@ impl Stream {
             Stream::Plain(socket) => socket.write(bytes),
             #[cfg(feature = "tls")]
             Stream::Encrypted(stream) => stream.write(bytes),
+            #[cfg(target_os = "linux")]
+            Stream::Local(stream) => stream.write(bytes),
         }
     }
 }

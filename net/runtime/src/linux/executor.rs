@@ -21,6 +21,7 @@ use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
 use super::run_queues::{Cause, Phase, RunQueues};
 use super::shard::Shard;
+use super::shared_streams::SharedStreams;
 use super::stall_detector::StallDetector;
 use super::time::now_ns;
 use crate::load::{ACTIVITY, Load};
@@ -50,6 +51,7 @@ pub(super) struct Executor {
     remote: Arc<Remote>,
     /// The watch on the eventfd of `remote`.
     wakeups: RefCell<Poller>,
+    pub shared_streams: SharedStreams,
     slice_ns: u64,
     spin_ns: u64,
     realtime: Realtime,
@@ -159,6 +161,7 @@ impl Executor {
                 is_closed: AtomicBool::new(false),
                 eventfd,
             }),
+            shared_streams: SharedStreams::default(),
             slice_ns: opts.slice.as_nanos() as u64,
             spin_ns: opts.spin.as_nanos() as u64,
             realtime: Realtime::of_this_thread(realtime_priority, is_required)?,
@@ -232,8 +235,11 @@ impl Executor {
     /// time and events are pending.
     pub fn should_yield(&self, reactor: &Reactor) -> bool {
         let ran_ns = now_ns().saturating_sub(self.polled_since.get());
-        let has_events = || reactor.has_events() || !self.remote.woken.is_empty();
-        ran_ns > self.slice_ns || (ran_ns >= self.run_ns_min.get() && has_events())
+        ran_ns > self.slice_ns || (ran_ns >= self.run_ns_min.get() && self.has_events(reactor))
+    }
+
+    fn has_events(&self, reactor: &Reactor) -> bool {
+        reactor.has_events() || !self.remote.woken.is_empty() || self.shared_streams.has_due()
     }
 
     pub fn is_slice_used(&self) -> bool {
@@ -249,6 +255,7 @@ impl Executor {
             self.fire_timers();
             self.take_remote();
             reactor.collect();
+            self.shared_streams.wake_due();
             if done() {
                 break;
             }
@@ -273,7 +280,7 @@ impl Executor {
 
     /// Whether no other task is ready and no events are pending.
     pub fn is_otherwise_idle(&self, reactor: &Reactor) -> bool {
-        !self.has_ready() && self.remote.woken.is_empty() && !reactor.has_events()
+        !self.has_ready() && !self.has_events(reactor)
     }
 
     fn has_ready(&self) -> bool {
@@ -400,7 +407,8 @@ impl Executor {
         }
         self.remote.parked.store(true, Ordering::Release);
         fence(Ordering::SeqCst);
-        if self.remote.woken.is_empty() && !self.has_ready() {
+        if self.remote.woken.is_empty() && !self.has_ready() && self.shared_streams.prepare_sleep()
+        {
             let next = self.timers.borrow().keys().next().map(|key| key.0);
             let wait = next.map_or(SLEEP_MAX_NS, |at| at.saturating_sub(now));
             reactor.wait(wait.clamp(1, SLEEP_MAX_NS));
@@ -409,6 +417,7 @@ impl Executor {
             self.realtime.parked(now, woke);
         }
         self.remote.parked.store(false, Ordering::Relaxed);
+        self.shared_streams.end_sleep();
     }
 
     /// Spins until an event arrives (true) or the spin time is over. Does not spin while the
@@ -417,14 +426,18 @@ impl Executor {
         if Shard::with(|shard| shard.is_some_and(|shard| shard.threads.commit.is_busy())) {
             return false;
         }
-        let begin = now_ns();
+        let mut now = now_ns();
         let next = self.timers.borrow().keys().next().map_or(u64::MAX, |key| key.0);
-        let end = next.min(begin + self.spin_ns);
-        while now_ns() < end {
-            if reactor.poll() || !self.is_otherwise_idle(reactor) {
+        let end = next.min(now + self.spin_ns);
+        while now < end {
+            self.shared_streams.wake_due();
+            if self.has_ready() || reactor.poll() || self.has_events(reactor) {
                 return true;
             }
+            // Spinning in the real-time class would starve the kernel's threads on this CPU.
+            self.realtime.ran(now);
             std::hint::spin_loop();
+            now = now_ns();
         }
         next <= end
     }

@@ -40,6 +40,7 @@ mod realtime;
 mod ring;
 mod run_queues;
 mod shard;
+mod shared_streams;
 mod stall_detector;
 mod syscalls;
 mod watch;

@@ -3,18 +3,21 @@
 //! The kernel polls a connection for its whole lifetime and reports each arrival. A short read has
 //! drained the socket, so the next read waits for an event instead of making a futile `recv`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use shared_memory::Channel;
 
 use super::reactor::Poller;
 use super::shard::Shard;
+use super::shared_streams::SharedStream;
 pub use super::socket::{TcpListener, resolve};
 use super::socket::{cvt, open_socket, set_option, to_sockaddr};
 use super::syscalls::advance;
@@ -31,7 +34,9 @@ const WRITE_RETRY_AFTER: Duration = Duration::from_millis(20);
 pub struct TcpStream {
     /// Dropped before the socket.
     poller: Armed,
-    socket: std::net::TcpStream,
+    /// Replaces the socket for reading and writing.
+    shared: OnceCell<SharedStream>,
+    socket: Rc<std::net::TcpStream>,
     pub(super) fd: RawFd,
     /// The last read may have left data in the socket.
     try_first: Cell<bool>,
@@ -42,20 +47,37 @@ pub struct TcpStream {
 struct Armed(RefCell<Option<Poller>>);
 
 /// A connection that belongs to no shard.
-pub struct DetachedStream(std::net::TcpStream);
+pub struct DetachedStream(Option<Box<Channel>>, std::net::TcpStream);
 
 impl TcpStream {
     pub(super) fn new(socket: std::net::TcpStream) -> TcpStream {
-        let fd = socket.as_raw_fd();
-        TcpStream { poller: Armed::default(), socket, fd, try_first: Cell::new(true) }
+        let (fd, socket, shared) = (socket.as_raw_fd(), Rc::new(socket), OnceCell::new());
+        TcpStream { poller: Armed::default(), shared, socket, fd, try_first: Cell::new(true) }
     }
 
     pub fn detach(self) -> io::Result<DetachedStream> {
-        Ok(DetachedStream(self.socket))
+        let channel = self.shared.into_inner().map(|shared| Box::new(shared.detach()));
+        Ok(DetachedStream(channel, Rc::into_inner(self.socket).expect("no stream shares it")))
     }
 
-    pub fn attach(detached: DetachedStream) -> TcpStream {
-        TcpStream::new(detached.0)
+    pub fn attach(DetachedStream(channel, socket): DetachedStream) -> TcpStream {
+        let stream = TcpStream::new(socket);
+        channel.into_iter().for_each(|channel| stream.switch_to(*channel));
+        stream
+    }
+
+    pub fn share_memory(&self) -> io::Result<()> {
+        assert!(!self.shares_memory(), "a connection has one shared memory");
+        shared_memory::accept(self.socket.as_fd()).map(|channel| self.switch_to(channel))
+    }
+
+    fn switch_to(&self, channel: Channel) {
+        drop(Armed(self.poller.0.take().into()));
+        self.shared.get_or_init(|| SharedStream::new(channel, Rc::clone(&self.socket)));
+    }
+
+    pub fn shares_memory(&self) -> bool {
+        self.shared.get().is_some()
     }
 
     pub async fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
@@ -86,6 +108,9 @@ impl TcpStream {
     }
 
     pub async fn read(&self, buf: &mut impl BufMut) -> io::Result<usize> {
+        if let Some(shared) = self.shared.get() {
+            return poll_fn(|cx| shared.poll_read(buf, cx)).await;
+        }
         loop {
             if self.may_be_readable() {
                 let spare = buf.chunk_mut();
@@ -112,7 +137,7 @@ impl TcpStream {
     }
 
     pub async fn gather(&self, expected: usize) {
-        if expected >= GATHER_BYTES_MIN && !self.try_first.get() {
+        if expected >= GATHER_BYTES_MIN && !self.try_first.get() && !self.shares_memory() {
             let arrived = self.wait_for_bytes(expected.min(GATHER_BYTES_MAX) as i32);
             // Boxed to keep the future of every connection small. The next read reports errors.
             let _ = Box::pin(crate::time::timeout(GATHER_TIME_MAX, arrived)).await;
@@ -157,7 +182,11 @@ impl TcpStream {
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         let mut has_waited = false;
         while !bufs.is_empty() {
-            match self.send(bufs) {
+            let sent = match self.shared.get() {
+                None => self.send(bufs),
+                Some(shared) => poll_fn(|cx| shared.poll_write(bufs, cx)).await,
+            };
+            match sent {
                 Ok(n) => {
                     advance(bufs, n);
                     has_waited = false;

@@ -24,7 +24,7 @@ const fn layer(name: &'static str, crates: &'static str, avoids: &'static [&'sta
 const LAYERS: &[Layer] = &[
     layer("formats", "encoding limiter protocol record remote_log sasl tls bounded_regex", &[]),
     layer("settings", "security config", &[]),
-    layer("system", "runtime", &[]),
+    layer("system", "shared_memory runtime", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
     layer("raft", "raft_group", &[]),
     layer("net", "transport server rpc http_client client millrace-client", &["storage", "raft"]),

@@ -13,8 +13,8 @@ const LATER: [&str; 5] = [
     concat!("#[", "ignore"),
 ];
 
-/// `runtime` calls the kernel.
-const UNSAFE_ALLOWED: &str = "net/runtime/";
+/// `runtime` calls the kernel, and clients map shared memory without it.
+const UNSAFE_ALLOWED: [&str; 2] = ["net/runtime/", "net/shared_memory/src/region.rs"];
 
 const ERROR_MAP: &str = "broker/api/src/error_codes.rs";
 
@@ -27,14 +27,14 @@ pub fn nothing_is_left_for_later(tree: &Tree) -> Result<Findings> {
 
 pub fn unsafe_stays_in_its_place(tree: &Tree) -> Result<Findings> {
     find(tree, |source, line| {
-        if source.path.starts_with(UNSAFE_ALLOWED) {
+        if UNSAFE_ALLOWED.iter().any(|place| source.path.starts_with(place)) {
             return None;
         }
         let code = line.split("//").next().unwrap_or(line);
         let after = code.split("unsafe ").nth(1)?;
         let begins = ["{", "fn ", "impl ", "extern "];
         let begins = begins.iter().any(|begin| after.starts_with(begin));
-        begins.then(|| "only runtime may use `unsafe`".to_owned())
+        begins.then(|| format!("`unsafe` is allowed only in {UNSAFE_ALLOWED:?}"))
     })
 }
 

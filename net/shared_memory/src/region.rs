@@ -1,0 +1,204 @@
+//! The memory that a node and one client share: a header page and two rings.
+//!
+//! The other process may change any byte at any time. So the header is only accessed atomically,
+//! the rings are only copied from and to, and no reference to their bytes is ever made.
+//!
+//! The node creates the file and seals its size, so that neither side can make the other fault. It
+//! takes no descriptor from a client, because even closing an unknown one can block.
+
+use std::io::{self, ErrorKind};
+use std::os::fd::{AsFd, OwnedFd};
+use std::ptr::{self, NonNull};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
+
+use bytes::BufMut;
+use rustix::fs::{self, FallocateFlags, MemfdFlags, SealFlags};
+use rustix::mm::{self, Advice, MapFlags, ProtFlags};
+
+/// About what the kernel buffers for a Unix socket. A larger frame passes in pieces.
+pub(crate) const RING_BYTES: usize = 256 << 10;
+const HEADER_BYTES: usize = 4 << 10;
+/// The node's memory budget counts with this size.
+const REGION_BYTES: usize = HEADER_BYTES + 2 * RING_BYTES;
+
+/// An end of the stream, and the ring that it writes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Client,
+    Node,
+}
+
+impl Side {
+    pub fn other(self) -> Side {
+        match self {
+            Side::Client => Side::Node,
+            Side::Node => Side::Client,
+        }
+    }
+}
+
+/// A word on cache lines of its own; processors fetch them in pairs.
+#[repr(C, align(128))]
+pub(crate) struct Word(pub AtomicU64);
+
+#[repr(C)]
+pub(crate) struct RingHeader {
+    /// The bytes ever written and ever read.
+    pub written: Word,
+    pub read: Word,
+    /// Not zero while that side wants to be woken.
+    pub reader_waits: Word,
+    pub writer_waits: Word,
+}
+
+#[repr(C)]
+struct Header {
+    /// Zero once the node has begun to take the memory back.
+    is_live: Word,
+    rings: [RingHeader; 2],
+}
+
+const _: () = assert!(size_of::<Header>() <= HEADER_BYTES);
+
+/// One side's mapping.
+pub(crate) struct Region {
+    start: NonNull<u8>,
+    pub side: Side,
+}
+
+// SAFETY: the mapping belongs to no thread.
+unsafe impl Send for Region {}
+// SAFETY: shared references make only atomic accesses and copies, as another process does anyway.
+unsafe impl Sync for Region {}
+
+impl Region {
+    /// The node's mapping of new memory, and the file for the client.
+    pub fn create() -> io::Result<(Region, OwnedFd)> {
+        let file = fs::memfd_create("millrace", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
+        // A lack of memory is an error here, and would be a signal at the first access.
+        fs::fallocate(&file, FallocateFlags::empty(), 0, REGION_BYTES as u64)?;
+        fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
+        let region = Region::map(&file, Side::Node)?;
+        region.header().is_live.0.store(1, Ordering::Release);
+        Ok((region, file))
+    }
+
+    /// The client's mapping of the file that it was sent.
+    pub fn open(file: &OwnedFd) -> io::Result<Region> {
+        let is_sealed = fs::fcntl_get_seals(file).is_ok_and(|it| it.contains(SealFlags::SHRINK));
+        if !is_sealed || fs::fstat(file)?.st_size as u64 != REGION_BYTES as u64 {
+            let problem = "the shared memory is not sealed, or has the wrong size";
+            return Err(io::Error::new(ErrorKind::InvalidData, problem));
+        }
+        Region::map(file, Side::Client)
+    }
+
+    fn map(file: impl AsFd, side: Side) -> io::Result<Region> {
+        let access = ProtFlags::READ | ProtFlags::WRITE;
+        let flags = MapFlags::SHARED | MapFlags::POPULATE;
+        // SAFETY: a new mapping touches nothing that exists.
+        let start = unsafe { mm::mmap(ptr::null_mut(), REGION_BYTES, access, flags, file, 0) }?;
+        Ok(Region { start: NonNull::new(start.cast()).expect("a mapping is not at zero"), side })
+    }
+
+    #[inline]
+    fn header(&self) -> &Header {
+        // SAFETY: the first page holds it, and any bytes are valid for its atomic words.
+        unsafe { self.start.cast().as_ref() }
+    }
+
+    #[inline]
+    pub fn ring(&self, writer: Side) -> &RingHeader {
+        &self.header().rings[writer as usize]
+    }
+
+    /// Whether everything that was read before this call is what the other side wrote.
+    #[inline]
+    pub fn is_live(&self) -> bool {
+        fence(Ordering::Acquire);
+        self.header().is_live.0.load(Ordering::Relaxed) != 0
+    }
+
+    /// The address of a position of the stream, and how many bytes of the ring follow it.
+    #[inline]
+    fn locate(&self, writer: Side, position: u64) -> (*mut u8, usize) {
+        let offset = (position % RING_BYTES as u64) as usize;
+        let at = HEADER_BYTES + writer as usize * RING_BYTES + offset;
+        (self.start.as_ptr().wrapping_add(at), RING_BYTES - offset)
+    }
+
+    /// Copies `bytes` to a position of this side's ring.
+    #[inline]
+    pub fn put(&self, mut position: u64, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let (to, room) = self.locate(self.side, position);
+            let (part, rest) = bytes.split_at(room.min(bytes.len()));
+            // SAFETY: `to` is followed by `room` mapped bytes, to which no slice refers.
+            unsafe { ptr::copy_nonoverlapping(part.as_ptr(), to, part.len()) };
+            (position, bytes) = (position.wrapping_add(part.len() as u64), rest);
+        }
+    }
+
+    /// Appends `count` bytes from a position of the other side's ring. Panics if they do not fit.
+    #[inline]
+    pub fn get(&self, mut position: u64, mut count: usize, into: &mut impl BufMut) {
+        assert!(count <= into.remaining_mut(), "no room for {count} bytes");
+        while count > 0 {
+            let ((from, present), to) =
+                (self.locate(self.side.other(), position), into.chunk_mut());
+            let part = count.min(present).min(to.len());
+            // SAFETY: both ranges have `part` bytes, and the copy initializes those of `into`. If
+            // the other side writes meanwhile, that changes only which bytes they are.
+            unsafe {
+                ptr::copy_nonoverlapping(from, to.as_mut_ptr(), part);
+                into.advance_mut(part);
+            }
+            (position, count) = (position.wrapping_add(part as u64), count - part);
+        }
+    }
+}
+
+impl Drop for Region {
+    fn drop(&mut self) {
+        let start = self.start.as_ptr().cast();
+        if self.side == Side::Node {
+            // The pages count as the node's, and a client could keep them after every connection.
+            self.header().is_live.0.store(0, Ordering::SeqCst);
+            // SAFETY: the range is this mapping, which reads as zeros afterwards.
+            let _ = unsafe { mm::madvise(start, REGION_BYTES, Advice::LinuxRemove) };
+        }
+        // SAFETY: mapped in `map` with this length, and no longer borrowed.
+        let _ = unsafe { mm::munmap(start, REGION_BYTES) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn a_client_can_neither_resize_the_memory_nor_keep_it() {
+        let (region, file) = Region::create().unwrap();
+        for bytes in [0, 2 * REGION_BYTES as u64] {
+            assert_eq!(fs::ftruncate(&file, bytes), Err(Errno::PERM));
+        }
+        assert_eq!(fs::fcntl_add_seals(&file, SealFlags::FUTURE_WRITE), Err(Errno::PERM));
+        let client = Region::open(&file).unwrap();
+        assert!(client.is_live());
+        drop(region);
+        assert_eq!(fs::fstat(&file).unwrap().st_blocks, 0);
+        assert!(!client.is_live());
+    }
+
+    #[test]
+    fn a_client_maps_only_a_sealed_file_of_the_right_size() {
+        for (bytes, seals) in [(REGION_BYTES, SealFlags::GROW), (HEADER_BYTES, SealFlags::SHRINK)] {
+            let file = fs::memfd_create("test", MemfdFlags::ALLOW_SEALING).unwrap();
+            fs::ftruncate(&file, bytes as u64).unwrap();
+            fs::fcntl_add_seals(&file, seals).unwrap();
+            assert_eq!(Region::open(&file).err().unwrap().kind(), ErrorKind::InvalidData);
+        }
+    }
+}
