@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Stack;
 use super::feed::{Feed, Progress, TIMEOUT};
-use super::nodes::{bootstrap, metrics_address};
+use super::nodes::{client_options, metrics_address};
 use crate::clock::now_ns;
 use crate::host::Snapshot;
 use crate::scenarios::{Stage, scrape_metrics};
@@ -37,7 +37,7 @@ pub struct Steady {
 /// acknowledged a record that was due after that. The consumer then checks every record.
 pub fn silence_leader(cluster: &mut Cluster, topic: &str) -> Result<f64> {
     wait_until_in_sync(cluster, topic)?;
-    let mut feed = Feed::open(&bootstrap(cluster, Stack::Tcp), topic, FAILOVER_RATE)?;
+    let mut feed = Feed::open(client_options(cluster, Stack::Tcp), topic, FAILOVER_RATE)?;
     feed.run_until(now_ns() + BEFORE.as_nanos() as u64, &mut |_| ())?;
     let leader = feed.leader().context("the partition has no leader")?;
     let paused_ns = now_ns();
@@ -83,7 +83,7 @@ pub fn count_elections(stage: &mut Stage<'_>, seconds: f64) -> Result<Steady> {
     let per_second = stage.settings.total_rate.unwrap_or(STEADY_RATE);
     let snapshot = || Snapshot::take(&cluster.pids(), &stage.place.dir);
     let (elections_before, before) = (elections(cluster)?, snapshot());
-    let mut feed = Feed::open(&bootstrap(cluster, Stack::Tcp), &topic, per_second)?;
+    let mut feed = Feed::open(client_options(cluster, Stack::Tcp), &topic, per_second)?;
     let mut longest_ns = 0;
     feed.run_until(feed.begin_ns() + (seconds * 1e9) as u64, &mut |progress| {
         if let Progress::Acknowledged { due_ns } = progress {

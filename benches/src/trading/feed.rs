@@ -13,6 +13,8 @@ use crate::load::Payload;
 
 pub const RECORD_BYTES: usize = 256;
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// No poll takes this long, so the kernel or the hypervisor has taken the CPU.
+const PAUSE_NS_MIN: u64 = 250_000;
 
 /// When each record is due.
 #[derive(Clone, Copy)]
@@ -41,14 +43,15 @@ pub struct Feed {
     sent: u64,
     acknowledged: u64,
     consumed: u64,
+    paused_ns: u64,
     /// The number of the next record in each partition.
     expected: Vec<u64>,
 }
 
 impl Feed {
     /// The first record is due on return.
-    pub fn open(bootstrap: &str, topic: &str, per_second: u32) -> Result<Feed> {
-        let mut client = Client::new(Options::new(bootstrap))?;
+    pub fn open(options: Options, topic: &str, per_second: u32) -> Result<Feed> {
+        let mut client = Client::new(options)?;
         let topic = client.open_topic(topic, TIMEOUT)?;
         client.producer().warm_up(topic)?;
         let partitions = client.cluster().partition_count(topic)?;
@@ -68,6 +71,7 @@ impl Feed {
             sent: 0,
             acknowledged: 0,
             consumed: 0,
+            paused_ns: 0,
             expected: (0..partitions as u64).collect(),
             pace: Pace { begin_ns: now_ns(), per_second },
         })
@@ -75,6 +79,11 @@ impl Feed {
 
     pub fn begin_ns(&self) -> u64 {
         self.pace.begin_ns
+    }
+
+    /// How long this thread has not run during [`Self::run_until`].
+    pub fn paused_ns(&self) -> u64 {
+        self.paused_ns
     }
 
     /// The leader of the first partition, as far as the client knows.
@@ -116,8 +125,11 @@ impl Feed {
 
     /// Sends all records that are due before `end_ns`, and waits until they have been consumed.
     pub fn run_until(&mut self, end_ns: u64, observe: &mut impl FnMut(Progress)) -> Result<()> {
+        let mut previous_ns = now_ns();
         loop {
             let (now_ns, open) = (now_ns(), self.sent - self.consumed.min(self.acknowledged));
+            let step_ns = now_ns - std::mem::replace(&mut previous_ns, now_ns);
+            self.paused_ns += if step_ns >= PAUSE_NS_MIN { step_ns } else { 0 };
             if open == 0 && self.pace.due_ns(self.sent) >= end_ns {
                 return Ok(());
             }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use hdrhistogram::Histogram;
+use millrace_client::Options;
 
 use super::feed::{Feed, Progress};
 use crate::clock::now_ns;
@@ -29,6 +30,8 @@ pub struct Load<'a> {
 pub struct Measured {
     pub latencies_ns: Histogram<u64>,
     pub is_noisy: bool,
+    /// The fraction of the time in which the polling thread did not run, if that is known.
+    pub paused: Option<f64>,
 }
 
 pub fn loads<'a>(settings: &Settings, brokers: &'a [u32], data: &'a Path) -> Vec<Load<'a>> {
@@ -44,9 +47,9 @@ pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_max(LATENCY_NS_MAX, 3).expect("the bounds are valid")
 }
 
-pub fn of_millrace_client(bootstrap: &str, topic: &str, load: Load<'_>) -> Result<Measured> {
+pub fn of_millrace_client(options: Options, topic: &str, load: Load<'_>) -> Result<Measured> {
     let (mut latencies_ns, before) = (histogram(), Snapshot::take(load.brokers, load.data));
-    let mut feed = Feed::open(bootstrap, topic, load.per_second)?;
+    let mut feed = Feed::open(options, topic, load.per_second)?;
     let start_ns = feed.begin_ns() + load.lead_in_ns;
     let window = Window { start_ns, end_ns: start_ns + load.window_ns };
     feed.run_until(window.end_ns, &mut |progress| {
@@ -57,5 +60,6 @@ pub fn of_millrace_client(bootstrap: &str, topic: &str, load: Load<'_>) -> Resul
         }
     })?;
     let is_noisy = before.until(&Snapshot::take(load.brokers, load.data)).is_noisy();
-    Ok(Measured { latencies_ns, is_noisy })
+    let paused = feed.paused_ns() as f64 / (now_ns() - feed.begin_ns()) as f64;
+    Ok(Measured { latencies_ns, is_noisy, paused: Some(paused) })
 }

@@ -12,10 +12,12 @@ use crate::statistics::median;
 use crate::systems::Durability;
 
 const LATENCY_HEADER: &str = "| records/s | durability | stack | p50 | p99 | p99.9 | p99 over p50 \
-    | p50 over Kafka's | p50 beside the host |\n|--:|---|---|--:|--:|--:|--:|--:|---|";
+    | p50 over Kafka's | p50 beside the host | load paused |\n\
+    |--:|---|---|--:|--:|--:|--:|--:|---|--:|";
 const LATENCY_LEGEND: &str = "Microseconds from a record's due time to its arrival at the consumer, \
     from the merged histograms, with the range of the rounds in parentheses. A stack with several \
-    settings appears with the one that has the lowest p50.";
+    settings appears with the one that has the lowest p50. The last column is the share of the time \
+    in which the host did not run the polling thread; percentiles in that share measure the host.";
 const AERON_LEGEND: &str = " Two CPUs are not fair to Aeron, which is designed for a core per \
     thread: its driver and archive share one thread here, and so do its publisher and subscriber. \
     A message that does not wait for the archive never leaves the load's CPU, and can be read \
@@ -57,10 +59,11 @@ fn latency_table(results: &Results) -> String {
     }
 }
 
-fn cells(results: &Results, point: Point, curve: &Curve<'_>) -> [String; 7] {
+fn cells(results: &Results, point: Point, curve: &Curve<'_>) -> [String; 8] {
     let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|quantile| curve.at(quantile));
     let rounds = curve.windows.iter().filter_map(|it| Latencies::merge(&it.buckets).at(0.5));
     let noisy = curve.windows.iter().filter(|window| window.is_noisy).count();
+    let paused: Vec<f64> = curve.windows.iter().filter_map(|window| window.paused).collect();
     let kafka = results.best(Point { stack: Stack::RdkafkaKafka, ..point });
     let beside_host = match point.durability {
         Durability::Memory => {
@@ -81,6 +84,7 @@ fn cells(results: &Results, point: Point, curve: &Curve<'_>) -> [String; 7] {
         rounded(p99 / p50),
         kafka.map(|kafka| rounded(p50 / kafka.at(0.5))).unwrap_or_default(),
         beside_host.unwrap_or_default(),
+        median(&paused).map(|share| format!("{:.1}%", 100.0 * share)).unwrap_or_default(),
     ]
 }
 

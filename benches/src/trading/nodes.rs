@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use millrace_client::Options;
 use testkit::Member;
 
 use super::Stack;
@@ -60,11 +61,14 @@ pub fn metrics_address(member: &Member) -> SocketAddr {
     SocketAddr::new(member.address.ip(), member.address.port() + METRICS_PORT_OFFSET)
 }
 
-/// The bootstrap addresses for the client of `stack`.
-pub fn bootstrap(cluster: &Cluster, stack: Stack) -> String {
-    let address = |member: &Member| match stack == Stack::Unix {
+/// How the client of `stack` connects.
+pub fn client_options(cluster: &Cluster, stack: Stack) -> Options {
+    let address = |member: &Member| match matches!(stack, Stack::SharedMemory | Stack::Unix) {
         true => format!("unix:{}", socket(member).display()),
         false => member.address.to_string(),
     };
-    cluster.members().iter().map(address).collect::<Vec<_>>().join(",")
+    let addresses: Vec<_> = cluster.members().iter().map(address).collect();
+    let mut options = Options::new(addresses.join(","));
+    options.shared_memory = stack == Stack::SharedMemory;
+    options
 }

@@ -4,12 +4,12 @@ use super::Stack;
 use super::results::{Point, Results};
 use crate::headline::{PAIRS, Series, percentile_rows, rounded};
 
-/// Without waiting for its archive, Aeron is below the axis.
+/// Without waiting for its archive, Aeron is below the axis. The Unix socket would hide TCP.
 const CURVES: [(Stack, &str); 5] = [
     (Stack::RdkafkaKafka, "series kafka"),
     (Stack::RdkafkaMillrace, "series muted"),
     (Stack::Tcp, "series millrace dashed"),
-    (Stack::Unix, "series millrace"),
+    (Stack::SharedMemory, "series millrace"),
     (Stack::Aeron, "series dashed"),
 ];
 const NOTE: &str = "Aeron's driver and archive share one thread on the broker's CPU; its archive \

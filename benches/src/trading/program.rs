@@ -45,7 +45,7 @@ pub fn measure(mut command: Command, load: Load<'_>) -> Result<Measured> {
         latencies_ns.saturating_record(line.parse().with_context(|| format!("it printed {line}"))?);
     }
     ensure!(latencies_ns.len() == measured, "{} of {measured} latencies", latencies_ns.len());
-    Ok(Measured { latencies_ns, is_noisy: before.until(&after).is_noisy() })
+    Ok(Measured { latencies_ns, is_noisy: before.until(&after).is_noisy(), paused: None })
 }
 
 #[cfg(test)]

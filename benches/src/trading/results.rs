@@ -42,6 +42,8 @@ pub struct LatencyWindow {
     /// The upper end of each histogram bucket in nanoseconds, and its count.
     pub buckets: Vec<(u64, u64)>,
     pub is_noisy: bool,
+    /// The fraction of the time in which the polling thread did not run, if that is known.
+    pub paused: Option<f64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -129,6 +131,7 @@ mod tests {
             variant: variant.to_owned(),
             buckets: vec![(latency_ns, 98), (3 * latency_ns, 2)],
             is_noisy: false,
+            paused: (stack == Stack::Unix).then_some(0.02),
         };
         let trading_windows = vec![
             window(Stack::Unix, "", 20_000),
@@ -145,7 +148,7 @@ mod tests {
         let read = |name| std::fs::read_to_string(second.path().join(name)).unwrap();
         let (page, plot) = (read("trading.md"), read("trading.svg"));
         for cells in [
-            "Unix socket | 30.0 (20.0–30.0) | 60.0 | 90.0 | 2.00 | 0.050 | 3.00 round trips |",
+            "Unix socket | 30.0 (20.0–30.0) | 60.0 | 90.0 | 2.00 | 0.050 | 3.00 round trips | 2.0% |",
             "librdkafka on Kafka (polling) | 600 | 1,800 | 1,800 | 3.00 | 1.00 |",
         ] {
             assert!(page.contains(cells), "{page}");

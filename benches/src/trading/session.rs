@@ -198,7 +198,7 @@ impl<'a> Session<'a> {
             stage.durability = durability;
             let topic = fresh_topic(&mut stage)?;
             let per_second =
-                throughput::measure(&nodes::bootstrap(cluster, stack), &topic, settings)?;
+                throughput::measure(nodes::client_options(cluster, stack), &topic, settings)?;
             eprintln!("  {}, {durability:?}: {per_second:.0} records/s", stack.name());
             self.results.throughputs.push(Throughput { stack, durability, per_second });
         }
@@ -213,15 +213,15 @@ impl<'a> Session<'a> {
         variant: &str,
     ) -> Result<()> {
         let point = Point { stack, durability: stage.durability, per_second: load.per_second };
-        let bootstrap = nodes::bootstrap(stage.cluster, stack);
+        let options = nodes::client_options(stage.cluster, stack);
         if stack.uses_millrace_client() {
-            let measured = latency::of_millrace_client(&bootstrap, &fresh_topic(stage)?, load);
+            let measured = latency::of_millrace_client(options, &fresh_topic(stage)?, load);
             self.record(point, String::new(), measured);
             return Ok(());
         }
         for wait in WAITS {
             let rdkafka = self.rdkafka.as_ref().context("librdkafka's load was not built")?;
-            let measured = rdkafka.measure(&bootstrap, &fresh_topic(stage)?, wait, load);
+            let measured = rdkafka.measure(&options.bootstrap, &fresh_topic(stage)?, wait, load);
             self.record(point, format!("{wait}{variant}"), measured);
         }
         Ok(())
@@ -252,14 +252,21 @@ impl<'a> Session<'a> {
         let Point { stack, durability, per_second } = point;
         let name = format!("{}, {durability:?}, {per_second}/s {variant}", stack.name());
         let name = name.trim_end();
-        let Some(Measured { latencies_ns, is_noisy }) = self.results.check(name, measured) else {
+        let Some(Measured { latencies_ns, is_noisy, paused }) = self.results.check(name, measured)
+        else {
             return;
         };
         let [p50, p99] = [0.5, 0.99].map(|it| latencies_ns.value_at_quantile(it) as f64 / 1e3);
         eprintln!("  {name}: p50 {p50:.1} us, p99 {p99:.1} us");
         let buckets = latencies_ns.iter_recorded();
         let buckets = buckets.map(|it| (it.value_iterated_to(), it.count_at_value())).collect();
-        self.results.trading_windows.push(LatencyWindow { point, variant, buckets, is_noisy });
+        self.results.trading_windows.push(LatencyWindow {
+            point,
+            variant,
+            buckets,
+            is_noisy,
+            paused,
+        });
     }
 
     fn run_cluster(&mut self, scenario: u8) -> Result<()> {

@@ -8,6 +8,8 @@ use crate::systems::System;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stack {
+    /// millrace-client on Millrace, through shared memory
+    SharedMemory,
     /// millrace-client on Millrace's Unix socket
     Unix,
     /// millrace-client on Millrace, over TCP
@@ -25,6 +27,7 @@ pub enum Stack {
 impl Stack {
     pub fn name(self) -> &'static str {
         match self {
+            Stack::SharedMemory => "millrace-client, shared memory",
             Stack::Unix => "millrace-client, Unix socket",
             Stack::Tcp => "millrace-client, TCP",
             Stack::RdkafkaMillrace => "librdkafka on Millrace",
@@ -37,7 +40,9 @@ impl Stack {
     /// `None` for Aeron.
     pub fn broker(self) -> Option<System> {
         match self {
-            Stack::Unix | Stack::Tcp | Stack::RdkafkaMillrace => Some(System::Millrace),
+            Stack::SharedMemory | Stack::Unix | Stack::Tcp | Stack::RdkafkaMillrace => {
+                Some(System::Millrace)
+            }
             Stack::RdkafkaKafka => Some(System::Kafka),
             Stack::Aeron | Stack::AeronLive => None,
         }
@@ -48,6 +53,6 @@ impl Stack {
     }
 
     pub fn uses_millrace_client(self) -> bool {
-        matches!(self, Stack::Unix | Stack::Tcp)
+        matches!(self, Stack::SharedMemory | Stack::Unix | Stack::Tcp)
     }
 }

@@ -18,8 +18,7 @@ const LEAD_IN_SECONDS_MAX: f64 = 0.5;
 const SECONDS_MAX: f64 = 2.0;
 
 /// Acknowledged records per second.
-pub fn measure(bootstrap: &str, topic: &str, settings: &Settings) -> Result<f64> {
-    let mut options = Options::new(bootstrap);
+pub fn measure(mut options: Options, topic: &str, settings: &Settings) -> Result<f64> {
     options.send_buffer_bytes = SEND_BUFFER_BYTES;
     let mut client = Client::new(options)?;
     let topic = client.open_topic(topic, TIMEOUT)?;
