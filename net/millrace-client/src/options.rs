@@ -31,8 +31,8 @@ pub struct Options {
     pub tls: Option<crate::Tls>,
     /// Logs in on every connection, except on a Unix socket that has no login. Default: none.
     pub sasl: Option<Sasl>,
-    /// Whether connections to a Unix socket offer shared memory, on Linux. A broker that declines
-    /// is used through the socket. Default: yes.
+    /// Whether connections to a Unix socket offer shared memory, on Linux. They use the socket
+    /// if the broker declines, or if a proxy keeps the memory from arriving. Default: yes.
     pub shared_memory: bool,
     /// Whether naming a missing topic asks the broker to create it. Default: no.
     pub auto_create_topics: bool,

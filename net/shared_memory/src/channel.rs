@@ -17,7 +17,7 @@ use bytes::BufMut;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 
-use crate::region::{RING_BYTES, Region, RingHeader, Side, Word};
+use crate::region::{RING_BYTES, Region, RingHeader, Word};
 
 /// What a side waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Interest {
     Room,
 }
 
-/// One side of the stream. No call blocks. Dropping the node's side discards unread responses.
+/// One side of the stream. No call blocks.
 pub struct Channel {
     region: Region,
     written: Cell<u64>,
@@ -70,13 +70,11 @@ impl Channel {
     }
 
     /// Appends what has arrived, up to the end of the buffer's current chunk; 0 if nothing has.
-    /// After an error, the buffer's new bytes are invalid.
     #[inline]
     pub fn read(&self, socket: BorrowedFd<'_>, into: &mut impl BufMut) -> io::Result<usize> {
-        let count = self.check(self.unread())?.min(into.chunk_mut().len());
+        let count = check(self.unread())?.min(into.chunk_mut().len());
         if count > 0 {
             self.region.get(self.read.get(), count, into);
-            self.check_live()?;
             let ring = self.incoming();
             advance(&self.read, count, &ring.read, &ring.writer_waits, socket);
         }
@@ -87,7 +85,7 @@ impl Channel {
     #[inline]
     pub fn write(&self, socket: BorrowedFd<'_>, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
         if parts.iter().map(|part| part.as_ref().len()).sum::<usize>() > self.room.get() {
-            self.room.set(RING_BYTES - self.check(self.undelivered())?);
+            self.room.set(RING_BYTES - check(self.undelivered())?);
         }
         let mut count = 0;
         for part in parts.iter().map(AsRef::as_ref) {
@@ -125,27 +123,16 @@ impl Channel {
             Interest::Room => &self.outgoing().writer_waits,
         }
     }
+}
 
-    /// The bytes in a ring, if it can hold them.
-    #[inline]
-    fn check(&self, bytes: u64) -> io::Result<usize> {
-        if bytes <= RING_BYTES as u64 {
-            return Ok(bytes as usize);
-        }
-        self.check_live()?;
-        let problem = format!("the shared memory claims {bytes} bytes in a ring of {RING_BYTES}");
-        Err(io::Error::new(ErrorKind::InvalidData, problem))
+/// The bytes in a ring, if it can hold them.
+#[inline]
+fn check(bytes: u64) -> io::Result<usize> {
+    if bytes <= RING_BYTES as u64 {
+        return Ok(bytes as usize);
     }
-
-    #[inline]
-    fn check_live(&self) -> io::Result<()> {
-        match self.region.side == Side::Node || self.region.is_live() {
-            true => Ok(()),
-            false => {
-                Err(io::Error::new(ErrorKind::ConnectionReset, "the broker closed the connection"))
-            }
-        }
-    }
+    let problem = format!("the shared memory claims {bytes} bytes in a ring of {RING_BYTES}");
+    Err(io::Error::new(ErrorKind::InvalidData, problem))
 }
 
 /// Publishes a position, and wakes the other side if it `waits` for that.

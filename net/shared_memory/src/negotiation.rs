@@ -48,6 +48,8 @@ pub enum Negotiation {
     Pending,
     Accepted(Channel),
     Declined,
+    /// The node uses memory that the client cannot reach. Connect again without an offer.
+    Unusable(io::Error),
 }
 
 /// An offer that a client has sent.
@@ -105,9 +107,12 @@ impl Offer {
 
     fn conclude(&mut self) -> io::Result<Negotiation> {
         if self.response == ACCEPTANCE {
-            let lost = || io::Error::other("no file descriptor is left for the shared memory");
-            let file = self.file.take().ok_or_else(lost)?;
-            return Ok(Negotiation::Accepted(Channel::new(Region::open(&file)?)));
+            let lost = "its file did not arrive, because of a proxy or the limit of open files";
+            let file = self.file.take().ok_or_else(|| io::Error::other(lost));
+            return match file.and_then(|file| Region::open(&file)) {
+                Ok(region) => Ok(Negotiation::Accepted(Channel::new(region))),
+                Err(error) => Ok(Negotiation::Unusable(error)),
+            };
         }
         match self.response[LENGTH_BYTES..].starts_with(&ACCEPTANCE[LENGTH_BYTES..]) {
             true => Ok(Negotiation::Declined),
@@ -164,13 +169,19 @@ mod tests {
     }
 
     #[test]
+    fn an_acceptance_without_its_file_is_unusable() {
+        let (mut offer, client, mut node) = offered();
+        node.write_all(ACCEPTANCE).unwrap();
+        assert!(matches!(offer.receive(client.as_fd()), Ok(Negotiation::Unusable(_))));
+    }
+
+    #[test]
     fn any_other_response_is_an_error() {
         for (response, kind) in [
             (&b"HTTP/1.1 400"[..], ErrorKind::InvalidData),
             (b"\0\0\0\0", ErrorKind::InvalidData),
             (b"\0\0\0\x06\0\0\0\x01\0\0", ErrorKind::InvalidData),
             (b"\0\0\0\x04sh", ErrorKind::UnexpectedEof),
-            (ACCEPTANCE, ErrorKind::Other),
         ] {
             let (mut offer, client, mut node) = offered();
             node.write_all(response).unwrap();

@@ -4,16 +4,17 @@
 //! the rings are only copied from and to, and no reference to their bytes is ever made.
 //!
 //! The node creates the file and seals its size, so that neither side can make the other fault. It
-//! takes no descriptor from a client, because even closing an unknown one can block.
+//! takes no descriptor from a client, because even closing an unknown one can block. The pages are
+//! freed when both sides have unmapped them: as on a socket, responses outlast the sender's close.
 
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
 use std::ptr::{self, NonNull};
-use std::sync::atomic::{AtomicU64, Ordering, fence};
+use std::sync::atomic::AtomicU64;
 
 use bytes::BufMut;
 use rustix::fs::{self, FallocateFlags, MemfdFlags, SealFlags};
-use rustix::mm::{self, Advice, MapFlags, ProtFlags};
+use rustix::mm::{self, MapFlags, ProtFlags};
 
 /// About what the kernel buffers for a Unix socket. A larger frame passes in pieces.
 pub(crate) const RING_BYTES: usize = 256 << 10;
@@ -51,12 +52,7 @@ pub(crate) struct RingHeader {
     pub writer_waits: Word,
 }
 
-#[repr(C)]
-struct Header {
-    /// Zero once the node has begun to take the memory back.
-    is_live: Word,
-    rings: [RingHeader; 2],
-}
+type Header = [RingHeader; 2];
 
 const _: () = assert!(size_of::<Header>() <= HEADER_BYTES);
 
@@ -68,8 +64,6 @@ pub(crate) struct Region {
 
 // SAFETY: the mapping belongs to no thread.
 unsafe impl Send for Region {}
-// SAFETY: shared references make only atomic accesses and copies, as another process does anyway.
-unsafe impl Sync for Region {}
 
 impl Region {
     /// The node's mapping of new memory, and the file for the client.
@@ -78,9 +72,7 @@ impl Region {
         // A lack of memory is an error here, and would be a signal at the first access.
         fs::fallocate(&file, FallocateFlags::empty(), 0, REGION_BYTES as u64)?;
         fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
-        let region = Region::map(&file, Side::Node)?;
-        region.header().is_live.0.store(1, Ordering::Release);
-        Ok((region, file))
+        Ok((Region::map(&file, Side::Node)?, file))
     }
 
     /// The client's mapping of the file that it was sent.
@@ -102,21 +94,10 @@ impl Region {
     }
 
     #[inline]
-    fn header(&self) -> &Header {
-        // SAFETY: the first page holds it, and any bytes are valid for its atomic words.
-        unsafe { self.start.cast().as_ref() }
-    }
-
-    #[inline]
     pub fn ring(&self, writer: Side) -> &RingHeader {
-        &self.header().rings[writer as usize]
-    }
-
-    /// Whether everything that was read before this call is what the other side wrote.
-    #[inline]
-    pub fn is_live(&self) -> bool {
-        fence(Ordering::Acquire);
-        self.header().is_live.0.load(Ordering::Relaxed) != 0
+        // SAFETY: the first page holds the header, and any bytes are valid for its atomic words.
+        let header: &Header = unsafe { self.start.cast().as_ref() };
+        &header[writer as usize]
     }
 
     /// The address of a position of the stream, and how many bytes of the ring follow it.
@@ -160,15 +141,8 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
-        let start = self.start.as_ptr().cast();
-        if self.side == Side::Node {
-            // The pages count as the node's, and a client could keep them after every connection.
-            self.header().is_live.0.store(0, Ordering::SeqCst);
-            // SAFETY: the range is this mapping, which reads as zeros afterwards.
-            let _ = unsafe { mm::madvise(start, REGION_BYTES, Advice::LinuxRemove) };
-        }
         // SAFETY: mapped in `map` with this length, and no longer borrowed.
-        let _ = unsafe { mm::munmap(start, REGION_BYTES) };
+        let _ = unsafe { mm::munmap(self.start.as_ptr().cast(), REGION_BYTES) };
     }
 }
 
@@ -179,17 +153,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_can_neither_resize_the_memory_nor_keep_it() {
-        let (region, file) = Region::create().unwrap();
+    fn a_client_can_neither_resize_the_memory_nor_seal_it() {
+        let (_region, file) = Region::create().unwrap();
         for bytes in [0, 2 * REGION_BYTES as u64] {
             assert_eq!(fs::ftruncate(&file, bytes), Err(Errno::PERM));
         }
         assert_eq!(fs::fcntl_add_seals(&file, SealFlags::FUTURE_WRITE), Err(Errno::PERM));
-        let client = Region::open(&file).unwrap();
-        assert!(client.is_live());
-        drop(region);
-        assert_eq!(fs::fstat(&file).unwrap().st_blocks, 0);
-        assert!(!client.is_live());
     }
 
     #[test]

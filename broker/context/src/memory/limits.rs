@@ -60,7 +60,11 @@ impl MemoryBudget {
             config.listeners.iter().filter_map(|it| config.values.security_protocol(&it.name));
         let has_tls = protocols.any(|protocol| protocol.tls);
         let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let connections = self.bytes(MemoryShare::Connections) / connection_bytes;
+        let has_socket = !config.socket_listeners.is_empty();
+        let shared = if has_socket { self.shared_memory_connections_max() } else { 0 };
+        let unshared_bytes =
+            self.bytes(MemoryShare::Connections) - shared * SHARED_CONNECTION_BYTES;
+        let connections = unshared_bytes / connection_bytes;
         let series = self.bytes(MemoryShare::ClientState) / 2 / TELEMETRY_SERIES_BYTES;
         [
             // Unflushed batches take up to this much, and flushed ones half as much again.

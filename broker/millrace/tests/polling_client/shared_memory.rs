@@ -1,15 +1,17 @@
 //! The client on shared memory, and clients that misuse it.
 
 use std::io::Read;
+use std::net::Shutdown;
 use std::os::fd::AsFd;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 
+use bytes::Bytes;
 use millrace_client::{AsyncClient, Client, Error, Options, ProducerRecord, Sasl, Start, Topic};
 use protocol::messages::ApiVersionsRequest;
 use protocol::{ApiKey, RequestHeader};
 use shared_memory::{Channel, Interest, Negotiation, Offer};
 
-use super::steps::{TIMEOUT, assign_all, create, read, send, until, write};
+use super::steps::{TIMEOUT, assign_all, create, open, read, send, until, write};
 use super::{records, transactions};
 use crate::node::address::free_port;
 use crate::node::segments::metric;
@@ -52,6 +54,7 @@ impl Host {
             Negotiation::Pending => None,
             Negotiation::Accepted(channel) => Some(Some(channel)),
             Negotiation::Declined => Some(None),
+            Negotiation::Unusable(error) => panic!("{error}"),
         });
         (socket, channel)
     }
@@ -59,6 +62,12 @@ impl Host {
     fn await_no_connections(&self) {
         eventually("no connections", || (metric(&self.http, "connections") == 0.0).then_some(()));
     }
+}
+
+fn versions_request() -> Bytes {
+    let api_key = ApiKey::ApiVersions as i16;
+    let header = RequestHeader { api_key, api_version: 0, correlation_id: 1, client_id: None };
+    protocol::encode_request(&header, &ApiVersionsRequest::default()).unwrap()
 }
 
 fn large_value(number: u8) -> Vec<u8> {
@@ -205,10 +214,7 @@ fn a_client_that_writes_garbage_or_dies_with_a_full_ring_loses_only_its_connecti
     drop(socket);
 
     let (socket, channel) = host.offer();
-    let (channel, api_key) = (channel.unwrap(), ApiKey::ApiVersions as i16);
-    let header = RequestHeader { api_key, api_version: 0, correlation_id: 1, client_id: None };
-    let request = protocol::encode_request(&header, &ApiVersionsRequest::default()).unwrap();
-    let requests = request.repeat(5_000);
+    let (channel, requests) = (channel.unwrap(), versions_request().repeat(5_000));
     assert_eq!(channel.write(socket.as_fd(), &[&requests]).unwrap(), requests.len());
     eventually("responses wait for room", || {
         let waits = metric(&host.http, "unsent_bytes") > 500_000.0;
@@ -219,4 +225,39 @@ fn a_client_that_writes_garbage_or_dies_with_a_full_ring_loses_only_its_connecti
     assert_eq!(metric(&host.http, "unsent_bytes"), 0.0);
     let (mut client, topic) = create(&host.options(), "t", 1, 1);
     write(&mut client, topic, 0..1);
+}
+
+#[test]
+fn a_response_can_be_read_after_the_node_has_closed_the_connection() {
+    let (host, _node) = Host::start("");
+    let (socket, channel) = host.offer();
+    let (channel, mut response) = (channel.unwrap(), Vec::with_capacity(64 << 10));
+    channel.write(socket.as_fd(), &[versions_request()]).unwrap();
+    socket.shutdown(Shutdown::Write).unwrap();
+    host.await_no_connections();
+    channel.read(socket.as_fd(), &mut response).unwrap();
+    assert_eq!(response[..4], (response.len() as u32 - 4).to_be_bytes());
+}
+
+#[test]
+fn a_client_behind_a_proxy_that_drops_descriptors_falls_back_to_the_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("proxy");
+    let (host, _node) = Host::start(&format!("advertised.listeners=LOCAL://{}", path.display()));
+    let (proxy, socket) = (UnixListener::bind(&path).unwrap(), host.site.socket.clone());
+    std::thread::spawn(move || {
+        for near in proxy.incoming().flatten() {
+            let Ok(far) = UnixStream::connect(&socket) else { return };
+            for (from, to) in [(&near, &far), (&far, &near)] {
+                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                std::thread::spawn(move || {
+                    let _ = std::io::copy(&mut from, &mut to);
+                    to.shutdown(Shutdown::Both)
+                });
+            }
+        }
+    });
+    create(&host.options(), "t", 1, 1);
+    let (mut client, topic) = open(&Options::new(format!("unix:{}", path.display())), "t");
+    write(&mut client, topic, 0..100);
 }

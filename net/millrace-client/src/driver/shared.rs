@@ -51,12 +51,17 @@ impl LocalStream {
     }
 
     /// Handles the poller's report that the socket is readable, before the stream is read.
+    /// Fails with `Unsupported` if further offers are useless.
     pub fn on_readable(&mut self, is_closing: bool) -> io::Result<()> {
         match &mut self.path {
             Path::Offered(offer) => match offer.receive(self.socket.as_fd())? {
                 Negotiation::Pending => {}
                 Negotiation::Accepted(channel) => self.path = Path::Memory(channel),
                 Negotiation::Declined => self.path = Path::Socket,
+                Negotiation::Unusable(error) => {
+                    let problem = format!("the shared memory is unusable: {error}");
+                    return Err(io::Error::new(ErrorKind::Unsupported, problem));
+                }
             },
             Path::Memory(_) => self.is_closed |= !drain_wake_ups(self.socket.as_fd()),
             Path::Socket => {}

@@ -186,6 +186,9 @@ impl Slots {
                 transmit(stream, io, slot.id)
             }
         });
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unsupported) {
+            self.offers_memory = false;
+        }
         match (result, slot.stream()) {
             (Ok(()), _) => self.all[index] = Some(slot),
             (Err(error), Some(stream)) if error.kind() == ErrorKind::InvalidData => {

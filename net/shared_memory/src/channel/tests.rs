@@ -154,14 +154,9 @@ fn a_side_does_not_take_its_own_positions_from_the_shared_memory() {
 }
 
 #[test]
-fn a_client_never_reads_memory_that_the_node_has_taken_back() {
+fn responses_outlast_the_node_s_side() {
     let (client, node) = pair();
     node.write(b"response").unwrap();
-    assert_eq!(client.read(4).unwrap(), b"resp");
     drop(node);
-    assert_eq!(client.read(4).unwrap_err().kind(), ErrorKind::ConnectionReset);
-    // As if the position had been loaded just before the pages became zeros.
-    client.channel.incoming().written.0.store(8, Ordering::Relaxed);
-    assert_eq!(client.read(4).unwrap_err().kind(), ErrorKind::ConnectionReset);
-    assert!(!drain_wake_ups(client.socket.as_fd()));
+    assert_eq!(client.read(99).unwrap(), b"response");
 }
