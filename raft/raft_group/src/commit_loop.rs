@@ -1,4 +1,4 @@
-//! The shard's only WAL writer task: group commit, in which no request waits for a timer.
+//! The shard's only WAL writer task: group commit, which waits for no timer to fill a write.
 //!
 //! ```text
 //! nothing in flight   close all windows, start one write of everything sealed
@@ -11,7 +11,8 @@
 //! The next write starts before the entries of the previous one are delivered, so disk I/O overlaps
 //! with the broker's work. If there is nothing to deliver, the loop uses
 //! [`FrameLog::write_queued_alone`], which may block. At low load each entry costs one write; under
-//! load each write carries everything that arrived during the previous one.
+//! load each write carries everything that arrived during the previous one. Only a flood of small
+//! `memory` entries is slowed, by microseconds (`padding.rs`).
 
 use std::future::{Future, poll_fn};
 use std::mem;
@@ -21,9 +22,10 @@ use std::time::Duration;
 
 use local_store::wal::WalError;
 use runtime::sync::Notify;
-use runtime::time::timeout;
+use runtime::time::{Instant, sleep, timeout};
 
 use crate::apply::Event;
+use crate::padding::{PAUSE, PaddingBudget, SMALL_WINDOW_BYTES};
 use crate::shard_state::Which;
 use crate::{Apply, CommitNeed, FrameLog, RaftShard, Transport};
 
@@ -56,6 +58,7 @@ impl<W: FrameLog> RaftShard<W> {
         apply: &mut impl Apply,
         transport: &mut impl Transport,
     ) -> Result<(), WalError> {
+        let mut padding = PaddingBudget::new();
         loop {
             self.close_windows(Which::All)?;
             if !self.has_queued() {
@@ -73,7 +76,7 @@ impl<W: FrameLog> RaftShard<W> {
             }
             let is_deferred = self.may_defer();
             if is_deferred {
-                self.defer_write(apply, transport).await?;
+                self.defer_write(apply, transport, &mut padding).await?;
             }
             if accepted || is_deferred {
                 // Let memory-durability responses go out before the write takes the CPU.
@@ -97,6 +100,7 @@ impl<W: FrameLog> RaftShard<W> {
                 }
                 done = done_or_work(write.as_mut(), &self.work).await;
                 if done.is_none() {
+                    self.limit_padding(&mut padding).await;
                     let which = self.state.borrow().closes_during_write();
                     self.close_windows(which)?;
                     self.dispatch(apply, transport);
@@ -125,17 +129,36 @@ impl<W: FrameLog> RaftShard<W> {
         &self,
         apply: &mut impl Apply,
         transport: &mut impl Transport,
+        padding: &mut PaddingBudget,
     ) -> Result<(), WalError> {
         let accept = async {
             self.dispatch(apply, transport);
             while self.may_defer() {
                 self.work.notified().await;
+                self.limit_padding(padding).await;
                 self.close_windows(Which::All)?;
                 self.dispatch(apply, transport);
             }
             Ok(())
         };
         timeout(DEFERRAL_MAX, accept).await.unwrap_or(Ok(()))
+    }
+
+    /// Leaves small `memory` windows open for a moment, if too many have been closed lately.
+    async fn limit_padding(&self, budget: &mut PaddingBudget) {
+        let is_small = |bytes: &usize| (1..SMALL_WINDOW_BYTES).contains(bytes);
+        let small = self.state.borrow().memory_windows().filter(is_small).count();
+        if small == 0 || budget.admit(small, Instant::now()) {
+            return;
+        }
+        let open_bytes = || self.state.borrow().memory_windows().sum::<usize>();
+        let before = open_bytes();
+        sleep(PAUSE).await;
+        // Requests that have arrived meanwhile run first.
+        yield_once().await;
+        if open_bytes() == before {
+            budget.forgive();
+        }
     }
 
     fn check_failure(&self) -> Result<(), WalError> {

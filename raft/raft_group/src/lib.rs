@@ -39,6 +39,7 @@ mod memory_wal;
 #[cfg(simulation)]
 pub mod observer;
 mod options;
+mod padding;
 mod progress;
 mod raft_logger;
 mod references;

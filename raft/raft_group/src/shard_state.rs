@@ -241,6 +241,12 @@ impl ShardState {
             && followed.map(queued).sum::<usize>() >= bytes_max
     }
 
+    /// The sizes of the open `memory` windows.
+    pub fn memory_windows(&self) -> impl Iterator<Item = usize> {
+        let windows = self.opened.iter().filter_map(|id| self.groups.get(id)?.window.as_ref());
+        windows.filter(|window| window.durability == Durability::Memory).map(Window::len)
+    }
+
     /// Proposes the contents of the selected open windows.
     pub fn close_windows<W: FrameLog>(&mut self, which: Which, wal: &W) -> Result<(), WalError> {
         let mut opened = mem::take(&mut self.opened);
