@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use millrace_client::{Client, Delivery, Error, Options, Outcome, ProducerRecord, Start, Topic};
 
+use super::nodes::check_transport;
 use crate::clock::now_ns;
 use crate::load::Payload;
 
 pub const RECORD_BYTES: usize = 256;
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// No poll takes this long, so the kernel or the hypervisor has taken the CPU.
+/// A poll takes this long only if the thread has lost its CPU, or has a backlog to read.
 const PAUSE_NS_MIN: u64 = 250_000;
 
 /// When each record is due.
@@ -51,8 +52,10 @@ pub struct Feed {
 impl Feed {
     /// The first record is due on return.
     pub fn open(options: Options, topic: &str, per_second: u32) -> Result<Feed> {
+        let offers_memory = options.shared_memory;
         let mut client = Client::new(options)?;
         let topic = client.open_topic(topic, TIMEOUT)?;
+        check_transport(offers_memory)?;
         client.producer().warm_up(topic)?;
         let partitions = client.cluster().partition_count(topic)?;
         let deadline_ns = now_ns() + TIMEOUT.as_nanos() as u64;
@@ -81,7 +84,7 @@ impl Feed {
         self.pace.begin_ns
     }
 
-    /// How long this thread has not run during [`Self::run_until`].
+    /// The sum of the long gaps between polls during [`Self::run_until`].
     pub fn paused_ns(&self) -> u64 {
         self.paused_ns
     }

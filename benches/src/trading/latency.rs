@@ -30,7 +30,7 @@ pub struct Load<'a> {
 pub struct Measured {
     pub latencies_ns: Histogram<u64>,
     pub is_noisy: bool,
-    /// The fraction of the time in which the polling thread did not run, if that is known.
+    /// The fraction of the time that passed in long gaps between polls, if that is known.
     pub paused: Option<f64>,
 }
 

@@ -12,12 +12,13 @@ use crate::statistics::median;
 use crate::systems::Durability;
 
 const LATENCY_HEADER: &str = "| records/s | durability | stack | p50 | p99 | p99.9 | p99 over p50 \
-    | p50 over Kafka's | p50 beside the host | load paused |\n\
+    | p50 over Kafka's | p50 beside the host | gaps between polls |\n\
     |--:|---|---|--:|--:|--:|--:|--:|---|--:|";
 const LATENCY_LEGEND: &str = "Microseconds from a record's due time to its arrival at the consumer, \
     from the merged histograms, with the range of the rounds in parentheses. A stack with several \
-    settings appears with the one that has the lowest p50. The last column is the share of the time \
-    in which the host did not run the polling thread; percentiles in that share measure the host.";
+    settings appears with the one that has the lowest p50. The last column is the share of a run that \
+    passed in gaps of 250 µs or more between two polls, mostly because the host did not run the \
+    client. librdkafka's threads share one CPU.";
 const AERON_LEGEND: &str = " Two CPUs are not fair to Aeron, which is designed for a core per \
     thread: its driver and archive share one thread here, and so do its publisher and subscriber. \
     A message that does not wait for the archive never leaves the load's CPU, and can be read \
@@ -101,7 +102,7 @@ fn other_table(results: &Results) -> String {
         for &stack in Stack::value_variants() {
             let all = results.throughputs.iter();
             let own = all.filter(|it| (it.stack, it.durability) == (stack, durability));
-            let what = format!("records/s of {RECORD_BYTES} B from one thread, `{level}`");
+            let what = format!("a burst of {RECORD_BYTES} B from one thread, records/s, `{level}`");
             let rates: Vec<f64> = own.map(|it| it.per_second).collect();
             row(&format!("{what}, {}", stack.name()), &rates);
         }

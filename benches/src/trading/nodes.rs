@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use millrace_client::Options;
 use testkit::Member;
 
@@ -59,6 +59,14 @@ fn socket(member: &Member) -> PathBuf {
 
 pub fn metrics_address(member: &Member) -> SocketAddr {
     SocketAddr::new(member.address.ip(), member.address.port() + METRICS_PORT_OFFSET)
+}
+
+/// Fails unless this process has mapped a node's memory exactly if it has offered that. A client
+/// falls back to the socket silently.
+pub fn check_transport(offers_memory: bool) -> Result<()> {
+    let is_mapped = std::fs::read_to_string("/proc/self/maps")?.contains("/memfd:millrace");
+    ensure!(is_mapped == offers_memory, "the client uses another transport than its stack names");
+    Ok(())
 }
 
 /// How the client of `stack` connects.

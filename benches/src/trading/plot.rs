@@ -4,7 +4,7 @@ use super::Stack;
 use super::results::{Point, Results};
 use crate::headline::{PAIRS, Series, percentile_rows, rounded};
 
-/// Without waiting for its archive, Aeron is below the axis. The Unix socket would hide TCP.
+/// The Unix socket would hide TCP.
 const CURVES: [(Stack, &str); 5] = [
     (Stack::RdkafkaKafka, "series kafka"),
     (Stack::RdkafkaMillrace, "series muted"),
@@ -13,7 +13,7 @@ const CURVES: [(Stack, &str); 5] = [
     (Stack::Aeron, "series dashed"),
 ];
 const NOTE: &str = "Aeron's driver and archive share one thread on the broker's CPU; its archive \
-                    syncs where both sync.";
+                    syncs where both sync. Without waiting for it, Aeron is below the axis.";
 
 /// `None` if no latency was measured.
 pub fn draw(results: &Results) -> Option<String> {

@@ -42,7 +42,7 @@ pub struct LatencyWindow {
     /// The upper end of each histogram bucket in nanoseconds, and its count.
     pub buckets: Vec<(u64, u64)>,
     pub is_noisy: bool,
-    /// The fraction of the time in which the polling thread did not run, if that is known.
+    /// The fraction of the time that passed in long gaps between polls, if that is known.
     pub paused: Option<f64>,
 }
 

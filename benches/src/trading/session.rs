@@ -50,6 +50,8 @@ struct Session<'a> {
     request: &'a Request,
     rdkafka: Option<Rdkafka>,
     aeron: Option<Aeron>,
+    /// Whether the stacks of a block run in reverse order, as in every second round.
+    is_reversed: bool,
     results: Results,
 }
 
@@ -97,6 +99,7 @@ pub fn run(request: &Request) -> Result<()> {
             session.step(&name, |session| session.run_block(block))?;
         }
         blocks.reverse();
+        session.is_reversed ^= true;
     }
     for scenario in [FAILOVER, ELECTIONS].into_iter().filter(|it| request.has(*it)) {
         session.step(&format!("scenario {scenario}"), |session| session.run_cluster(scenario))?;
@@ -140,7 +143,7 @@ impl<'a> Session<'a> {
         add("CPUs", format!("broker on {}, load on {load_cpu}", place.broker_cpus));
         add("windows", format!("{rounds} of {} s", settings.seconds));
         let results = Results { conditions, is_quick: settings.quick, ..Results::default() };
-        Ok(Session { request, rdkafka, aeron, results })
+        Ok(Session { request, rdkafka, aeron, is_reversed: false, results })
     }
 
     fn step(&mut self, name: &str, measure: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
@@ -184,7 +187,11 @@ impl<'a> Session<'a> {
         let Request { place, settings, durabilities, .. } = request;
         let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
         warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
-        let stacks = || request.stacks_on(Some(system));
+        let mut stacks: Vec<Stack> = request.stacks_on(Some(system)).collect();
+        if self.is_reversed {
+            stacks.reverse();
+        }
+        let stacks = || stacks.iter().copied();
         let pairs = || durabilities.iter().flat_map(|it| stacks().map(move |stack| (stack, *it)));
         let pids = cluster.pids();
         for (stack, durability) in pairs().filter(|_| request.has(LATENCY)) {

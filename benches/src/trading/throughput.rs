@@ -4,6 +4,7 @@ use anyhow::Result;
 use millrace_client::{Client, Error, Options, ProducerRecord};
 
 use super::feed::{TIMEOUT, written};
+use super::nodes::check_transport;
 use crate::clock::now_ns;
 use crate::load::{Payload, Window};
 use crate::scenarios::Settings;
@@ -20,8 +21,10 @@ const SECONDS_MAX: f64 = 2.0;
 /// Acknowledged records per second.
 pub fn measure(mut options: Options, topic: &str, settings: &Settings) -> Result<f64> {
     options.send_buffer_bytes = SEND_BUFFER_BYTES;
+    let offers_memory = options.shared_memory;
     let mut client = Client::new(options)?;
     let topic = client.open_topic(topic, TIMEOUT)?;
+    check_transport(offers_memory)?;
     let values = Payload::new(1).bytes(RECORD_BYTES * RECORDS_PER_POLL);
     let start_ns = now_ns() + (settings.lead_in.min(LEAD_IN_SECONDS_MAX) * 1e9) as u64;
     let end_ns = start_ns + (settings.seconds.min(SECONDS_MAX) * 1e9) as u64;
