@@ -1,7 +1,7 @@
 //! Guarantees of shards and their mailboxes on real threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use runtime::shards::{self, Context, Options, Pinning, ShardId};
@@ -179,6 +179,32 @@ fn pinned_spinning_shards_start_and_stop() {
         // A shard that parks sleeps once per timer; a page fault may add a few.
         assert!(*slept < TIMERS / 2, "shard {shard} slept {slept} times instead of spinning");
     }
+}
+
+#[test]
+fn a_spinning_shard_leaves_the_real_time_class() {
+    // SAFETY: a plain system call.
+    let is_realtime = |thread| unsafe { libc::sched_getscheduler(thread) } & libc::SCHED_FIFO != 0;
+    let (spin, realtime) = (Duration::from_secs(3600), shards::Realtime::IfGranted);
+    let seen = Arc::new(OnceLock::new());
+    let report = Arc::clone(&seen);
+    shards::run(Options { spin, realtime, ..options(1) }, move |_: Context<()>| {
+        let report = Arc::clone(&report);
+        async move {
+            // SAFETY: a plain system call.
+            let shard = unsafe { libc::gettid() };
+            let was_granted = is_realtime(shard);
+            let has_left = move || (!is_realtime(shard)).then_some(());
+            let wait = move || testkit::poll(Duration::from_secs(10), has_left).is_some();
+            report.set((was_granted, runtime::task::blocking(wait).await)).unwrap();
+        }
+    })
+    .unwrap();
+    let (was_granted, has_left) = *seen.get().unwrap();
+    if !was_granted {
+        return testkit::skip("this host or executor grants no real-time priority");
+    }
+    assert!(has_left, "the shard starves the other threads of its CPU");
 }
 
 #[test]
