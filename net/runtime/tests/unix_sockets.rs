@@ -10,12 +10,14 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::os::unix::net::{self, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Barrier, Mutex};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_lite::future::zip;
 use runtime::block_on;
 use runtime::net::{LocalUser, TcpStream, UnixListener};
 use runtime::shards::{self, Context, Options};
+use runtime::time::timeout;
 use tempfile::TempDir;
 
 fn socket_path() -> (PathBuf, TempDir) {
@@ -65,6 +67,34 @@ fn a_connection_names_its_user_and_carries_more_than_the_buffers_hold() {
         assert!(received == vec![1; BYTES]);
     });
     assert!(client.join().unwrap() == vec![2; BYTES]);
+}
+
+#[test]
+fn a_large_response_fits_into_the_send_buffer() {
+    let allowed = fs::read_to_string("/proc/sys/net/core/wmem_max").unwrap();
+    // The kernel doubles the size that it allows, and counts its own overhead too.
+    let bytes = allowed.trim().parse::<usize>().unwrap().min(2 << 20) * 3 / 2;
+    let (path, _dir) = socket_path();
+    let listener = bind(&path, 0o600).unwrap();
+    let _never_reads = UnixStream::connect(path).unwrap();
+    block_on(async move {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut response = vec![Bytes::from(vec![0; bytes])];
+        let written = timeout(Duration::from_secs(10), stream.write_all(&mut response)).await;
+        written.expect("the write does not wait for the client").unwrap();
+    });
+}
+
+#[test]
+fn another_programs_lock_on_the_directory_does_not_hold_up_a_free_path() {
+    let (path, dir) = socket_path();
+    let directory = fs::File::open(dir.path()).unwrap();
+    directory.lock_shared().unwrap();
+    block_on(async move {
+        // Half of the wait before a dead socket is replaced.
+        let bound = timeout(Duration::from_secs(5), UnixListener::bind(&path, 0o600, 8)).await;
+        bound.expect("nothing has to be removed").unwrap();
+    });
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(super) const KEYS: &[Key] = &[
     string("listener.security.protocol.map", V1).default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT").low()
         .applied("The security protocol of each listener name: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Read only at startup."),
     int("socket.send.buffer.bytes", V1).default("102400").high()
-        .applied("SO_SNDBUF of client sockets. If unset or -1, the operating system tunes it automatically."),
+        .applied("SO_SNDBUF of client sockets. If unset or -1, the operating system tunes it automatically, and a Unix socket gets 2 MiB."),
     int("socket.receive.buffer.bytes", V1).default("102400").high()
         .applied("SO_RCVBUF of client sockets. If unset or -1, the operating system tunes it automatically."),
     int("socket.request.max.bytes", V1).default("104857600").valid(AtLeast(1)).high()

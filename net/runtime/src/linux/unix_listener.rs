@@ -18,13 +18,19 @@ use std::time::Duration;
 
 use super::blocking;
 use super::readiness::readable;
-use super::socket::cvt;
+use super::socket::{cvt, set_option};
 use crate::net::{LocalUser, TcpStream};
 use crate::time::{Instant, sleep};
 
 /// A holder that takes longer is stopped or is not a node, and only the check remains.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+/// For a path without a file, where the lock only covers the moment between `bind` creating the
+/// file and attaching the socket. Programs lock directories for as long as they run.
+const FREE_PATH_LOCK_WAIT_MAX: Duration = Duration::from_millis(100);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(1);
+/// The kernel grows the buffers of TCP up to 4 MiB, but leaves a Unix socket at about 200 KiB. It
+/// caps this value at `net.core.wmem_max`, and then doubles it.
+const SEND_BUFFER_BYTES: i32 = 2 << 20;
 
 /// A listening Unix socket. Unix sockets have no `SO_REUSEPORT`, so each shard accepts from a clone,
 /// which can be sent to it. Dropping the last clone removes the file.
@@ -48,7 +54,12 @@ impl UnixListener {
     /// the file of a dead socket, and otherwise fails as [`UnixListener::check_free`] does.
     pub async fn bind(path: &Path, mode: u32, backlog: i32) -> io::Result<UnixListener> {
         // Two nodes may find the same dead socket, and the second would remove the first one's.
-        let _lock = lock(directory_of(path)).await;
+        let probed = path.to_owned();
+        let wait_max = match blocking::run(move || is_dead_socket(&probed)).await? {
+            true => LOCK_WAIT_MAX,
+            false => FREE_PATH_LOCK_WAIT_MAX,
+        };
+        let _lock = lock(directory_of(path), wait_max).await;
         let path = path.to_owned();
         Ok(UnixListener(Arc::new(blocking::run(move || listen(path, mode, backlog)).await?)))
     }
@@ -72,6 +83,9 @@ impl UnixListener {
                 Ok((stream, _)) => {
                     let fd = OwnedFd::from(stream);
                     let user = peer_user(&fd)?;
+                    // The connection works with the default too.
+                    let (level, name) = (libc::SOL_SOCKET, libc::SO_SNDBUF);
+                    let _ = set_option(fd.as_raw_fd(), level, name, SEND_BUFFER_BYTES);
                     return Ok((TcpStream(super::net::TcpStream::new(fd.into())), user));
                 }
                 Err(e) if e.kind() == ErrorKind::WouldBlock => readable(socket.as_fd()).await?,
@@ -87,13 +101,21 @@ fn directory_of(path: &Path) -> &Path {
 }
 
 /// `None` if the lock cannot be had, for example because the directory is not readable.
-async fn lock(directory: &Path) -> Option<File> {
+async fn lock(directory: &Path, wait_max: Duration) -> Option<File> {
     let path = directory.to_owned();
     let (file, started) = (blocking::run(move || File::open(path)).await.ok()?, Instant::now());
     loop {
         match file.try_lock() {
-            Err(TryLockError::WouldBlock) if started.elapsed() < LOCK_WAIT_MAX => {
+            Err(TryLockError::WouldBlock) if started.elapsed() < wait_max => {
                 sleep(LOCK_RETRY_INTERVAL).await;
+            }
+            Err(TryLockError::WouldBlock) => {
+                tracing::info!(
+                    directory = %directory.display(),
+                    waited = ?wait_max,
+                    "another process has locked the socket's directory; continuing without the lock"
+                );
+                return None;
             }
             locked => return locked.ok().map(|()| file),
         }
