@@ -54,11 +54,16 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<SocketListener>, Conf
         if sockets.iter().any(|other| other.path == Path::new(path)) {
             return Err(bad("each listener must have a different path".to_owned()));
         }
-        let protocol = protocols.get(&name).copied().unwrap_or_default();
+        let mapped = protocols.get(&name).copied();
+        let protocol = mapped.or(SecurityProtocol::parse(&name)).unwrap_or_default();
         if protocol.tls {
             let reason =
                 format!("a Unix socket has no TLS; map {name} to PLAINTEXT or SASL_PLAINTEXT");
             return Err(bad(reason));
+        }
+        // Served as plaintext, it would lack the login that its name promises.
+        if protocol.sasl && mapped.is_none() {
+            return Err(bad(format!("add {name}:{name} to listener.security.protocol.map")));
         }
         let (path, advertised) = (PathBuf::from(path), path.to_owned());
         sockets.push(SocketListener { name, path, advertised, mode, protocol });
@@ -201,6 +206,11 @@ mod tests {
             ("listeners=PLAINTEXT://:1,PLAINTEXT:///b", "a different name"),
             ("listeners=L:///a,M:////a", "a different path"),
             ("listeners=SSL:///a", "has no TLS"),
+            ("listeners=SSL:///a\nlistener.security.protocol.map=A:SSL", "has no TLS"),
+            (
+                "listeners=SASL_PLAINTEXT:///a\nlistener.security.protocol.map=A:SSL",
+                "add SASL_PLAINTEXT:SASL_PLAINTEXT",
+            ),
             ("advertised.listeners=LOCAL://h:1", "give a path"),
             ("advertised.listeners=PLAINTEXT:///a", "no Unix socket PLAINTEXT"),
             ("controller.listener.names=LOCAL", "needs a host and a port"),
