@@ -215,15 +215,16 @@ pub fn run(command: Command) -> Result<()> {
     }
 }
 
-/// Kafka stores any principal type, but every session here is a `User` with `Role`s.
+/// Kafka stores any principal, but every session here is a `User` with `Role`s, or a `Local` user.
 fn type_warning(principal: &Principal) -> Option<String> {
-    (!matches!(principal.kind(), "User" | "Role" | "Local")).then(|| {
-        let principal = printable(principal.as_str());
-        format!(
-            "warning: {principal} matches no client; the principal types are User, Role and Local, \
-             and they are case-sensitive"
-        )
-    })
+    let is_uid = |name: &str| name.parse::<u32>().is_ok_and(|uid| uid.to_string() == name);
+    let reason = match principal.kind() {
+        "User" | "Role" => return None,
+        "Local" if is_uid(principal.name()) => return None,
+        "Local" => "a local user is named by its numeric user id, as in Local:1000",
+        _ => "the principal types are User, Role and Local, and they are case-sensitive",
+    };
+    Some(format!("warning: {} matches no client; {reason}", printable(principal.as_str())))
 }
 
 fn print(acls: &[Acl], output: Output) -> Result<()> {
@@ -257,5 +258,16 @@ mod tests {
         assert!(warning("user:carol").unwrap().contains("user:carol matches no client"));
         assert_eq!((warning("User:carol"), warning("Role:traders")), (None, None));
         assert_eq!(warning("Local:1000"), None);
+    }
+
+    #[test]
+    fn a_local_user_that_is_not_a_plain_user_id_is_warned_about() {
+        let warning = |text| type_warning(&Principal::parse(text).unwrap());
+        for text in
+            ["Local:daemon", "Local:*", "Local:01", "Local:+1", "Local:", "Local:4294967296"]
+        {
+            assert!(warning(text).is_some_and(|it| it.contains("numeric user id")), "{text}");
+        }
+        assert_eq!(warning("Local:0"), None);
     }
 }
