@@ -73,6 +73,9 @@ pub struct NodeContext {
     pub quota_buckets: QuotaBuckets,
     /// The file descriptor budget. Set before the shards start; if unset, generous defaults apply.
     pub descriptors: OnceLock<Descriptors>,
+    /// The node starts sooner with the smallest WAL files. Unlike a configured size, they do not
+    /// limit a batch. Set before the shards start, by an embedded node.
+    pub wants_small_wal_files: AtomicBool,
     /// Set once shard 0 has opened the data directory.
     space: OnceLock<SpacePlan>,
     authentication: OnceLock<NodeAuthentication>,
@@ -118,6 +121,7 @@ impl NodeContext {
             cold_store: OnceLock::new(),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
+            wants_small_wal_files: AtomicBool::new(false),
             space: OnceLock::new(),
             authentication: OnceLock::new(),
             on_ready,
@@ -146,7 +150,8 @@ impl NodeContext {
     /// Sizes the WAL and the reserve for a data volume of `volume_bytes`. The first call decides.
     pub fn plan_space(&self, volume_bytes: u64) -> &SpacePlan {
         let shards = self.metrics.shards.len();
-        self.space.get_or_init(|| SpacePlan::new(&self.config, shards, volume_bytes))
+        let is_small = self.wants_small_wal_files.load(Ordering::Relaxed);
+        self.space.get_or_init(|| SpacePlan::new(&self.config, shards, volume_bytes, is_small))
     }
 
     /// The sizes of the WAL and the reserve.

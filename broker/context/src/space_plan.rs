@@ -32,16 +32,25 @@ pub struct SpacePlan {
     pub backlog_bytes_max: usize,
     /// Free space below which produce is rejected.
     pub reserve_bytes: u64,
-    /// The size of the volume, if it made the WAL files smaller than the default.
+    /// The size of the volume, if the WAL files are smaller than the default.
     small_volume_bytes: Option<u64>,
 }
 
 impl SpacePlan {
     /// The plan for a volume of `volume_bytes`; 0 stands for a file system that reports no size.
-    pub fn new(config: &NodeConfig, shards: usize, volume_bytes: u64) -> SpacePlan {
+    /// With `wants_small_files`, WAL files are as small as on the smallest volume.
+    pub fn new(
+        config: &NodeConfig,
+        shards: usize,
+        volume_bytes: u64,
+        wants_small_files: bool,
+    ) -> SpacePlan {
         let volume = if volume_bytes == 0 { u64::MAX } else { volume_bytes };
         let shards = shards as u64;
-        let fitted = (volume / shards / WAL_FILE_SHARE / MIB * MIB).max(WAL_FILE_BYTES_MIN);
+        let fitted = match wants_small_files {
+            true => WAL_FILE_BYTES_MIN,
+            false => (volume / shards / WAL_FILE_SHARE / MIB * MIB).max(WAL_FILE_BYTES_MIN),
+        };
         let is_configured = config.values.set_value("millrace.wal.file.bytes").is_some();
         let is_small = !is_configured && fitted < config.wal_file_bytes;
         let (wal_file_bytes, backlog_bytes_max) = match is_small {
@@ -90,7 +99,7 @@ mod tests {
     fn plan(settings: &str, shards: usize, volume_mib: u64) -> (u64, u64, u64) {
         let text = format!("node.id=1\nlog.dirs=/x\n{settings}");
         let config = NodeConfig::from_properties(&text).unwrap().0;
-        let plan = SpacePlan::new(&config, shards, volume_mib * MIB);
+        let plan = SpacePlan::new(&config, shards, volume_mib * MIB, false);
         (plan.wal_file_bytes / MIB, plan.backlog_bytes_max as u64 / MIB, plan.reserve_bytes / MIB)
     }
 

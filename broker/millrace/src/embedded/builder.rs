@@ -36,7 +36,7 @@ impl Builder {
     /// | `group.initial.rebalance.delay.ms` | 0 |
     /// | `millrace.shards` | 1 |
     /// | `millrace.memory.bytes` | 512 MiB |
-    /// | `millrace.wal.file.bytes` | 2 MiB |
+    /// | `millrace.wal.file.bytes` | 2 MiB; a larger batch gets a file of its own |
     ///
     /// Clients use the listener `CLIENT`, and nodes the listener `CONTROLLER`. Both are plaintext
     /// unless `listener.security.protocol.map` says otherwise.

@@ -48,6 +48,7 @@ impl RunningNode {
         let descriptors = limit.map(|limit| (limit / nodes as u64).max(DESCRIPTORS_MIN));
         let Prepared { context, addresses, options } =
             startup::prepare_within(config, |_| (), descriptors).map_err(invalid)?;
+        context.wants_small_wal_files.store(true, Ordering::Relaxed);
         // A child process that the program has just forked still holds the previous run's sockets.
         free_ports::wait_until_free_with(&addresses, |message| tracing::warn!("{message}"))
             .map_err(|error| Error::NodeFailed { node: id, reason: error.to_string() })?;

@@ -41,7 +41,7 @@ const UNSUPPORTED: [(&str, &str); 26] = [
 /// Defaults that make a start and a group's first rebalance quick, and let many clusters share a
 /// host.
 const FOR_TESTS: &str = "group.initial.rebalance.delay.ms=0\nmillrace.shards=1\n\
-    millrace.memory.bytes=536870912\nmillrace.wal.file.bytes=2097152\n";
+    millrace.memory.bytes=536870912\n";
 
 /// The user's configs in properties syntax.
 pub(super) fn overrides(configs: &[(String, String)]) -> Result<Vec<String>, Error> {

@@ -5,8 +5,9 @@ use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use client::{Client, Connection, Security};
+use client::{Client, Connection, NewRecord, NewTopic, Security, Start};
 use millrace::embedded::Cluster;
+use record::Codec;
 
 use super::records::{address, assert_holds, client, create, data_dir, write};
 
@@ -98,6 +99,30 @@ fn a_single_node_restarts_with_more_records_than_a_wal_file_holds() {
     cluster.stop_node(1).unwrap();
     cluster.start_node(1).unwrap();
     assert_holds(&cluster, 0..10_000);
+}
+
+#[test]
+fn a_topic_can_allow_a_record_that_is_larger_than_a_wal_file() {
+    let value = vec![b'v'; 5 << 20];
+    for count in [1, 3] {
+        let mut cluster = Cluster::builder().nodes(count).start().unwrap();
+        let configs = vec![("max.message.bytes".to_owned(), (6 << 20).to_string())];
+        let mut before = client(&cluster);
+        before.create_topic(&NewTopic { name: "t".into(), configs, ..<_>::default() }).unwrap();
+        let mut writer = before.writer("t", None, Codec::None).unwrap();
+        writer.write(&NewRecord { value: Some(value.clone()), ..<_>::default() }).unwrap();
+        writer.flush().unwrap();
+        cluster.stop_node(1).unwrap();
+        cluster.start_node(1).unwrap();
+        let mut after = client(&cluster);
+        let mut reader = after.reader("t", None, Start::Beginning).unwrap();
+        let mut read = Vec::new();
+        while reader.lag().unwrap() > 0 {
+            read.extend(reader.read().unwrap().into_iter().map(|record| record.value.unwrap()));
+        }
+        assert!(read == [&value[..]]);
+        cluster.check().unwrap();
+    }
 }
 
 #[test]
