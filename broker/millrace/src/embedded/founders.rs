@@ -5,7 +5,7 @@
 //! which Raft allows at any time. Runs on each node's metadata shard.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use metadata::METADATA_GROUP;
@@ -23,6 +23,8 @@ pub(super) struct Founders {
     nodes: Vec<Founder>,
     /// The number of nodes whose metadata group runs.
     voting: AtomicUsize,
+    /// Whether a node has been ready to change the metadata.
+    has_leader: AtomicBool,
 }
 
 struct Founder {
@@ -35,7 +37,8 @@ impl Founders {
     pub fn new(ports: &[NodePorts]) -> Founders {
         let founder =
             |node: &NodePorts| Founder { peers: node.peers.address, directory: OnceLock::new() };
-        Founders { nodes: ports.iter().map(founder).collect(), voting: AtomicUsize::new(0) }
+        let nodes = ports.iter().map(founder).collect();
+        Founders { nodes, voting: AtomicUsize::new(0), has_leader: AtomicBool::new(false) }
     }
 
     /// Waits until every node accepts peers, and records their directory ids. Learning one later
@@ -63,7 +66,14 @@ impl Founders {
             wait_until(|| self.voting.load(Ordering::Relaxed) == self.nodes.len()).await;
             let _ = shard.replicas.raft.campaign(METADATA_GROUP);
         }
-        wait_until(|| shard.cluster.metadata_writer.metadata_leader().is_some()).await;
+        // Followers learn of the leader before its first entry is committed. Until then it rejects
+        // their registrations, which they would repeat only after a delay.
+        let writer = &shard.cluster.metadata_writer;
+        wait_until(|| {
+            self.has_leader.fetch_or(writer.leads_metadata(), Ordering::Relaxed);
+            self.has_leader.load(Ordering::Relaxed) && writer.metadata_leader().is_some()
+        })
+        .await;
     }
 }
 
