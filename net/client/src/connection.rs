@@ -2,21 +2,30 @@
 
 use crate::advertised::tls_failure;
 use crate::error::ClientError;
-use crate::login::log_in;
+use crate::login::setup_failure;
 use crate::security::Security;
 use crate::socket::Socket;
 use crate::transport::Transport;
 use crate::unix;
 use bytes::{Bytes, BytesMut};
-use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes};
-use std::collections::BTreeMap;
+use millrace_client::setup::{Profile, Setup, SetupError, Versions};
+use protocol::api::response_header_version;
+use protocol::messages::ApiVersionsRequest;
+use protocol::wire::Reader;
+use protocol::{ApiKey, ApiRequest, ErrorCode, RequestHeader, StrBytes};
+use sasl::client::Credentials;
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const CLIENT_ID: &str = "millrace-cli";
+const PROFILE: Profile = Profile {
+    software_name: CLIENT_ID,
+    first_version: 3,
+    falls_back: true,
+    authenticate_version_max: 2,
+};
 /// Applies to connecting and to the first response, so that a hung node does not block trying the
 /// next one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,18 +43,11 @@ pub struct Connection {
     address: String,
     channel: Channel,
     correlation_id: i32,
-    /// API key to the versions that the node serves.
-    served: BTreeMap<i16, (i16, i16)>,
+    served: Versions,
     /// A response is missing or incomplete, so further bytes cannot be matched to a request.
     is_broken: bool,
     /// When to stop using the connection, shortly before its SASL session expires.
     renew_at: Option<Instant>,
-}
-
-fn versions_request() -> ApiVersionsRequest {
-    ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
-        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
 impl Connection {
@@ -58,7 +60,7 @@ impl Connection {
     /// a login only if its listener uses SASL, so that one `security` fits all nodes.
     pub fn open_with(address: &str, security: &Security) -> Result<Self, ClientError> {
         if let Some(transport) = security.transport.clone() {
-            return Self::over(address, Channel::Transport(transport));
+            return Self::over(address, Channel::Transport(transport), None);
         }
         let stream = connect(address)?;
         let timeouts = stream.set_read_timeout(Some(CONNECT_TIMEOUT));
@@ -69,12 +71,8 @@ impl Connection {
             let failed = |cause| tls_failure(address.to_owned(), cause);
             stream.start_tls(config, address).map_err(failed)?;
         }
-        let mut connection = Self::over(address, Channel::Socket(stream))?;
-        if let Some(credentials) = &security.credentials {
-            let began = Instant::now();
-            let lifetime = log_in(&mut connection, address, credentials)?;
-            connection.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 5 * 4));
-        }
+        let connection =
+            Self::over(address, Channel::Socket(stream), security.credentials.clone())?;
         if let Channel::Socket(stream) = &connection.channel {
             let timeout_set = stream.tcp.set_read_timeout(Some(RESPONSE_TIMEOUT));
             timeout_set.map_err(|cause| broken(address, cause))?;
@@ -82,45 +80,38 @@ impl Connection {
         Ok(connection)
     }
 
-    fn over(address: &str, channel: Channel) -> Result<Self, ClientError> {
+    fn over(
+        address: &str,
+        channel: Channel,
+        credentials: Option<Credentials>,
+    ) -> Result<Self, ClientError> {
         let mut connection = Self {
             address: address.to_owned(),
             channel,
             correlation_id: 0,
-            served: BTreeMap::new(),
+            served: Versions::default(),
             is_broken: false,
             renew_at: None,
         };
-        connection.learn_versions()?;
+        let began = Instant::now();
+        let mut setup = Setup::new(&PROFILE, credentials, unix::path_of(address).is_some());
+        while let Some(request) = setup.request() {
+            let header = connection.header(request.api, request.version);
+            let response = connection.exchange(&header, &[request.frame(&header)])?;
+            advance(&mut setup, &header, &response).map_err(|it| setup_failure(address, it))?;
+        }
+        connection.served = setup.versions().clone();
+        connection.renew_at = setup.renew_after().map(|after| began + after);
         Ok(connection)
-    }
-
-    /// Tries version 3 first. A node that lacks it responds with an error in version 0.
-    fn learn_versions(&mut self) -> Result<(), ClientError> {
-        let request = versions_request();
-        let frame = self.exchange_frame(&request, 3)?;
-        let response = match decode::<ApiVersionsResponse>(frame.clone(), 3) {
-            Ok(response) if response.error_code == ErrorCode::None.code() => response,
-            _ => {
-                let frame = self.exchange_frame(&request, 0)?;
-                decode::<ApiVersionsResponse>(frame, 0)?
-            }
-        };
-        ClientError::check(
-            || format!("ask {} for its versions", self.address),
-            response.error_code,
-            None,
-        )?;
-        let ranges =
-            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
-        self.served = ranges.collect();
-        Ok(())
     }
 
     /// Whether the node supports a later format version than the one that it knows as finalized.
     pub fn awaits_format_version(&mut self) -> Result<bool, ClientError> {
         const FEATURE: &str = "millrace.format.version";
-        let response = self.call(&versions_request())?;
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let response = self.call(&request)?;
         let supported = response.supported_features.iter().find(|it| &*it.name == FEATURE);
         let finalized = response.finalized_features.iter().find(|it| &*it.name == FEATURE);
         Ok(supported.map(|it| it.max_version) > finalized.map(|it| it.max_version_level))
@@ -138,18 +129,9 @@ impl Connection {
 
     /// The highest version up to `limit` that the node and this client know.
     pub fn version_up_to(&self, api: ApiKey, limit: i16) -> Result<i16, ClientError> {
-        let ours = protocol::served_range(api as i16).map(|range| (range.min, range.max));
-        let theirs = self.served.get(&(api as i16)).copied();
-        let common = ours
-            .zip(theirs)
-            .map(|(ours, theirs)| (ours.0.max(theirs.0), ours.1.min(theirs.1).min(limit)));
-        match common {
-            Some((min, max)) if min <= max => Ok(max),
-            _ => Err(ClientError::NotServed {
-                address: self.address.clone(),
-                api: format!("{api:?}"),
-            }),
-        }
+        let ours = protocol::served_range(api as i16);
+        let common = ours.and_then(|ours| self.served.highest(api, ours.min..=ours.max.min(limit)));
+        common.ok_or_else(|| ClientError::not_served(&self.address, api))
     }
 
     /// Sends a request in the highest common version and waits for its response.
@@ -164,18 +146,9 @@ impl Connection {
         limit: i16,
     ) -> Result<T::Response, ClientError> {
         let version = self.version_up_to(T::API, limit)?;
-        let frame = self.exchange_frame(request, version)?;
-        decode(frame, version)
-    }
-
-    fn exchange_frame<T: ApiRequest>(
-        &mut self,
-        request: &T,
-        version: i16,
-    ) -> Result<Bytes, ClientError> {
         let header = self.header(T::API, version);
-        let frame = protocol::encode_request(&header, request)?;
-        self.exchange(&header, &[frame])
+        let response = self.exchange(&header, &[protocol::encode_request(&header, request)?])?;
+        Ok(protocol::decode_response(response, version)?.1)
     }
 
     /// The header of the next request.
@@ -216,6 +189,14 @@ impl Connection {
         self.is_broken = false;
         Ok(response)
     }
+}
+
+fn advance(setup: &mut Setup, request: &RequestHeader, response: &[u8]) -> Result<(), SetupError> {
+    let mut body = Reader::at(response, size_of_val(&request.correlation_id));
+    if response_header_version(request.api_key, request.api_version) == 1 {
+        body.skip_tagged_fields()?;
+    }
+    setup.advance(&mut body)
 }
 
 fn exchange_on_socket(
@@ -282,10 +263,6 @@ fn undelivered(address: &str, cause: std::io::Error) -> ClientError {
     }
 }
 
-fn decode<T: ApiResponse>(frame: Bytes, version: i16) -> Result<T, ClientError> {
-    Ok(protocol::decode_response::<T>(frame, version)?.1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -334,5 +311,15 @@ mod tests {
             message.contains(&port.to_string()) && message.contains("--bootstrap"),
             "{message}"
         );
+    }
+
+    #[test]
+    fn the_versions_of_an_old_broker_are_learned_with_version_0() {
+        let (address, cluster) = crate::mock_cluster::start(1, &[1]);
+        cluster.lock().unwrap().is_old = true;
+        let connection = Connection::open(&address).unwrap();
+        assert_eq!(connection.version_up_to(ApiKey::Fetch, 12).unwrap(), 12);
+        let too_old = connection.version_up_to(ApiKey::Fetch, 3);
+        assert!(matches!(too_old, Err(ClientError::NotServed { .. })));
     }
 }

@@ -1,7 +1,7 @@
 //! Client errors, with messages written for the user.
 
 use crate::advertised;
-use protocol::{DecodeError, EncodeError, ErrorCode};
+use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
 use record::{BatchError, BuildError};
 
 /// Released programs match on this exhaustively, so it gains no variants.
@@ -61,15 +61,23 @@ impl ClientError {
         code: i16,
         message: Option<&str>,
     ) -> Result<(), Self> {
-        match ErrorCode::from_code(code) {
-            Some(ErrorCode::None) => Ok(()),
-            None => Err(Self::UnknownCode { what: what(), code }),
-            Some(code) => {
-                let own = message.map(str::trim).filter(|message| !message.is_empty());
-                let reason = own.map_or_else(|| explain(code).to_owned(), str::to_owned);
-                Err(Self::Refused { what: what(), code, reason })
-            }
+        if code == ErrorCode::None.code() {
+            Ok(())
+        } else {
+            Err(Self::rejected(what(), code, message))
         }
+    }
+
+    pub(crate) fn rejected(what: String, code: i16, message: Option<&str>) -> Self {
+        let Some(code) = ErrorCode::from_code(code) else {
+            return Self::UnknownCode { what, code };
+        };
+        let own = message.map(str::trim).filter(|message| !message.is_empty());
+        Self::Refused { what, code, reason: own.unwrap_or_else(|| explain(code)).to_owned() }
+    }
+
+    pub(crate) fn not_served(address: &str, api: ApiKey) -> Self {
+        Self::NotServed { address: address.to_owned(), api: format!("{api:?}") }
     }
 
     /// Whether the same call may succeed later, as after a restart or an election.

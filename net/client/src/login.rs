@@ -1,50 +1,32 @@
-//! The client's side of SaslHandshake and SaslAuthenticate.
+//! Explains why a connection could not be set up, or lacks a login.
 
-use std::time::Duration;
-
-use protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use millrace_client::setup::SetupError;
+use protocol::messages::SaslHandshakeRequest;
 use protocol::{ErrorCode, StrBytes};
-use sasl::client::Credentials;
 
 use crate::connection::Connection;
 use crate::error::ClientError;
 
-/// Logs in, and returns the session's lifetime if it has one.
-pub(crate) fn log_in(
-    connection: &mut Connection,
-    address: &str,
-    credentials: &Credentials,
-) -> Result<Option<Duration>, ClientError> {
-    let what = || format!("log in to {address}");
-    let name = credentials.mechanism().name();
-    let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(name));
-    let response = connection.call(&request)?;
-    let enabled: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
-    let reason = match response.error_code == ErrorCode::IllegalSaslState.code() {
-        true if crate::unix::path_of(address).is_some() => return Ok(None),
-        true => "the listener does not use SASL".to_owned(),
-        false => format!("{name} is not enabled; the listener has {}", enabled.join(", ")),
-    };
-    ClientError::check(what, response.error_code, Some(&reason))?;
-    let (mut client, mut message) = credentials.start();
-    loop {
-        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        let response = connection.call(&request)?;
-        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
-        let next = client.respond(&response.auth_bytes);
-        let code = ErrorCode::SaslAuthenticationFailed;
-        match next.map_err(|it| ClientError::Refused {
-            what: what(),
-            code,
-            reason: it.to_string(),
-        })? {
-            Some(next) => message = next,
-            None => {
-                let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok();
-                return Ok(lifetime_ms.filter(|ms| *ms > 0).map(Duration::from_millis));
-            }
+pub(crate) fn setup_failure(address: &str, error: SetupError) -> ClientError {
+    let (code, reason) = match error {
+        SetupError::Malformed(cause) => return ClientError::Decode(cause.into()),
+        SetupError::Unsupported(api) => return ClientError::not_served(address, api),
+        SetupError::Versions(code) => {
+            let what = format!("ask {address} for its versions");
+            return ClientError::rejected(what, code.number(), None);
         }
-    }
+        SetupError::NoSasl { .. } => (ErrorCode::IllegalSaslState.code(), Some(error.to_string())),
+        SetupError::Mechanism { mechanism, code, offered } => {
+            let reason =
+                format!("{mechanism} is not enabled; the listener has {}", offered.join(", "));
+            (code.number(), Some(reason))
+        }
+        SetupError::Rejected { code, message } => (code.number(), message),
+        SetupError::Server(cause) => {
+            (ErrorCode::SaslAuthenticationFailed.code(), Some(cause.to_string()))
+        }
+    };
+    ClientError::rejected(format!("log in to {address}"), code, reason.as_deref())
 }
 
 /// Fails if the listener uses SASL. Such a listener closes the connection on a request without a

@@ -46,6 +46,8 @@ pub struct Cluster {
     pub drops_response: Option<ApiKey>,
     /// If set, the nodes require a SASL login, and this counts the requests that they rejected.
     pub requests_without_login: Option<usize>,
+    /// Whether the nodes serve only version 0 of ApiVersions.
+    pub is_old: bool,
     producers: i64,
 }
 
@@ -118,6 +120,9 @@ fn share_offsets() -> DescribeShareGroupOffsetsResponse {
 impl Cluster {
     fn response(&mut self, header: &RequestHeader, body: Bytes) -> Bytes {
         match ApiKey::try_from(header.api_key).unwrap() {
+            ApiKey::ApiVersions if self.is_old && header.api_version > 0 => {
+                protocol::api_versions::unsupported_version(header).unwrap()
+            }
             ApiKey::ApiVersions => {
                 write(header, &protocol::api_versions::response(header.api_version, &[], -1))
             }

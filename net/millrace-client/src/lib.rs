@@ -95,6 +95,8 @@ mod network;
 mod options;
 mod producer;
 mod session;
+#[doc(hidden)]
+pub mod setup;
 mod wire;
 
 pub use address::Address;

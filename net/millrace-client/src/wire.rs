@@ -2,7 +2,7 @@
 //!
 //! Every message is written into the connection's buffer and read in place. `kafka-protocol`'s
 //! structs would allocate for each request, and by counts that a broker declares. All versions are
-//! flexible ones, except for SaslHandshake, which has none.
+//! flexible ones.
 
 use std::sync::Arc;
 
@@ -32,14 +32,11 @@ impl Api {
     pub const OFFSET_COMMIT: Api = Api::new(ApiKey::OffsetCommit, 8, 9);
     pub const OFFSET_FETCH: Api = Api::new(ApiKey::OffsetFetch, 8, 8);
     pub const FIND_COORDINATOR: Api = Api::new(ApiKey::FindCoordinator, 3, 3);
-    pub const SASL_HANDSHAKE: Api = Api::new(ApiKey::SaslHandshake, 1, 1);
-    pub const API_VERSIONS: Api = Api::new(ApiKey::ApiVersions, 3, 3);
     pub const INIT_PRODUCER_ID: Api = Api::new(ApiKey::InitProducerId, 3, 5);
     pub const ADD_PARTITIONS: Api = Api::new(ApiKey::AddPartitionsToTxn, 3, 3);
     pub const ADD_OFFSETS: Api = Api::new(ApiKey::AddOffsetsToTxn, 3, 4);
     pub const END_TXN: Api = Api::new(ApiKey::EndTxn, 3, 5);
     pub const TXN_OFFSET_COMMIT: Api = Api::new(ApiKey::TxnOffsetCommit, 3, 5);
-    pub const SASL_AUTHENTICATE: Api = Api::new(ApiKey::SaslAuthenticate, 2, 2);
     pub const HEARTBEAT: Api = Api::new(ApiKey::ConsumerGroupHeartbeat, 1, 1);
 
     pub const fn new(key: ApiKey, min: i16, max: i16) -> Api {

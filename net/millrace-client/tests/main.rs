@@ -2,6 +2,7 @@
 
 mod allocations;
 mod bad_input;
+mod connection_setup;
 mod consuming;
 mod drivers;
 mod groups;

@@ -13,7 +13,6 @@ use runtime::task::compute;
 use transport::ClientConfig;
 
 use super::Connection;
-use super::login::log_in;
 use crate::error::SourceError;
 use crate::settings::{Address, Settings};
 
@@ -70,10 +69,8 @@ impl Source {
     }
 
     async fn connect(&self, address: &Address) -> Result<Connection, SourceError> {
-        let mut connection = Connection::open(address, self.tls_config().await?).await?;
-        if let Some(credentials) = &self.settings.credentials {
-            log_in(&mut connection, credentials).await?;
-        }
+        let (tls, credentials) = (self.tls_config().await?, self.settings.credentials.clone());
+        let mut connection = Connection::open(address, tls, credentials).await?;
         let response =
             connection.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
         let found = excerpt(response.cluster_id.as_deref().unwrap_or_default());

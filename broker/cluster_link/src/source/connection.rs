@@ -3,24 +3,32 @@
 //! After an error or a cancelled call the connection must be dropped. Responses pass the guard
 //! before they are decoded, because the source is outside this cluster's control.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use protocol::messages::ApiVersionsRequest;
+use context::excerpt;
+use millrace_client::setup::{Profile, Setup, SetupError, SetupRequest, Versions};
 use protocol::wire::Reader;
 use protocol::{ApiKey, ApiRequest, ApiResponse, DecodeError, RequestHeader, StrBytes, guard};
 use runtime::net::{TcpStream, resolve};
 use runtime::task::{compute, yield_if_slice_used};
 use runtime::time::{Instant, timeout};
+use sasl::client::Credentials;
 use transport::{ClientConfig, Stream};
 
 use crate::error::SourceError;
 use crate::settings::Address;
 
 const CLIENT_ID: &str = "millrace-link";
+/// Keeps to the versions that the guard knows.
+const PROFILE: Profile = Profile {
+    software_name: CLIENT_ID,
+    first_version: 0,
+    falls_back: false,
+    authenticate_version_max: 1,
+};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for the next bytes. It does not bound a whole response on a slow network.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,35 +42,56 @@ const INLINE_DECODE_BYTES_MAX: usize = 256 << 10;
 pub(crate) struct Connection {
     pub(super) address: String,
     stream: Stream,
-    /// The lowest and highest version that the broker serves, by API key.
-    served: BTreeMap<i16, (i16, i16)>,
+    served: Versions,
     /// The correlation ids of the last request and of the last response.
     sent: i32,
     received: i32,
     /// When to stop using the connection, shortly before its SASL session expires.
-    pub(super) renew_at: Option<Instant>,
+    renew_at: Option<Instant>,
 }
 
 impl Connection {
-    /// Connects, and learns which versions the broker serves.
+    /// Connects, learns which versions the broker serves, and logs in.
     pub(super) async fn open(
         (host, port): &Address,
         tls: Option<Arc<ClientConfig>>,
+        credentials: Option<Credentials>,
     ) -> Result<Connection, SourceError> {
         let address = format!("{host}:{port}");
         let stream = match connect(host, *port, tls).await {
             Ok(stream) => stream,
             Err(cause) => return Err(SourceError::Unreachable { address, cause }),
         };
-        let served = [(ApiKey::ApiVersions as i16, (0, 0))].into();
+        let (served, began) = (Versions::default(), Instant::now());
         let mut connection =
             Connection { address, stream, served, sent: 0, received: 0, renew_at: None };
-        let response = connection.call(&ApiVersionsRequest::default()).await?;
-        SourceError::check(response.error_code, || "ApiVersions".to_owned())?;
-        let ranges = response.api_keys.iter();
-        connection.served =
-            ranges.map(|it| (it.api_key, (it.min_version, it.max_version))).collect();
+        let mut setup = Setup::new(&PROFILE, credentials, false);
+        while let Some(request) = setup.request() {
+            setup = connection.advance(setup, request).await?;
+        }
+        connection.served = setup.versions().clone();
+        connection.renew_at = setup.renew_after().map(|after| began + after);
         Ok(connection)
+    }
+
+    async fn advance(
+        &mut self,
+        mut setup: Setup,
+        request: SetupRequest,
+    ) -> Result<Setup, SourceError> {
+        let SetupRequest { api, version, .. } = request;
+        let header = self.header(api, version);
+        self.write(request.frame(&header)).await?;
+        let bytes = self.receive_size().await?;
+        let frame = self.read_frame(bytes).await?;
+        let step = move || {
+            let body = guarded_body(api, version, frame);
+            body.map(|body| setup.advance(&mut Reader::new(&body)).map(|()| setup))
+        };
+        // SCRAM derives a key, which takes milliseconds.
+        let is_long = api == ApiKey::SaslAuthenticate || bytes > INLINE_DECODE_BYTES_MAX;
+        let outcome = if is_long { compute(step).await } else { step() };
+        outcome.map_err(|error| self.malformed(error))?.map_err(|error| self.setup_failure(error))
     }
 
     pub(crate) fn is_expiring(&self) -> bool {
@@ -71,9 +100,10 @@ impl Connection {
 
     /// The highest version up to `limit` that both sides support.
     pub(crate) fn version(&self, api: ApiKey, limit: i16) -> Result<i16, SourceError> {
-        let (min, max) = self.served.get(&(api as i16)).copied().unwrap_or((0, -1));
-        let common = guard::response_versions(api as i16);
-        let common = common.filter(|version| (min..=max.min(limit)).contains(version));
+        let is_served =
+            |version: &i16| self.served.range(api as i16).is_some_and(|it| it.contains(version));
+        let common =
+            guard::response_versions(api as i16).filter(|it| *it <= limit && is_served(it));
         common.last().ok_or_else(|| SourceError::Unsupported { address: self.address.clone(), api })
     }
 
@@ -92,14 +122,23 @@ impl Connection {
         request: &T,
         version: i16,
     ) -> Result<(), SourceError> {
+        let header = self.header(T::API, version);
+        let frame = protocol::encode_request(&header, request).map_err(|e| self.malformed(e))?;
+        self.write(frame).await
+    }
+
+    /// The header of the next request.
+    fn header(&mut self, api: ApiKey, version: i16) -> RequestHeader {
         self.sent = self.sent.wrapping_add(1);
-        let header = RequestHeader {
-            api_key: T::API as i16,
+        RequestHeader {
+            api_key: api as i16,
             api_version: version,
             correlation_id: self.sent,
             client_id: Some(StrBytes::from_static_str(CLIENT_ID)),
-        };
-        let frame = protocol::encode_request(&header, request).map_err(|e| self.malformed(e))?;
+        }
+    }
+
+    async fn write(&mut self, frame: Bytes) -> Result<(), SourceError> {
         let written = timeout(SILENCE_TIMEOUT, self.stream.write_all(&mut vec![frame])).await;
         written.unwrap_or(Err(io::ErrorKind::TimedOut.into())).map_err(|e| self.unreachable(e))
     }
@@ -129,16 +168,23 @@ impl Connection {
     where
         T: ApiResponse + Send + 'static,
     {
+        let frame = self.read_frame(bytes).await?;
+        let decode = move || T::decode_body(guarded_body(T::API, version, frame)?, version);
+        let decoded = match bytes <= INLINE_DECODE_BYTES_MAX || T::API == ApiKey::Fetch {
+            true => decode(),
+            false => compute(decode).await,
+        };
+        decoded.map_err(|error| self.malformed(error))
+    }
+
+    /// Reads a response of this size, and returns what follows its correlation id.
+    async fn read_frame(&mut self, bytes: usize) -> Result<Bytes, SourceError> {
         let mut frame = self.read(bytes).await?;
         self.received = self.received.wrapping_add(1);
         if frame.get_i32() != self.received {
             return Err(self.malformed("it has the wrong correlation id"));
         }
-        let decoded = match bytes <= INLINE_DECODE_BYTES_MAX || T::API == ApiKey::Fetch {
-            true => decode(frame, version),
-            false => compute(move || decode(frame, version)).await,
-        };
-        decoded.map_err(|error| self.malformed(error))
+        Ok(frame)
     }
 
     async fn read(&self, bytes: usize) -> Result<Bytes, SourceError> {
@@ -167,17 +213,39 @@ impl Connection {
     fn malformed(&self, cause: impl ToString) -> SourceError {
         SourceError::Malformed { address: self.address.clone(), cause: cause.to_string() }
     }
+
+    fn setup_failure(&self, error: SetupError) -> SourceError {
+        let address = self.address.clone();
+        let cause = match error {
+            SetupError::Malformed(cause) => return self.malformed(cause),
+            SetupError::Unsupported(api) => return SourceError::Unsupported { address, api },
+            SetupError::Versions(code) => {
+                return SourceError::Rejected {
+                    what: "ApiVersions".to_owned(),
+                    code: code.number(),
+                };
+            }
+            SetupError::NoSasl { mechanism } | SetupError::Mechanism { mechanism, .. } => {
+                format!("the listener does not offer {mechanism}")
+            }
+            SetupError::Rejected { message, .. } => {
+                excerpt(message.as_deref().unwrap_or("authentication failed")).to_owned()
+            }
+            SetupError::Server(cause) => cause.to_string(),
+        };
+        SourceError::Login { address, cause }
+    }
 }
 
-/// Decodes what follows the correlation id.
-fn decode<T: ApiResponse>(mut frame: Bytes, version: i16) -> Result<T, DecodeError> {
-    if protocol::api::response_header_version(T::API as i16, version) >= 1 {
+/// The body in what follows the correlation id, if it is safe to decode.
+fn guarded_body(api: ApiKey, version: i16, mut frame: Bytes) -> Result<Bytes, DecodeError> {
+    if protocol::api::response_header_version(api as i16, version) >= 1 {
         let mut reader = Reader::new(&frame);
         reader.skip_tagged_fields()?;
         let header_bytes = reader.position();
         frame.advance(header_bytes);
     }
-    T::decode_body(guard::check_response(T::API as i16, version, frame)?, version)
+    Ok(guard::check_response(api as i16, version, frame)?)
 }
 
 async fn connect(host: &str, port: u16, tls: Option<Arc<ClientConfig>>) -> Result<Stream, String> {
@@ -203,4 +271,19 @@ async fn connect_socket(host: &str, port: u16) -> io::Result<TcpStream> {
         }
     }
     Err(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guard_knows_every_response_of_a_setup() {
+        let known = |api: ApiKey| guard::response_versions(api as i16).collect::<Vec<_>>();
+        assert_eq!(known(ApiKey::ApiVersions), [PROFILE.first_version]);
+        assert_eq!(
+            known(ApiKey::SaslAuthenticate),
+            Vec::from_iter(0..=PROFILE.authenticate_version_max)
+        );
+    }
 }

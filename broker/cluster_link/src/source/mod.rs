@@ -4,7 +4,6 @@ mod access;
 mod cluster;
 mod connection;
 mod groups;
-mod login;
 mod pool;
 mod topics;
 

@@ -7,9 +7,10 @@ use bytes::BufMut;
 use protocol::api::{request_header_version, response_header_version};
 use protocol::wire::{Reader, WriteWire};
 
-use super::handshake::{Handshake, Versions};
+use super::handshake::Handshake;
 use super::input::Input;
 use super::{Call, ConnectionId, Lane, Request, Response, Serial};
+use crate::setup::Versions;
 use crate::wire::{Fault, Parsed};
 
 /// A larger output buffer is freed once it is written.

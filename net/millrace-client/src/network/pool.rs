@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::connection::{Connection, State};
-use super::handshake::{Handshake, Versions};
+use super::handshake::Handshake;
 use super::input::Input;
 use super::{Action, Call, ConnectionId, Lane, Request, Response, Serial};
 use crate::clock::Clock;
+use crate::setup::Versions;
 use crate::wire::{Fault, Parsed};
 use crate::{Address, Error, Options, Sasl};
 
@@ -228,7 +229,8 @@ impl Network {
             && let Some(address) = self.addresses.get(&connection.broker)
         {
             connection.id.generation += 1;
-            connection.state = State::Opening(Handshake::new(matches!(address, Address::Unix(_))));
+            let is_on_socket = matches!(address, Address::Unix(_));
+            connection.state = State::Opening(Handshake::new(self.sasl.as_ref(), is_on_socket));
             self.actions.push_back(Action::Connect(connection.id, address.clone()));
             self.send_handshake(index, clock);
         }
@@ -237,7 +239,7 @@ impl Network {
     fn send_handshake(&mut self, index: usize, clock: &mut Clock) {
         let connection = &self.connections[index];
         if let State::Opening(handshake) = &connection.state {
-            let (api, body) = handshake.request(self.sasl.as_ref());
+            let (api, body) = handshake.request();
             let request = Request { call: Call::Handshake, api, wait: Duration::ZERO };
             self.send(connection.id, request, clock, |out, _| out.extend_from_slice(&body));
         }
@@ -300,7 +302,8 @@ impl Network {
             && clock.has_reached(renew_at)
             && connection.pending.is_empty()
         {
-            connection.state = State::Opening(Handshake::renewal());
+            let renewal = Handshake::renewal(self.sasl.as_ref(), &connection.versions);
+            connection.state = State::Opening(renewal);
             self.send_handshake(index, clock);
         }
     }
@@ -400,12 +403,11 @@ impl Network {
         let State::Opening(handshake) = &mut connection.state else {
             return Err(Fault::malformed("the handshake has ended"));
         };
-        let (sasl, versions) = (self.sasl.as_ref(), &mut connection.versions);
-        if !handshake.advance(&mut response.body, sasl, versions, &mut self.cluster_id)? {
+        if !handshake.advance(&mut response.body, &mut connection.versions, &mut self.cluster_id)? {
             self.send_handshake(response.connection.index, clock);
             return Ok(());
         }
-        let renew_at = handshake.lifetime.map_or(Duration::MAX, |it| clock.after(it / 5 * 4));
+        let renew_at = handshake.renew_after().map_or(Duration::MAX, |it| clock.after(it));
         let sockets = std::mem::take(&mut handshake.sockets);
         connection.state = State::Ready { renew_at };
         connection.ready_since.get_or_insert(clock.now());
