@@ -1,6 +1,8 @@
 //! Record batches of `_schemas`: reading them into a store, and building a conditional one.
 
-use record::{BatchBuilder, BatchError, BuildError, Decompressor, Records};
+use record::{
+    BatchBuilder, BatchError, BuildError, Decompressor, FetchedBatch, FetchedBatches, Records,
+};
 
 use crate::entry::Entry;
 use crate::store::Store;
@@ -24,22 +26,15 @@ pub fn read_batches(
     end: i64,
 ) -> Result<(), BatchError> {
     let mut decompressor = Decompressor::new(DECOMPRESSED_BYTES_MAX);
-    for batch in record::batches(bytes) {
-        let batch = match batch {
-            Err(BatchError::Truncated { .. }) => break,
-            batch => batch?,
-        };
+    for fetched in FetchedBatches::new(bytes, store.next_offset, []) {
+        let FetchedBatch { batch, has_records } = fetched?;
         let header = &batch.header;
-        if header.next_offset() <= store.next_offset {
-            continue;
-        }
         let missing = header.next_offset() - store.next_offset - i64::from(header.records_count);
         if store.is_loaded && missing > 0 {
             *store = Store::starting_at(log_start);
             return Ok(());
         }
-        batch.verify_crc()?;
-        if !header.is_control() {
+        if has_records {
             let plain =
                 decompressor.decompress(header.attributes.codec()?, batch.records_bytes())?;
             for record in Records::new(header, plain) {

@@ -7,7 +7,7 @@ use crate::scanner::ScannedRecord;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use protocol::messages::{BrokerId, FetchRequest, FetchResponse};
-use record::{AbortFilter, BatchError, BatchView, Decompressor, Record, Records};
+use record::{BatchError, BatchView, Decompressor, FetchedBatch, FetchedBatches, Record, Records};
 use std::ops::ControlFlow;
 
 /// The wait for new records, summed over all leaders.
@@ -113,7 +113,6 @@ impl Decoder {
         decoded.map_err(|cause| ClientError::Records { topic: topic.to_owned(), partition, cause })
     }
 
-    /// The first batch may start before `next`, and the last batch may be truncated.
     fn visit_batches(
         &mut self,
         found: PartitionData,
@@ -122,21 +121,14 @@ impl Decoder {
     ) -> Result<(), BatchError> {
         let bytes = found.records.unwrap_or_default();
         let aborted = found.aborted_transactions.into_iter().flatten();
-        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
-        for batch in record::batches(&bytes) {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(BatchError::Truncated { .. }) => break,
-                Err(other) => return Err(other),
-            };
-            batch.verify_crc()?;
-            if filter.is_visible(&batch)
-                && let Some(last) = self.visit_batch(&batch, *next, visit)?
-            {
+        let aborted = aborted.map(|it| (it.producer_id.0, it.first_offset));
+        for fetched in FetchedBatches::new(&bytes, *next, aborted) {
+            let FetchedBatch { batch, has_records } = fetched?;
+            if has_records && let Some(last) = self.visit_batch(&batch, *next, visit)? {
                 *next = last + 1;
                 break;
             }
-            *next = (*next).max(batch.header.next_offset());
+            *next = batch.header.next_offset();
         }
         Ok(())
     }

@@ -27,4 +27,6 @@ pub enum BatchError {
     /// Bytes remain after the declared number of records.
     #[error("{left} trailing bytes after the last record")]
     TrailingBytes { left: usize },
+    #[error("its offsets or its record count are negative")]
+    Negative,
 }

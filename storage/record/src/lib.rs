@@ -18,6 +18,7 @@ pub mod records;
 
 mod checksum;
 mod error;
+mod fetched;
 mod lz4_frame;
 mod partitioner;
 mod read_committed;
@@ -32,6 +33,7 @@ pub use checksum::{crc32c, crc32c_append, crc32c_combine};
 pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels};
 pub use control::{ControlType, EndTxnMarker};
 pub use error::BatchError;
+pub use fetched::{FetchedBatch, FetchedBatches};
 pub use header::{Attributes, BatchHeader, BatchView, Batches, TimestampType, batches, validate};
 pub use partitioner::partition_of_key;
 pub use patch::{TimestampPatch, set_log_append_time, set_max_timestamp, stamp};

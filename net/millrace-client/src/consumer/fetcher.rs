@@ -5,7 +5,7 @@
 //! on a second connection, and the response to the earlier one is ignored.
 
 use protocol::ErrorCode as Code;
-use record::{AbortFilter, BatchError, BatchView};
+use record::{FetchedBatch, FetchedBatches};
 
 use super::buffer::{Buffer, Item};
 use super::cursor::{Cursor, Cursors, Fetching, Pending, Position};
@@ -131,27 +131,14 @@ fn take_batches(
     partition: TopicPartition,
     cursor: &mut Cursor,
     buffer: &mut Buffer,
-    mut records: &[u8],
+    records: &[u8],
     aborted: Vec<(i64, i64)>,
 ) -> Result<(), Error> {
-    let mut filter = AbortFilter::new(aborted);
-    while let (Fetching::From(from), false) = (cursor.fetching, records.is_empty()) {
-        let batch = match BatchView::parse(records) {
-            // The size limit may cut the last batch.
-            Err(BatchError::Truncated { .. }) => break,
-            batch => batch.map_err(Error::corrupt)?,
-        };
+    let Fetching::From(from) = cursor.fetching else { return Ok(()) };
+    for fetched in FetchedBatches::new(records, from.offset, aborted) {
+        let FetchedBatch { batch, has_records } = fetched.map_err(Error::corrupt)?;
         let header = &batch.header;
-        records = &records[header.size..];
-        batch.verify_crc().map_err(Error::corrupt)?;
-        if !(0..header.next_offset()).contains(&header.base_offset) || header.records_count < 0 {
-            return Err(Error::corrupt("its offsets or its record count are negative"));
-        }
-        let is_visible = filter.is_visible(&batch);
-        if header.next_offset() <= from.offset {
-            continue;
-        }
-        match is_visible && header.records_count > 0 {
+        match has_records {
             true => buffer.push_batch(partition, cursor, batch.bytes()),
             false => buffer.push(partition, cursor, Item::Jump(Position::after(header))),
         }
