@@ -297,6 +297,20 @@ pub(crate) fn check_partition(
     }
 }
 
+/// `topic` with only `partition`, or with all of its partitions.
+///
+/// Errors: `NoPartition`.
+pub(crate) fn narrowed(
+    mut topic: MetadataResponseTopic,
+    partition: Option<i32>,
+) -> Result<MetadataResponseTopic, ClientError> {
+    if let Some(partition) = partition {
+        check_partition(&topic, partition)?;
+        topic.partitions.retain(|has| has.partition_index == partition);
+    }
+    Ok(topic)
+}
+
 /// Builds a request item for each partition of a topic and groups the items by leader.
 ///
 /// Errors: `NoLeader` if a partition has no leader.

@@ -3,7 +3,7 @@
 //! Unlike [`crate::Reader`], a poll does not retry: it returns what the reachable leaders have,
 //! together with the failure of the others, and the caller decides how long to keep trying.
 
-use crate::client::{Client, check_partition, name, retry};
+use crate::client::{Client, name, narrowed, retry};
 use crate::error::ClientError;
 use crate::fetch::{self, Decoder, WAIT_MS};
 use crate::partitions::TopicOffsets;
@@ -124,11 +124,7 @@ impl Consumer {
         partition: Option<i32>,
         position: Start,
     ) -> Result<BTreeMap<i32, i64>, ClientError> {
-        let mut found = self.client.look_up(topic, false)?;
-        if let Some(partition) = partition {
-            check_partition(&found, partition)?;
-            found.partitions.retain(|has| has.partition_index == partition);
-        }
+        let found = narrowed(self.client.look_up(topic, false)?, partition)?;
         self.client.offsets_from(&found, position, self.isolation)
     }
 

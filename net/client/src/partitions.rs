@@ -1,6 +1,6 @@
 //! The logs of partitions: adds partitions, finds offsets, deletes records and reports sizes.
 
-use crate::client::{Client, by_leader, check_partition, name, retry};
+use crate::client::{Client, by_leader, check_partition, name, narrowed, retry};
 use crate::error::ClientError;
 use crate::reading::{Isolation, Start};
 use crate::topics::LATEST;
@@ -71,11 +71,7 @@ impl<'a> Partitions<'a> {
         position: Start,
     ) -> Result<BTreeMap<i32, i64>, ClientError> {
         retry(|| {
-            let mut found = self.client.look_up(topic, false)?;
-            if let Some(partition) = partition {
-                check_partition(&found, partition)?;
-                found.partitions.retain(|has| has.partition_index == partition);
-            }
+            let found = narrowed(self.client.look_up(topic, false)?, partition)?;
             self.client.offsets_from(&found, position, Isolation::ReadUncommitted)
         })
     }

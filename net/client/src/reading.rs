@@ -1,6 +1,6 @@
 //! Reads a topic from a start position, without a consumer group.
 
-use crate::client::{Client, by_leader, check_partition, name, retry};
+use crate::client::{Client, by_leader, name, narrowed, retry};
 use crate::error::ClientError;
 use crate::fetch::{self, Decoder, WAIT_MS};
 use crate::topics::{EARLIEST, LATEST, Offsets};
@@ -69,11 +69,7 @@ impl Client {
         isolation: Isolation,
     ) -> Result<Reader<'_>, ClientError> {
         let (found, next) = retry(|| {
-            let mut found = self.look_up(topic, false)?;
-            if let Some(partition) = partition {
-                check_partition(&found, partition)?;
-                found.partitions.retain(|has| has.partition_index == partition);
-            }
+            let found = narrowed(self.look_up(topic, false)?, partition)?;
             let next = self.offsets_from(&found, start, isolation)?;
             Ok((found, next))
         })?;

@@ -1,7 +1,7 @@
 //! Reads chosen ranges of a topic in small fetches, without copying the records and without waiting
 //! for new ones.
 
-use crate::client::{Client, check_partition, name, retry};
+use crate::client::{Client, name, narrowed, retry};
 use crate::error::ClientError;
 use crate::fetch::{self, Decoder};
 use crate::reading::{Isolation, Start};
@@ -59,11 +59,7 @@ impl<'a> Scanner<'a> {
         partition: Option<i32>,
         isolation: Isolation,
     ) -> Result<Scanner<'a>, ClientError> {
-        let mut topic = client.topic(topic, false)?;
-        if let Some(partition) = partition {
-            check_partition(&topic, partition)?;
-            topic.partitions.retain(|has| has.partition_index == partition);
-        }
+        let mut topic = narrowed(client.topic(topic, false)?, partition)?;
         let (mut reachable, mut unavailable) = (BTreeMap::new(), Vec::new());
         topic.partitions.retain(|it| {
             let leader = it.leader_id.0;

@@ -1,6 +1,6 @@
 //! Transactions, for operators: list, describe and abort.
 
-use crate::client::{Client, by_leader, check_partition, name, retry};
+use crate::client::{Client, by_leader, name, narrowed, retry};
 use crate::error::ClientError;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -123,11 +123,7 @@ impl Client {
         partition: Option<i32>,
     ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = retry(|| {
-            let mut found = self.look_up(topic, false)?;
-            if let Some(partition) = partition {
-                check_partition(&found, partition)?;
-                found.partitions.retain(|it| it.partition_index == partition);
-            }
+            let found = narrowed(self.look_up(topic, false)?, partition)?;
             let mut open = Vec::new();
             for (leader, partitions) in by_leader(&found, |it| it.partition_index)? {
                 open.extend(self.open_on_leader(leader, topic, partitions)?);
