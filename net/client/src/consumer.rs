@@ -201,6 +201,7 @@ impl Consumer {
 mod tests {
     use super::*;
     use crate::{Codec, NewRecord, mock_cluster};
+    use record::layout;
 
     #[test]
     fn a_partition_without_a_leader_is_reported_and_does_not_stop_the_others() {
@@ -218,6 +219,28 @@ mod tests {
             let polled = consumer.poll();
             let read: Vec<i32> = polled.records["t"].iter().map(|it| it.partition).collect();
             assert_eq!((read, polled.failure.is_some()), (vec![partition], fails));
+        }
+    }
+
+    #[test]
+    fn the_records_before_an_invalid_one_in_their_batch_are_returned_once() {
+        let mut batch = record::BatchBuilder::new();
+        batch.push(0, None, None, &[]).unwrap();
+        let second_at = batch.size();
+        batch.push(0, None, None, &[]).unwrap();
+        let mut batch = batch.finish().unwrap().to_vec();
+        batch[second_at] = 0x7e;
+        let crc = record::crc32c(&batch[layout::ATTRIBUTES..]);
+        batch[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
+        let (address, cluster) = mock_cluster::start(1, &[1]);
+        cluster.lock().unwrap().logs[0].push(batch.into());
+        let client = Client::connect(&address).unwrap();
+        let mut consumer = Consumer::new(client, Isolation::ReadUncommitted);
+        consumer.assign([(("t".to_owned(), 0), 0)].into());
+        for count in [1, 0] {
+            let polled = consumer.poll();
+            assert_eq!(polled.records.values().flatten().count(), count);
+            assert!(matches!(polled.failure, Some(ClientError::Records { .. })));
         }
     }
 }

@@ -124,8 +124,7 @@ impl Decoder {
         let aborted = aborted.map(|it| (it.producer_id.0, it.first_offset));
         for fetched in FetchedBatches::new(&bytes, *next, aborted) {
             let FetchedBatch { batch, has_records } = fetched?;
-            if has_records && let Some(last) = self.visit_batch(&batch, *next, visit)? {
-                *next = last + 1;
+            if has_records && self.visit_batch(&batch, next, visit)?.is_break() {
                 break;
             }
             *next = batch.header.next_offset();
@@ -133,27 +132,30 @@ impl Decoder {
         Ok(())
     }
 
-    /// Returns the offset of the record at which `visit` ended it.
+    /// Advances `next` with each record, so that an invalid one does not repeat those before it.
     fn visit_batch(
         &mut self,
         batch: &BatchView<'_>,
-        from: i64,
+        next: &mut i64,
         visit: Visit<'_>,
-    ) -> Result<Option<i64>, BatchError> {
+    ) -> Result<ControlFlow<()>, BatchError> {
         let codec = batch.header.attributes.codec()?;
         let plain = self.decompressor.decompress(codec, batch.records_bytes())?;
         self.decoded_bytes += plain.len();
         let all = Records::new(&batch.header, plain);
-        let places = all.clone();
+        let (places, from) = (all.clone(), *next);
         for read in all {
             let read = read?;
             let (offset, timestamp_ms) = (places.offset_of(&read), places.timestamp_of(&read));
             let Record { size, key, value, headers, .. } = read;
             let record = ScannedRecord { offset, timestamp_ms, size, key, value, headers };
-            if offset >= from && visit(&record).is_break() {
-                return Ok(Some(offset));
+            if offset >= from {
+                *next = offset.saturating_add(1);
+                if visit(&record).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
             }
         }
-        Ok(None)
+        Ok(ControlFlow::Continue(()))
     }
 }

@@ -104,14 +104,15 @@ impl Client {
 
 impl Reader<'_> {
     /// The next records, waiting at most half a second; empty if there are none yet. Records of one
-    /// partition are in offset order.
+    /// partition are in offset order. A call that fails moves no position.
     pub fn read(&mut self) -> Result<Vec<ReadRecord>, ClientError> {
-        let mut records = Vec::new();
+        let (mut records, before) = (Vec::new(), self.next.clone());
         retry(|| {
             let read = self.read_once(&mut records);
             self.client.refresh_leaders(&mut self.topic, &read);
             read
-        })?;
+        })
+        .inspect_err(|_| self.next = before)?;
         Ok(records)
     }
 
@@ -227,5 +228,21 @@ mod tests {
         write(&mut client, 3);
         let reader = client.reader("t", None, Start::Offset(2)).unwrap();
         assert_eq!(reader.next, BTreeMap::from([(0, 2), (1, 0)]));
+    }
+
+    #[test]
+    fn a_failed_read_skips_no_record() {
+        let (address, cluster) = mock_cluster::start(1, &[1, 1]);
+        let mut client = Client::connect(&address).unwrap();
+        write(&mut client, 1);
+        let valid = cluster.lock().unwrap().logs[0][0].clone();
+        let mut corrupt = valid.to_vec();
+        corrupt[record::layout::RECORDS] ^= 1;
+        cluster.lock().unwrap().logs[1] = vec![corrupt.into()];
+        let mut reader = client.reader("t", None, Start::Beginning).unwrap();
+        assert!(matches!(reader.read(), Err(ClientError::Records { partition: 1, .. })));
+        cluster.lock().unwrap().logs[1] = vec![valid];
+        let read: Vec<i32> = reader.read().unwrap().iter().map(|it| it.partition).collect();
+        assert_eq!(read, [0, 1]);
     }
 }
