@@ -51,7 +51,8 @@ pub struct Options {
     pub delivery_timeout: Duration,
     /// The limit for records that were sent and whose deliveries were not taken. Default: 32 MiB.
     pub send_buffer_bytes: usize,
-    /// A batch takes no record that would make it larger, before compression. Default: 256 KiB.
+    /// A batch takes no record that would make it larger, before compression. One that a broker
+    /// rejects as too large is halved and sent again. Default: 256 KiB.
     pub batch_bytes_max: usize,
     /// The limit for one record's key, value and headers. Default: 1 MiB.
     pub record_bytes_max: usize,

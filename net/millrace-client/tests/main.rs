@@ -9,4 +9,5 @@ mod groups;
 mod mock;
 mod producing;
 mod properties;
+mod splitting;
 mod transactions;

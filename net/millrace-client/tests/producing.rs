@@ -6,7 +6,7 @@ use protocol::{ApiKey, ErrorCode};
 use crate::mock::{Fault, World, options};
 
 /// Record 0 is written to partition 0, so that the window is open.
-fn warm(options: Options) -> World {
+pub fn warm(options: Options) -> World {
     let mut world = World::new(options);
     world.send(0, 0..1);
     world.run_ms(50);
@@ -25,7 +25,7 @@ pub fn outcomes(world: &mut World) -> String {
     world.deliveries().into_iter().map(|delivery| letter(delivery.outcome)).collect()
 }
 
-fn assert_written_in_order(world: &mut World, count: u64) {
+pub fn assert_written_in_order(world: &mut World, count: u64) {
     assert_eq!(world.brokers.logs[0].numbers(), Vec::from_iter(0..count));
     let deliveries = world.deliveries();
     assert!(deliveries.iter().map(|delivery| delivery.token).eq(1..count));

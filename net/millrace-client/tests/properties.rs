@@ -14,6 +14,10 @@ use crate::mock::{Fault, World, options};
 #[derive(Debug, Clone)]
 enum Step {
     Send(u64),
+    /// Records without a poll between them.
+    Burst(u64),
+    /// The size of the largest batch that the brokers accept.
+    Limit(usize),
     Run(u64),
     Fault(ApiKey, Fault),
     Elect(i32),
@@ -31,6 +35,8 @@ fn step() -> impl Strategy<Value = Step> {
     let broken = prop_oneof![Just(Fault::Drop), (0..99usize).prop_map(Fault::Cut)];
     prop_oneof![
         4 => (1..8u64).prop_map(Step::Send),
+        3 => (2..20u64).prop_map(Step::Burst),
+        2 => select(&[70, 80, 130, 9999][..]).prop_map(Step::Limit),
         3 => select(&[1, 20, 130, 700][..]).prop_map(Step::Run),
         1 => before.prop_map(|code| Step::Fault(ApiKey::Produce, Fault::Reject(code))),
         1 => after.prop_map(|code| Step::Fault(ApiKey::Produce, Fault::ServeAndReject(code))),
@@ -53,6 +59,12 @@ fn play(steps: &[Step]) -> (World, u64) {
                 world.send(0, sent..sent + count);
                 sent += count;
             }
+            Step::Burst(count) => {
+                (sent..sent + count).for_each(|number| world.try_send(0, number).unwrap());
+                sent += count;
+                world.run_ms(0);
+            }
+            Step::Limit(bytes) => world.brokers.logs[0].batch_bytes_max = Some(bytes),
             Step::Run(ms) => world.run_ms(ms),
             Step::Fault(api, fault) => world.fault(api, fault),
             Step::Elect(broker) => world.brokers.logs[0].elect(broker),
@@ -63,6 +75,7 @@ fn play(steps: &[Step]) -> (World, u64) {
     }
     world.silent.clear();
     world.faults.clear();
+    world.brokers.logs[0].batch_bytes_max = None;
     world.run_ms(3000);
     world.send(0, sent..sent + 1);
     world.run_ms(1000);

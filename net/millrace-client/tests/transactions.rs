@@ -56,6 +56,17 @@ fn only_version_1_adds_partitions_and_groups_by_requests_of_their_own() {
 }
 
 #[test]
+fn a_batch_that_is_split_commits_with_its_transaction() {
+    for mut world in both() {
+        world.brokers.logs[0].batch_bytes_max = Some(100);
+        (1..10).for_each(|number| world.try_send(0, number).unwrap());
+        assert_eq!(commit(&mut world), Event::TransactionCommitted);
+        assert_eq!(world.brokers.logs[0].numbers(), Vec::from_iter(0..10));
+        assert_next_commits(&mut world);
+    }
+}
+
+#[test]
 fn every_step_survives_a_lost_response_and_a_moved_coordinator() {
     use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, Produce, TxnOffsetCommit};
     for api in [AddPartitionsToTxn, Produce, AddOffsetsToTxn, TxnOffsetCommit, EndTxn] {

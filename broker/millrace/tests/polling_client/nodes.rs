@@ -25,6 +25,7 @@ fn records_are_written_and_read() {
         records::many_records_reach_their_partitions_once,
         records::a_consumer_seeks_and_resets,
         records::a_rejected_batch_does_not_hold_up_the_next,
+        records::a_batch_that_is_too_large_is_split,
     ]);
 }
 

@@ -92,3 +92,27 @@ pub fn a_rejected_batch_does_not_hold_up_the_next(options: &Options) {
     assert_eq!(code.name(), Some("MESSAGE_TOO_LARGE"));
     assert!(matches!(outcome(), Outcome::Written { offset: Some(1), .. }));
 }
+
+pub fn a_batch_that_is_too_large_is_split(options: &Options) {
+    let mut options = options.clone();
+    (options.record_bytes_max, options.batch_bytes_max) = (16 << 20, 16 << 20);
+    let (mut client, topic) = create(&options, "splits", 1, 1);
+    // The broker's default limit is about 1 MiB.
+    let (padding, oversized) = (vec![0; 2 << 20], 7);
+    for number in 0..20u64 {
+        let key = if number == oversized { &padding[..] } else { &padding[..300_000] };
+        let value = number.to_be_bytes();
+        client.producer().send(ProducerRecord::to(topic).key(key).value(&value)).unwrap();
+    }
+    for number in 0..20 {
+        match until(&mut client, |client| client.producer().next_delivery()).outcome {
+            Outcome::NotWritten(_) if number == oversized => {}
+            Outcome::Written { offset, .. } => {
+                assert_eq!(offset, Some(number as i64 - i64::from(number > oversized)));
+            }
+            outcome => panic!("record {number}: {outcome:?}"),
+        }
+    }
+    assign_all(&mut client, topic, Start::Earliest);
+    assert_eq!(read(&mut client, 19), Vec::from_iter((0..20).filter(|it| *it != oversized)));
+}

@@ -53,7 +53,7 @@ pub(super) struct Accumulator {
     pub active: Vec<TopicPartition>,
     /// The topics that are produced to, each with the metadata version whose replicas are held.
     pub topics: Vec<(Topic, u64)>,
-    pool: BatchPool,
+    pub pool: BatchPool,
     batch_bytes_max: usize,
     record_bytes_max: usize,
     /// Keeps producers that start together from choosing the same partitions.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use record::{BatchBuilder, Codec, ProducerFields};
+use record::{BatchBuilder, BatchView, Codec, ProducerFields, increment_sequence};
 
 use crate::network::Serial;
 use crate::{Compression, Error, Options, Outcome};
@@ -28,6 +28,8 @@ pub(super) struct Batch {
     pub attempt: Option<Attempt>,
     /// Whether an attempt may have written it.
     pub is_in_doubt: bool,
+    /// Whether the broker has rejected its size, so that it must be split before a retry.
+    pub is_too_large: bool,
     /// The error of the latest attempt.
     pub error: Option<Error>,
     /// With the offset of the first record.
@@ -54,7 +56,8 @@ impl Batch {
     }
 }
 
-/// Reuses the buffers of batches. Both `used_bytes` and `kept_bytes` are at most `bytes_max`.
+/// Reuses the buffers of batches. Both `used_bytes` and `kept_bytes` are at most `bytes_max`,
+/// except that splits may take `used_bytes` to twice that.
 pub(super) struct BatchPool {
     codec: Codec,
     is_transactional: bool,
@@ -87,7 +90,7 @@ impl BatchPool {
     /// Errors: `BufferFull`, or `RecordTooLarge` if no amount of waiting would make room.
     #[inline]
     pub fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
-        if bytes <= self.bytes_max - self.used_bytes {
+        if self.used_bytes + bytes <= self.bytes_max {
             self.used_bytes += bytes;
             return Ok(());
         }
@@ -113,6 +116,41 @@ impl BatchPool {
         })
     }
 
+    /// Whether there is room for the overhead of another batch.
+    pub fn can_split(&self) -> bool {
+        self.used_bytes + BATCH_OVERHEAD_BYTES <= 2 * self.bytes_max
+    }
+
+    /// Divides a batch of several records in two. Each record keeps its sequence number.
+    pub fn split(&mut self, mut whole: Batch) -> [Batch; 2] {
+        const OWN: &str = "the client's own batch is valid";
+        let mut plain = std::mem::take(&mut whole.builder).codec(Codec::None);
+        let view = BatchView::parse(plain.finish().expect(OWN)).expect(OWN);
+        let mut records = view.records().expect(OWN);
+        let (count, mut headers) = (whole.tokens.len(), Vec::new());
+        let halves = [0..count / 2, count / 2..count].map(|range| {
+            let mut half = self.take();
+            for record in records.by_ref().take(range.len()).map(|record| record.expect(OWN)) {
+                headers.clear();
+                headers.extend(record.headers.map(|header| (header.key, header.value)));
+                let timestamp_ms = view.header.base_timestamp + record.timestamp_delta;
+                half.builder.push(timestamp_ms, record.key, record.value, &headers).expect(OWN);
+            }
+            half.numbering = whole.numbering.map(|fields| ProducerFields {
+                base_sequence: increment_sequence(fields.base_sequence, range.start as i32),
+                ..fields
+            });
+            half.builder.set_producer(half.numbering.unwrap_or_default());
+            half.tokens.extend_from_slice(&whole.tokens[range]);
+            (half.deadline, half.is_in_doubt) = (whole.deadline, whole.is_in_doubt);
+            self.used_bytes += half.bytes();
+            half
+        });
+        whole.builder = plain.codec(self.codec);
+        self.release(whole);
+        halves
+    }
+
     pub fn release(&mut self, batch: Batch) {
         self.used_bytes -= batch.bytes();
         let kept_bytes = batch.kept_bytes.max(batch.bytes());
@@ -135,6 +173,7 @@ fn empty(builder: BatchBuilder, tokens: Vec<u64>, kept_bytes: usize) -> Batch {
         numbering: None,
         attempt: None,
         is_in_doubt: false,
+        is_too_large: false,
         error: None,
         outcome: None,
         kept_bytes,

@@ -6,6 +6,9 @@
 //! - A batch that fails leaves a gap in the sequences. When the broker reports the gap, the
 //!   partition begins a new epoch, which fences attempts that are still on their way. Only batches
 //!   that are certainly not written get new sequences; the others end as unknown.
+//! - A batch that is too large is halved, once no attempt is pending. Its records keep their
+//!   sequence numbers, which a broker accepts only once, so this is safe even if an earlier attempt
+//!   wrote them. It can push batches that have sequences out of the window.
 //! - A broker that does not know the producer accepts any sequence, so a second batch could
 //!   overtake a rejected first one. One batch is sent at a time until the broker has confirmed one.
 
@@ -15,7 +18,7 @@ use std::time::Duration;
 use protocol::ErrorCode as Code;
 use record::{ProducerFields, increment_sequence};
 
-use super::batch::{Attempt, Batch};
+use super::batch::{Attempt, Batch, BatchPool};
 use crate::clock::Clock;
 use crate::network::Serial;
 use crate::{Error, Outcome};
@@ -38,6 +41,8 @@ pub(super) struct Queue {
     confirmed_at: Option<Duration>,
     /// The broker's report of a gap before the first batch.
     gap: Option<Error>,
+    /// Whether a batch of the window is marked as too large.
+    needs_split: bool,
     pub retry_at: Duration,
 }
 
@@ -93,6 +98,28 @@ impl Queue {
         window.position(|batch| batch.attempt.is_some_and(|attempt| attempt.serial == serial))
     }
 
+    /// Halves the batches that the broker has found too large.
+    pub fn split(&mut self, pool: &mut BatchPool) {
+        if !self.needs_split || self.is_in_flight() {
+            return;
+        }
+        self.needs_split = false;
+        for position in (0..self.batches.len().min(WINDOW)).rev() {
+            let batch = &mut self.batches[position];
+            if !std::mem::take(&mut batch.is_too_large) || batch.outcome.is_some() {
+                continue;
+            }
+            if !pool.can_split() {
+                let error = batch.error.take();
+                batch.fail(error.unwrap_or(Error::BufferFull));
+            } else if let Some(whole) = self.batches.remove(position) {
+                for half in pool.split(whole).into_iter().rev() {
+                    self.batches.insert(position, half);
+                }
+            }
+        }
+    }
+
     /// Begins a new epoch if a gap calls for one. Returns the producer id if it has no epochs left.
     pub fn close_gap(&mut self) -> Option<ProducerId> {
         if self.gap.is_none() || self.is_in_flight() {
@@ -101,7 +128,7 @@ impl Queue {
         let error = self.gap.take()?;
         let is_written = |batch: &Batch| matches!(batch.outcome, Some(Outcome::Written { .. }));
         let overtaken = self.batches.iter().rposition(is_written).unwrap_or(0);
-        for (position, batch) in self.window().enumerate() {
+        for (position, batch) in self.batches.iter_mut().enumerate() {
             if batch.is_in_doubt || position < overtaken {
                 batch.fail(error.clone());
             }
@@ -124,7 +151,8 @@ impl Queue {
         let mut window = self.batches.iter().take(if is_confirmed { WINDOW } else { 1 });
         let position = window.position(|it| it.attempt.is_none() && it.outcome.is_none())?;
         let is_draining = window.any(|later| later.attempt.is_some());
-        (self.gap.is_none() && !is_draining && clock.has_reached(self.retry_at)).then_some(position)
+        let is_blocked = is_draining || self.gap.is_some() || self.needs_split;
+        (!is_blocked && clock.has_reached(self.retry_at)).then_some(position)
     }
 
     /// Adopts the producer's id if the partition has none. With transactions it also follows each
@@ -176,12 +204,20 @@ impl Queue {
             Code::OutOfOrderSequenceNumber | Code::UnknownProducerId if can_bump => {
                 self.gap = Some(error);
             }
+            code if is_too_large(code) && batch.tokens.len() > 1 => {
+                (batch.is_too_large, self.needs_split) = (true, true);
+            }
             // Retriable to Kafka, but also its response to a null key for a compacted topic.
             Code::CorruptMessage => batch.fail(error),
             code if code.is_retriable() => {}
             _ => batch.fail(error),
         }
     }
+}
+
+/// Whether the batch exceeds the topic's `max.message.bytes` or its `segment.bytes`.
+pub(super) fn is_too_large(code: Code) -> bool {
+    matches!(code, Code::MessageTooLarge | Code::RecordListTooLarge)
 }
 
 /// Whether a broker returns this code only before it appends. NOT_LEADER_OR_FOLLOWER and

@@ -10,7 +10,7 @@ use record::Compressor;
 use super::accumulator::Accumulator;
 use super::batch::Attempt;
 use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
-use super::queue::ProducerId;
+use super::queue::{ProducerId, is_too_large};
 use super::transaction::Transactions;
 use crate::context::Context;
 use crate::metadata::Inquiry;
@@ -103,15 +103,16 @@ impl Sender {
         }
     }
 
-    /// Applies new leaders and gaps to the queues, and ends the batches that have an outcome.
+    /// Applies new leaders, splits and gaps to the queues, and ends the batches with an outcome.
     fn settle(&mut self, cx: &mut Context) {
-        let Accumulator { active, queues, .. } = &mut self.accumulator;
+        let Accumulator { active, queues, pool, .. } = &mut self.accumulator;
         for partition in active {
             let queue = queues.of(*partition);
             queue.set_deadlines(cx.options.delivery_timeout, &mut cx.clock);
             if let Some(leader) = cx.metadata.leader(*partition) {
                 queue.follow(leader.broker);
             }
+            queue.split(pool);
             if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {
                 self.id = None;
             }
@@ -234,7 +235,7 @@ impl Sender {
                 queue.on_rejected(position, code, error, self.transactions.is_none());
                 if code.is_retriable() {
                     queue.retry_at = cx.redirect(partition, result.leader);
-                } else if position == 0 {
+                } else if position == 0 && !is_too_large(code) {
                     queue.retry_at = cx.retry_time();
                 }
             }

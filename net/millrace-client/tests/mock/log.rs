@@ -13,6 +13,8 @@ pub struct Log {
     pub epoch: i32,
     pub start_offset: i64,
     pub batches: Vec<Vec<u8>>,
+    /// The topic's `max.message.bytes`.
+    pub batch_bytes_max: Option<usize>,
     /// The producer id and first offset of each aborted transaction.
     pub aborted: Vec<(i64, i64)>,
     /// The first offset of each producer's open transaction.
@@ -63,6 +65,9 @@ impl Log {
         let new = record::BatchView::parse(batch).unwrap();
         new.verify_crc().unwrap();
         let new = new.header;
+        if self.batch_bytes_max.is_some_and(|bytes_max| batch.len() > bytes_max) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
         let known = self.producers.entry(new.producer_id).or_default();
         let name = |it: &BatchHeader| (it.producer_epoch, it.base_sequence, it.records_count);
         if let Some(earlier) = known.iter().find(|earlier| name(earlier) == name(&new)) {

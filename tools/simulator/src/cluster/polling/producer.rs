@@ -58,8 +58,13 @@ pub async fn run(cluster: Rc<Cluster>) {
 
 impl Application {
     fn new(cluster: &Rc<Cluster>) -> Application {
+        let mut options = draw_options(cluster);
+        if cluster.below(2) == 0 {
+            // A batch may then exceed a segment, and is split.
+            options.batch_bytes_max = 2 * OVERSIZED_BYTES_MAX as usize;
+        }
         Application {
-            client: PollingClient::new(cluster, draw_options(cluster)),
+            client: PollingClient::new(cluster, options),
             process: cluster.process(),
             undelivered: BTreeMap::new(),
             last_offsets: BTreeMap::new(),
