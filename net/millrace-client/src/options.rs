@@ -196,6 +196,7 @@ impl Options {
                 return Err(Error::invalid(name, "must have 1 to 32,767 bytes"));
             }
         }
+        self.sasl.iter().try_for_each(Sasl::validate)?;
         self.bootstrap.split(',').map(|address| address.trim().parse()).collect()
     }
 }

@@ -11,7 +11,7 @@ use crate::consuming::{append, reader, stop_cause};
 use crate::mock::{Fault, World, batch, options};
 use crate::producing::outcomes;
 
-fn connection_errors(world: &mut World) -> Vec<String> {
+pub fn connection_errors(world: &mut World) -> Vec<String> {
     let errors = world.events().into_iter().filter_map(|event| match event {
         Event::ConnectionFailed { error, .. } => Some(error.to_string()),
         _ => None,

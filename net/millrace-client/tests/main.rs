@@ -6,6 +6,7 @@ mod connection_setup;
 mod consuming;
 mod drivers;
 mod groups;
+mod logins;
 mod mock;
 mod producing;
 mod properties;

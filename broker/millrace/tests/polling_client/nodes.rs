@@ -3,11 +3,13 @@
 use std::time::Instant;
 
 use millrace_client::{Client, Error, Event, Options, Sasl, Start, Tls};
+use serde_json::json;
 
 use super::steps::{TIMEOUT, assign_all, create, read, until, write};
 use super::{failover, groups, records, transactions};
 use crate::node::Node;
 use crate::node::cluster::Cluster;
+use crate::security::oauth::{key_set, token};
 use crate::security::site::{Site, USERS, millrace, stdout};
 
 fn on_a_node(scenarios: &[fn(&Options)]) {
@@ -125,4 +127,26 @@ fn scram_over_tls_outlasts_its_sessions_and_wrong_credentials_are_named() {
         let error = Client::new(options).unwrap().open_topic("renewed", TIMEOUT).unwrap_err();
         assert!(matches!(error, Error::Authentication { .. }), "{error}");
     }
+}
+
+#[test]
+fn a_rejected_oauth_token_is_named_and_its_replacement_logs_in() {
+    let site = Site::new();
+    let keys = site.write("keys.json", &key_set(1));
+    let keys = format!("sasl.oauthbearer.jwks.endpoint.url=file:{keys}");
+    let (node, _) = site.start("SASL_PLAINTEXT", &["sasl.enabled.mechanisms=OAUTHBEARER", &keys]);
+    let until_s = |expiry: u64| json!({"sub": "ada", "exp": expiry});
+    let [expired, valid] =
+        [1, 4_000_000_000].map(|expiry| Sasl::oauth_bearer(token(1, "EdDSA", until_s(expiry))));
+    let mut options = Options::new(&node.address);
+    options.sasl = Some(valid.clone());
+    create(&options, "t", 1, 1);
+
+    options.sasl = Some(expired);
+    let mut client = Client::new(options).unwrap();
+    let error = client.open_topic("t", TIMEOUT).unwrap_err();
+    assert!(matches!(error, Error::Authentication { .. }), "{error}");
+    client.set_sasl(valid).unwrap();
+    let topic = client.open_topic("t", TIMEOUT).unwrap();
+    write(&mut client, topic, 0..1);
 }

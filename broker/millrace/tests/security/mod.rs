@@ -5,7 +5,7 @@ mod file_modes;
 mod jaas;
 mod kerberos;
 mod listeners;
-mod oauth;
+pub mod oauth;
 mod peers;
 mod perf;
 mod reload;

@@ -29,10 +29,15 @@ fn login(id: u8, algorithm: &str, expiry: u64) -> String {
 }
 
 pub fn login_with(id: u8, algorithm: &str, claims: serde_json::Value) -> String {
+    format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token={}", token(id, algorithm, claims))
+}
+
+/// A token that is signed with key `id`.
+pub fn token(id: u8, algorithm: &str, claims: serde_json::Value) -> String {
     let header = json!({"alg": algorithm, "kid": id.to_string()});
     let signed = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
     let signature = BASE64.encode(key(id).sign(signed.as_bytes()));
-    format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token={signed}.{signature}")
+    format!("{signed}.{signature}")
 }
 
 /// Serves the site's `keys.json` until the site is gone, and returns the URL.

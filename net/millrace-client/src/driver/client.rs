@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::sockets::Sockets;
-use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Session, Topic};
+use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Session, Topic};
 
 /// A producer and a consumer on non-blocking TCP or Unix sockets, driven by the caller's thread.
 ///
@@ -161,6 +161,17 @@ impl Client {
     pub(super) fn is_idle(&mut self) -> bool {
         let (producer, consumer) = self.session.split(0);
         producer.is_idle() && consumer.is_idle()
+    }
+
+    /// Replaces the credentials for all later logins, such as a token that is about to expire.
+    ///
+    /// An open connection keeps its session, and uses them when it renews that. A broker renews
+    /// only for the same user and mechanism; otherwise the client reconnects.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a token that cannot be sent.
+    pub fn set_sasl(&mut self, sasl: Sasl) -> Result<(), Error> {
+        self.session.set_sasl(sasl)
     }
 
     /// What the client knows about the cluster.

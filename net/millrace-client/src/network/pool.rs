@@ -86,6 +86,21 @@ impl Network {
         }
     }
 
+    /// Logins that have begun start again, and failed connections need not end their backoff.
+    pub fn set_sasl(&mut self, sasl: Sasl, clock: &mut Clock) {
+        if self.sasl.as_ref().is_some_and(|current| current.0 == sasl.0) {
+            return;
+        }
+        self.sasl = Some(sasl);
+        for index in 0..self.connections.len() {
+            if !matches!(self.connections[index].state, State::Ready { .. }) {
+                self.close(index, &Error::authentication("the credentials were replaced"));
+                let retry_at = clock.after(Duration::ZERO);
+                self.connections[index].state = State::Closed { retry_at };
+            }
+        }
+    }
+
     pub fn brokers(&self) -> impl Iterator<Item = (i32, &Address)> {
         self.addresses.range(0..).map(|(id, address)| (*id, address))
     }

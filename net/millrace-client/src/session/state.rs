@@ -9,7 +9,7 @@ use crate::event::Events;
 use crate::metadata::{Metadata, Refresh};
 use crate::network::Network;
 use crate::producer::Sender;
-use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Topic};
+use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Topic};
 
 /// The whole client except for its sockets, its clock and TLS.
 ///
@@ -84,6 +84,16 @@ impl Session {
             self.cx.has_changed = true;
         }
         Ok(topic)
+    }
+
+    /// See [`Client::set_sasl`](crate::Client::set_sasl).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a token that cannot be sent.
+    pub fn set_sasl(&mut self, sasl: Sasl) -> Result<(), Error> {
+        sasl.validate()?;
+        self.cx.network.set_sasl(sasl, &mut self.cx.clock);
+        Ok(())
     }
 
     /// What the session knows about the cluster.

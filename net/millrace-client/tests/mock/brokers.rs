@@ -9,6 +9,9 @@ use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, StrBytes, Uuid};
 use super::coordinators::Coordinators;
 use super::log::{Log, header};
 
+/// The lifetime of a SASL session.
+const SESSION_MS: i64 = 10_000;
+
 pub struct Brokers {
     pub cluster_id: &'static str,
     /// The host and port of each broker.
@@ -19,6 +22,10 @@ pub struct Brokers {
     pub logs: Vec<Log>,
     pub coordinators: Coordinators,
     pub throttle_ms: i32,
+    /// The OAuth tokens that are accepted, if the brokers use SASL.
+    pub tokens: Option<Vec<&'static str>>,
+    /// The token of each successful login so far.
+    pub logins: Vec<&'static str>,
     /// A broker that reports this leader and epoch for all partitions.
     pub stale: Option<(i32, (i32, i32))>,
 }
@@ -95,6 +102,8 @@ impl Brokers {
             logs: vec![log(0), log(1)],
             coordinators: Coordinators::default(),
             throttle_ms: 0,
+            tokens: None,
+            logins: Vec::new(),
             stale: None,
         }
     }
@@ -115,9 +124,15 @@ impl Brokers {
     fn serve(&mut self, call: &Call) -> Option<BytesMut> {
         match call.api {
             ApiKey::ApiVersions => call.serve(|_: ApiVersionsRequest| self.api_versions()),
-            ApiKey::SaslHandshake => call.serve(|_: SaslHandshakeRequest| {
-                SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code())
+            ApiKey::SaslHandshake => call.serve(|request: SaslHandshakeRequest| {
+                let code = match (&self.tokens, request.mechanism.as_str()) {
+                    (None, _) => ErrorCode::IllegalSaslState,
+                    (Some(_), "OAUTHBEARER") => ErrorCode::None,
+                    (Some(_), _) => ErrorCode::UnsupportedSaslMechanism,
+                };
+                SaslHandshakeResponse::default().with_error_code(code.code())
             }),
+            ApiKey::SaslAuthenticate => call.serve(|request| self.authenticate(&request)),
             ApiKey::Metadata => call.serve(|request| self.metadata(call, request)),
             ApiKey::Produce => call.serve(|request| self.produce(call, request)),
             ApiKey::Fetch => call.serve_later(|request| self.fetch(call, request)),
@@ -131,6 +146,19 @@ impl Brokers {
                     .with_port(*port)
             }),
             _ => self.coordinators.serve(call, self.topic_id, &mut self.logs),
+        }
+    }
+
+    /// Like Kafka, it rejects a token with a challenge instead of an error code.
+    fn authenticate(&mut self, request: &SaslAuthenticateRequest) -> SaslAuthenticateResponse {
+        let message = |token: &str| format!("n,,\x01auth=Bearer {token}\x01\x01");
+        let mut tokens = self.tokens.iter().flatten().copied();
+        let token = tokens.find(|token| request.auth_bytes == message(token).as_bytes());
+        self.logins.extend(token);
+        let response = SaslAuthenticateResponse::default();
+        match token {
+            Some(_) => response.with_session_lifetime_ms(SESSION_MS),
+            None => response.with_auth_bytes(Bytes::from_static(br#"{"status":"invalid_token"}"#)),
         }
     }
 
