@@ -23,6 +23,7 @@ fn main() -> Result<(), Error> {
     let mut client = Client::new(options)?;
     let orders = client.open_topic("orders", Duration::from_secs(10))?;
     client.producer().warm_up(orders)?;
+    client.wait_until_ready(Duration::from_secs(10))?;
 
     let started = Instant::now();
     let due = |id: usize| INTERVAL * id as u32;

@@ -59,11 +59,15 @@ impl Context {
         connection
     }
 
-    /// Keeps connections open to all replicas, so that a failover needs no handshake.
+    /// Keeps connections open to all replicas, so that a failover needs no handshake. Until the
+    /// leader's is open, metadata is requested, after which the caller calls this again.
     pub fn hold_replicas(&mut self, partition: TopicPartition, lane: Lane) {
         for replica in self.metadata.replicas(partition) {
             self.network.hold(*replica, lane, &mut self.clock);
             self.network.hold(*replica, Lane::Metadata, &mut self.clock);
+        }
+        if let Some(leader) = self.leader(partition) {
+            self.leader_connection(leader.broker, lane);
         }
     }
 

@@ -94,6 +94,7 @@ mod metadata;
 mod network;
 mod options;
 mod producer;
+mod readiness;
 mod session;
 #[doc(hidden)]
 pub mod setup;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use millrace_client::{AsyncClient, Client, Error, Options, ProducerRecord, Start, Topic};
+use protocol::{ApiKey, ErrorCode};
 
 use crate::mock::Brokers;
 
@@ -20,10 +21,12 @@ const LARGE_BYTES: usize = 12 << 20;
 fn serve<S: Read + Write + Send + 'static>(
     address: (&str, u16),
     mut accept: impl FnMut() -> S + Send + 'static,
-) {
+) -> Arc<Mutex<Brokers>> {
     let mut brokers = Brokers::new();
+    brokers.logs[1].leader = 0;
     brokers.addresses = vec![(address.0.to_owned(), address.1.into())];
     let brokers = Arc::new(Mutex::new(brokers));
+    let shared = brokers.clone();
     std::thread::spawn(move || {
         loop {
             let (mut socket, brokers) = (accept(), brokers.clone());
@@ -39,13 +42,18 @@ fn serve<S: Read + Write + Send + 'static>(
             });
         }
     });
+    shared
 }
 
 fn tcp_broker(host: &str) -> Options {
+    scripted_broker(host).0
+}
+
+fn scripted_broker(host: &str) -> (Options, Arc<Mutex<Brokers>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    serve((host, port), move || listener.accept().unwrap().0);
-    large(Options::new(format!("{host}:{port}")))
+    let brokers = serve((host, port), move || listener.accept().unwrap().0);
+    (large(Options::new(format!("{host}:{port}"))), brokers)
 }
 
 fn large(mut options: Options) -> Options {
@@ -95,6 +103,9 @@ fn a_tokio_task_makes_the_round_trip() {
     let task = async move {
         let mut client = AsyncClient::new(options).unwrap();
         let topic = client.open_topic("t", TIMEOUT).await.unwrap();
+        client.producer().warm_up(topic).unwrap();
+        client.wait_until_ready(TIMEOUT).await.unwrap();
+        assert!(client.producer().is_ready());
         let value = send_large(&mut client, topic);
         client.flush().await.unwrap();
         client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
@@ -116,4 +127,75 @@ fn opening_a_topic_reports_why_no_broker_was_reached() {
         matches!(error, Err(Error::Io { kind: std::io::ErrorKind::NotFound, .. })),
         "{error:?}"
     );
+}
+
+/// Fails the test if a wait that should end at once, and so has no timeout, does not end.
+fn within_timeout(test: impl FnOnce() + Send + 'static) {
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        test();
+        sender.send(())
+    });
+    receiver.recv_timeout(TIMEOUT).unwrap();
+}
+
+#[test]
+fn an_unusable_broker_ends_the_opening_of_a_topic_once_no_other_address_is_left() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let unusable = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let mut open = Vec::new();
+        for mut socket in listener.incoming().flatten() {
+            let _ = socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+            open.push(socket);
+        }
+    });
+    within_timeout(move || {
+        let open = |bootstrap: String| {
+            Client::new(Options::new(bootstrap)).unwrap().open_topic("t", Duration::MAX)
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let absent = dir.path().join("absent.sock");
+        for bootstrap in [unusable.to_string(), format!("{unusable},{}", absent.display())] {
+            let result = open(bootstrap);
+            assert!(matches!(result, Err(Error::Protocol { .. })), "{result:?}");
+        }
+        open(format!("{unusable},{}", tcp_broker("127.0.0.1").bootstrap)).unwrap();
+    });
+}
+
+#[test]
+fn a_denial_ends_a_wait_at_once_and_the_next_wait_asks_again() {
+    within_timeout(|| {
+        let (mut options, brokers) = scripted_broker("127.0.0.1");
+        options.group_id = Some("g".into());
+        let mut client = Client::new(options).unwrap();
+        let name = |error: Error| error.code().unwrap().name();
+        brokers.lock().unwrap().topic_error = Some(ErrorCode::TopicAuthorizationFailed);
+        let error = client.open_topic("t", Duration::MAX).unwrap_err();
+        assert_eq!(name(error), Some("TOPIC_AUTHORIZATION_FAILED"));
+        brokers.lock().unwrap().topic_error = None;
+        let topic = client.open_topic("t", Duration::MAX).unwrap();
+
+        let assert_denied_once = |client: &mut Client, api, code: ErrorCode| {
+            brokers.lock().unwrap().rejection = Some((api, code));
+            assert_eq!(
+                name(client.wait_until_ready(Duration::MAX).unwrap_err()),
+                Some(code.name())
+            );
+            client.wait_until_ready(Duration::MAX).unwrap();
+        };
+        client.producer().warm_up(topic).unwrap();
+        assert_denied_once(
+            &mut client,
+            ApiKey::InitProducerId,
+            ErrorCode::ClusterAuthorizationFailed,
+        );
+        client.consumer().subscribe(&[topic]).unwrap();
+        assert_denied_once(
+            &mut client,
+            ApiKey::FindCoordinator,
+            ErrorCode::GroupAuthorizationFailed,
+        );
+    });
 }

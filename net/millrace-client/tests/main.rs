@@ -10,5 +10,6 @@ mod logins;
 mod mock;
 mod producing;
 mod properties;
+mod readiness;
 mod splitting;
 mod transactions;

@@ -24,13 +24,15 @@ pub(super) struct Fetcher {
 impl Fetcher {
     pub fn run(&mut self, cx: &mut Context, cursors: &mut Cursors, buffer: &mut Buffer) {
         self.wanted.clear();
-        for (&partition, cursor) in cursors.all.iter_mut().filter(|(_, it)| it.is_active()) {
+        for (&partition, cursor) in cursors.all.iter_mut().filter(|(_, it)| !it.is_revoked) {
             if std::mem::replace(&mut cursor.held_version, cx.metadata.version)
                 != cx.metadata.version
             {
                 cx.hold_replicas(partition, Lane::Fetch);
             }
-            let Fetching::From(from) = cursor.fetching else { continue };
+            let (Fetching::From(from), false) = (cursor.fetching, cursor.is_paused) else {
+                continue;
+            };
             let Some(leader) = cx.leader(partition) else { continue };
             let topic_id = cx.metadata.id(partition.topic);
             if let Some(former) = cursor.topic_id.replace(topic_id).filter(|it| *it != topic_id) {

@@ -128,7 +128,7 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    /// Stops reading a partition at its position.
+    /// Stops reading a partition at its position. The connections to its replicas stay open.
     ///
     /// # Errors
     /// [`Error::WrongState`] if the partition is not assigned.
@@ -193,6 +193,15 @@ impl Consumer<'_> {
         let (positions, metadata) = (self.positions(), &self.cx.metadata);
         let group = self.group()?;
         Ok(GroupOffsets::new(group.coordinator.key(), group.membership(), &positions, metadata))
+    }
+
+    /// Whether it has joined its group, if it has subscribed, and has a position and a connection
+    /// to the leader for each partition. After [`Start::Latest`] it then misses no later record.
+    ///
+    /// A paused partition needs no position, and the error of a stopped one is returned by
+    /// [`next_record`](Self::next_record). A group may assign its partitions later.
+    pub fn is_ready(&self) -> bool {
+        self.receiver.check_ready(self.cx).is_ok()
     }
 
     /// Whether no commit is unfinished, and no departure from the group.

@@ -52,6 +52,8 @@ pub(super) struct Member {
     has_news: bool,
     /// Whether a commit has failed since the last heartbeat, perhaps for its epoch.
     doubts_epoch: bool,
+    /// Why the coordinator has rejected the latest heartbeat.
+    pub rejection: Option<Error>,
     heartbeat_at: Duration,
     retry_at: Duration,
 }
@@ -67,6 +69,7 @@ impl Member {
             pending: None,
             has_news: false,
             doubts_epoch: false,
+            rejection: None,
             heartbeat_at: Duration::ZERO,
             retry_at: Duration::ZERO,
         }
@@ -75,6 +78,13 @@ impl Member {
     /// Whether it is subscribed, or has not left yet.
     pub fn is_active(&self) -> bool {
         !self.topics.is_empty() || self.has_joined
+    }
+
+    /// Whether it is subscribed, and lacks its epoch or a part of the coordinator's assignment. A
+    /// revocation does not count, since that waits for the application.
+    pub fn is_joining(&self) -> bool {
+        let lacks_partitions = self.target.is_some() && self.unseen_revocations == 0;
+        !self.topics.is_empty() && (self.membership.epoch == JOIN_EPOCH || lacks_partitions)
     }
 
     pub fn is_leaving(&self) -> bool {
@@ -243,7 +253,7 @@ impl Member {
             code if coordinator.should_retry(code) => self.on_lost(cx),
             _ if has_left => self.restart(),
             Code::None => {
-                self.membership.epoch = epoch;
+                (self.membership.epoch, self.rejection) = (epoch, None);
                 let interval = Duration::from_millis(interval_ms.max(0) as u64);
                 self.heartbeat_at = cx.clock.after(interval.max(cx.options.retry_backoff));
                 if assignment.is_some() && !self.topics.is_empty() {
@@ -275,6 +285,7 @@ impl Member {
         if self.is_leaving() {
             return self.restart();
         }
+        self.rejection = Some(error.clone());
         cx.events.push_notice(Event::GroupFailed { error });
         (self.has_news, self.retry_at) = (true, cx.clock.after(REJECTED_BACKOFF));
     }

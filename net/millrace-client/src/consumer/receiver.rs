@@ -2,14 +2,15 @@
 
 use super::buffer::Buffer;
 use super::commits::Commits;
-use super::cursor::Cursors;
+use super::cursor::{Cursors, Fetching};
 use super::fetcher::{Fetcher, on_fetch};
 use super::locator;
 use super::member::{Member, Membership};
 use crate::Options;
 use crate::context::Context;
 use crate::metadata::Coordinator;
-use crate::network::{Call, Lost, Response, Role};
+use crate::network::{Call, Lane, Lost, Response, Role};
+use crate::readiness::{Obstacle, Readiness, awaiting_any_broker, check_leader};
 use crate::wire::Parsed;
 
 /// The parts that need a group id.
@@ -63,6 +64,28 @@ impl Receiver {
     /// Whether no commit is unfinished, and no departure from the group.
     pub fn is_idle(&self) -> bool {
         self.group.as_ref().is_none_or(|it| it.commits.is_idle() && !it.member.is_leaving())
+    }
+
+    /// Whether it has joined its group, knows its positions, and has connections to their leaders.
+    pub fn check_ready(&self, cx: &Context) -> Readiness {
+        if let Some(Group { member, .. }) = self.group.as_ref().filter(|it| it.member.is_joining())
+        {
+            let rejection = member.rejection.clone();
+            return Err(rejection.map_or_else(|| awaiting_any_broker(cx), Into::into));
+        }
+        for (partition, cursor) in self.cursors.all.iter().filter(|(_, it)| !it.is_revoked) {
+            check_leader(cx, *partition, Lane::Fetch)?;
+            if !cursor.is_paused && matches!(cursor.fetching, Fetching::Locating(_)) {
+                return Err(Obstacle::PENDING);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn forget_errors(&mut self) {
+        if let Some(group) = &mut self.group {
+            group.member.rejection = None;
+        }
     }
 
     /// The application has taken an event, which may be what the member waits for.

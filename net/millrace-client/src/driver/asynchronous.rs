@@ -7,7 +7,8 @@ use mio::Registry;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::{Client, Error, Options, Topic};
+use crate::readiness::Readiness;
+use crate::{Client, Error, Options, Session, Topic};
 
 /// A [`Client`] whose waits are futures. It spawns no task, so it works only while one is awaited.
 ///
@@ -78,11 +79,30 @@ impl AsyncClient {
     /// # Errors
     /// The same.
     pub async fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
-        let (topic, started) = (self.client.start_opening(name)?, std::time::Instant::now());
+        let topic = self.client.topic(name)?;
+        self.wait_for(|session| session.check_topic(topic), timeout).await.map(|()| topic)
+    }
+
+    /// As [`Client::wait_until_ready`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn wait_until_ready(&mut self, timeout: Duration) -> Result<(), Error> {
+        self.wait_for(Session::check_ready, timeout).await
+    }
+
+    async fn wait_for(
+        &mut self,
+        check: impl Fn(&Session) -> Readiness,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        let started = std::time::Instant::now();
+        self.client.session.forget_errors();
         loop {
             let left = timeout.saturating_sub(started.elapsed());
-            if let Some(result) = self.client.opening_result(topic, left.is_zero()) {
-                return result;
+            match check(&self.client.session) {
+                Err(obstacle) if !obstacle.is_final && !left.is_zero() => {}
+                result => return result.map_err(|obstacle| obstacle.error),
             }
             self.wait_within(left).await?;
         }

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::sockets::Sockets;
+use crate::readiness::Readiness;
 use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Session, Topic};
 
 /// A producer and a consumer on non-blocking TCP or Unix sockets, driven by the caller's thread.
@@ -15,7 +16,7 @@ use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl,
 /// Dropping a client closes its sockets at once, and records without a delivery may or may not be
 /// written. For an orderly end, [unsubscribe](Consumer::unsubscribe) and [flush](Self::flush).
 pub struct Client {
-    session: Session,
+    pub(super) session: Session,
     pub(super) sockets: Sockets,
     started: Instant,
 }
@@ -108,37 +109,49 @@ impl Client {
     /// Like [`topic`](Self::topic), and polls until the topic's partitions are known.
     ///
     /// # Errors
-    /// At once after [`Error::Authentication`], or if the topic is not authorized. After the
-    /// timeout, the best explanation: the broker's error, the connection's, or [`Error::TimedOut`].
+    /// At once after [`Error::Authentication`], if the topic is not authorized, or after
+    /// [`Error::Protocol`] when no other address is left to try. After the timeout, the best
+    /// explanation: the broker's error, the connection's, or [`Error::TimedOut`].
     pub fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
-        let (topic, started) = (self.start_opening(name)?, Instant::now());
+        let topic = self.topic(name)?;
+        self.wait_for(|session| session.check_topic(topic), timeout).map(|()| topic)
+    }
+
+    /// Polls until the [producer](Producer::is_ready) and the [consumer](Consumer::is_ready) are
+    /// ready, so that the first records wait for no connection, producer id or position.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use millrace_client::{Client, Options, Start};
+    /// let mut client = Client::new(Options::new("127.0.0.1:9092"))?;
+    /// let (orders, fills) = (client.topic("orders")?, client.topic("fills")?);
+    /// client.producer().warm_up(orders)?;
+    /// client.consumer().assign(fills.partition(0), Start::Latest)?;
+    /// client.wait_until_ready(Duration::from_secs(10))?;
+    /// # Ok::<(), millrace_client::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`open_topic`](Self::open_topic). Also at once if a leader is unusable or rejects the
+    /// login, or if the producer id or the group is denied.
+    pub fn wait_until_ready(&mut self, timeout: Duration) -> Result<(), Error> {
+        self.wait_for(Session::check_ready, timeout)
+    }
+
+    fn wait_for(
+        &mut self,
+        check: impl Fn(&Session) -> Readiness,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        let started = Instant::now();
+        self.session.forget_errors();
         loop {
             let left = timeout.saturating_sub(started.elapsed());
-            match self.opening_result(topic, left.is_zero()) {
-                Some(result) => return result,
-                None => self.wait(left)?,
+            match check(&self.session) {
+                Err(obstacle) if !obstacle.is_final && !left.is_zero() => self.wait(left)?,
+                result => return result.map_err(|obstacle| obstacle.error),
             }
         }
-    }
-
-    pub(super) fn start_opening(&mut self, name: &str) -> Result<Topic, Error> {
-        self.session.connection_error = None;
-        self.topic(name)
-    }
-
-    pub(super) fn opening_result(
-        &self,
-        topic: Topic,
-        is_late: bool,
-    ) -> Option<Result<Topic, Error>> {
-        let error = match (self.cluster().partition_count(topic), &self.session.connection_error) {
-            (Ok(_), _) => return Some(Ok(topic)),
-            (Err(Error::MetadataPending), error) => error.clone().unwrap_or(Error::TimedOut),
-            (Err(error), _) => error,
-        };
-        let is_final = matches!(error, Error::Authentication { .. })
-            || error.code().is_some_and(|code| !code.known().is_retriable());
-        (is_final || is_late).then_some(Err(error))
     }
 
     /// Polls until the [producer](Producer::is_idle) and the [consumer](Consumer::is_idle) are

@@ -170,6 +170,10 @@ impl Metadata {
         is_new
     }
 
+    pub fn forget_errors(&mut self) {
+        self.topics.iter_mut().for_each(|topic| topic.error = None);
+    }
+
     pub(super) fn set_error(&mut self, topic: Topic, code: ErrorCode) {
         // The usual response while a topic is being created.
         let is_transient = code.known() == Code::LeaderNotAvailable;

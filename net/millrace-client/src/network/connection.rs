@@ -45,6 +45,8 @@ pub(super) struct Connection {
     pub is_held: bool,
     /// Failures in a row, for the backoff.
     pub failures: u32,
+    /// Why it last closed.
+    pub error: Option<crate::Error>,
     /// When its first handshake ended.
     pub ready_since: Option<Duration>,
     pub heard_at: Duration,
@@ -66,6 +68,7 @@ impl Connection {
             state: State::Closed { retry_at: Duration::ZERO },
             is_held: false,
             failures: 0,
+            error: None,
             ready_since: None,
             heard_at: Duration::ZERO,
             muted_until: Duration::ZERO,

@@ -105,6 +105,11 @@ impl Network {
         self.addresses.range(0..).map(|(id, address)| (*id, address))
     }
 
+    /// The ids of the brokers and of the bootstrap addresses.
+    pub fn address_ids(&self) -> impl Iterator<Item = i32> {
+        self.addresses.keys().copied()
+    }
+
     /// Adds a broker, or closes its connections if its address has changed.
     pub fn set_address(&mut self, broker: i32, address: Address) {
         if broker < 0 || self.addresses.get(&broker) == Some(&address) {
@@ -175,6 +180,15 @@ impl Network {
     /// Whether the connection has completed its first handshake.
     pub fn is_open(&self, broker: i32, lane: Lane) -> bool {
         self.find(broker, lane).is_some_and(|it| it.ready_since.is_some())
+    }
+
+    /// Why the connection last failed, since [`Self::forget_errors`].
+    pub fn error(&self, broker: i32, lane: Lane) -> Option<&Error> {
+        self.find(broker, lane)?.error.as_ref()
+    }
+
+    pub fn forget_errors(&mut self) {
+        self.connections.iter_mut().for_each(|connection| connection.error = None);
     }
 
     /// Whether the connection is open, and owes a response.
@@ -351,6 +365,7 @@ impl Network {
         let connection = &mut self.connections[id.index];
         connection.state = State::Closed { retry_at: clock.after(backoff) };
         connection.failures = failures.saturating_add(1);
+        connection.error = Some(error.clone());
         if is_notable && let Some(address) = self.addresses.get(&broker) {
             self.failures.push_back((address.clone(), error));
         }

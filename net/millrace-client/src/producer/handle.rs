@@ -54,7 +54,14 @@ impl Producer<'_> {
         self.sender.is_idle()
     }
 
+    /// Whether it has its producer id, and a connection to every leader of the topics that it has
+    /// [warmed up](Self::warm_up) or sent to, so that a record would leave with the next poll.
+    pub fn is_ready(&self) -> bool {
+        self.sender.check_ready(self.cx).is_ok()
+    }
+
     /// Connects to the topic's replicas and gets a producer id, so that the first record need not.
+    /// That takes some polls; see [`Client::wait_until_ready`](crate::Client::wait_until_ready).
     ///
     /// # Errors
     /// [`Error::Invalid`] if the topic is not this client's.

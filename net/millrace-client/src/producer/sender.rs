@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::metadata::Inquiry;
 use crate::network::{Call, Lane, Lost, Response, Role, Serial};
 use crate::options::millis;
+use crate::readiness::{Readiness, awaiting_any_broker, check_leader, check_topic};
 use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
 use crate::{Error, Options, TopicPartition};
 
@@ -37,6 +38,8 @@ pub(crate) struct Sender {
     /// Of a producer without transactions.
     id: Option<ProducerId>,
     id_inquiry: Inquiry,
+    /// Why the latest request for an id failed.
+    pub id_error: Option<Error>,
     compressor: Compressor,
     sendable: Vec<Sendable>,
     /// Whether [`Self::run`] has something new to look at.
@@ -50,6 +53,7 @@ impl Sender {
             transactions: options.transactional_id.as_deref().map(Transactions::new),
             id: None,
             id_inquiry: Inquiry::default(),
+            id_error: None,
             compressor: Compressor::default(),
             sendable: Vec::new(),
             has_work: false,
@@ -61,6 +65,24 @@ impl Sender {
         self.accumulator.active.is_empty()
             && !self.transactions.as_ref().is_some_and(Transactions::is_ending)
             && !self.is_fencing()
+    }
+
+    /// Whether it has its id, and connections to all leaders of the topics that it produces to.
+    pub fn check_ready(&self, cx: &Context) -> Readiness {
+        for (topic, _) in &self.accumulator.topics {
+            let mut partitions = (0..check_topic(cx, *topic)?).map(|it| topic.partition(it));
+            partitions.try_for_each(|partition| check_leader(cx, partition, Lane::Produce))?;
+        }
+        let (has_id, error) = match &self.transactions {
+            Some(transactions) => (transactions.has_epoch()?, None),
+            None => {
+                (self.id.is_some() || self.accumulator.topics.is_empty(), self.id_error.clone())
+            }
+        };
+        match has_id {
+            true => Ok(()),
+            false => Err(error.map_or_else(|| awaiting_any_broker(cx), Into::into)),
+        }
     }
 
     /// Whether an earlier producer with the transactional id may still commit.
@@ -245,6 +267,7 @@ impl Sender {
     pub fn on_producer_id(&mut self, cx: &mut Context, body: &mut Reader<'_>) -> Parsed {
         let code = body.code()?;
         self.id_inquiry.on_response(cx, code.known());
+        self.id_error = code.known().is_error().then(|| code.error());
         if !code.known().is_error() {
             self.id = self.id.or(Some(read_producer_id(body)?));
         } else if self.id.is_none() && !code.known().is_retriable() {

@@ -108,6 +108,14 @@ impl Transactions {
         self.producer.is_none() && self.phase != Phase::Failed
     }
 
+    /// Whether it has the epoch for its next batch. Errors: that of a failed producer.
+    pub fn has_epoch(&self) -> Result<bool, Error> {
+        match (self.phase, &self.failure) {
+            (Phase::Failed, Some(failure)) => Err(failure.clone()),
+            _ => Ok(!self.needs_epoch),
+        }
+    }
+
     pub fn has_pending_offsets(&self) -> bool {
         !self.offsets.is_empty() && self.doom().is_none()
     }

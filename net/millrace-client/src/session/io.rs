@@ -86,12 +86,11 @@ impl Io<'_> {
                 Call::Handshake | Call::Metadata | Call::FindCoordinator(_) | Call::ProducerId => {}
             }
         }
-        let Session { cx, connection_error, .. } = &mut *self.0;
+        let cx = &mut self.0.cx;
         while let Some((address, error)) = cx.network.failures.pop_front() {
             if matches!(error, Error::Io { .. } | Error::TimedOut) {
                 cx.refresh.want_urgently();
             }
-            *connection_error = Some(error.clone());
             cx.events.push_notice(Event::ConnectionFailed { address, error });
         }
     }

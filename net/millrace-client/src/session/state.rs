@@ -9,6 +9,7 @@ use crate::event::Events;
 use crate::metadata::{Metadata, Refresh};
 use crate::network::Network;
 use crate::producer::Sender;
+use crate::readiness::{Readiness, check_topic};
 use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Topic};
 
 /// The whole client except for its sockets, its clock and TLS.
@@ -36,8 +37,6 @@ pub struct Session {
     pub(super) sender: Sender,
     pub(super) receiver: Receiver,
     pub(super) requests: Requests,
-    /// Why a connection last failed.
-    pub(crate) connection_error: Option<Error>,
 }
 
 impl std::fmt::Debug for Session {
@@ -63,7 +62,7 @@ impl Session {
         refresh.want_urgently();
         let (clock, metadata, events) = (Clock::default(), Metadata::default(), Events::default());
         let cx = Context { options, clock, network, metadata, refresh, events, has_changed: true };
-        Ok(Session { cx, sender, receiver, requests: Requests::default(), connection_error: None })
+        Ok(Session { cx, sender, receiver, requests: Requests::default() })
     }
 
     /// The transport's side, at the time `now`: any monotonic clock, from any start.
@@ -141,6 +140,26 @@ impl Session {
     ) -> Result<RequestId, Error> {
         self.cx.has_changed = true;
         self.requests.add(&self.cx, broker, (api_key, version), body)
+    }
+
+    /// Begins a wait, which only a new failure may end: its cause may have been removed since.
+    pub(crate) fn forget_errors(&mut self) {
+        self.cx.network.forget_errors();
+        self.cx.metadata.forget_errors();
+        self.sender.id_error = None;
+        self.receiver.forget_errors();
+    }
+
+    pub(crate) fn check_topic(&self, topic: Topic) -> Readiness {
+        check_topic(&self.cx, topic).map(drop)
+    }
+
+    /// Checks the producer and the consumer, and prefers an obstacle that is final.
+    pub(crate) fn check_ready(&self) -> Readiness {
+        match (self.sender.check_ready(&self.cx), self.receiver.check_ready(&self.cx)) {
+            (_, Err(obstacle)) if obstacle.is_final => Err(obstacle),
+            (producer, consumer) => producer.and(consumer),
+        }
     }
 
     /// Grows whenever there is something new for the application to take.

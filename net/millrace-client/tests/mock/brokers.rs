@@ -19,9 +19,13 @@ pub struct Brokers {
     /// A socket of broker 0, which is advertised only on connections to it.
     pub socket: Option<&'static str>,
     pub topic_id: Uuid,
+    /// What Metadata returns instead of the topic.
+    pub topic_error: Option<ErrorCode>,
     pub logs: Vec<Log>,
     pub coordinators: Coordinators,
     pub throttle_ms: i32,
+    /// The error for the next request of this API, in [`Self::respond_at_once`].
+    pub rejection: Option<(ApiKey, ErrorCode)>,
     /// The OAuth tokens that are accepted, if the brokers use SASL.
     pub tokens: Option<Vec<&'static str>>,
     /// The token of each successful login so far.
@@ -99,9 +103,11 @@ impl Brokers {
             addresses: (0..3).map(|id| (format!("broker-{id}"), 9092)).collect(),
             socket: None,
             topic_id: Uuid::from_u128(1),
+            topic_error: None,
             logs: vec![log(0), log(1)],
             coordinators: Coordinators::default(),
             throttle_ms: 0,
+            rejection: None,
             tokens: None,
             logins: Vec::new(),
             stale: None,
@@ -118,7 +124,9 @@ impl Brokers {
 
     /// The response of broker 0.
     pub fn respond_at_once(&mut self, request: Bytes) -> Vec<u8> {
-        self.respond(&Call { is_due: true, ..Call::parse(0, &request) }).unwrap()
+        let call = Call::parse(0, &request);
+        let error = self.rejection.take_if(|(api, _)| *api == call.api).map(|(_, code)| code);
+        self.respond(&Call { is_due: true, error, ..call }).unwrap()
     }
 
     fn serve(&mut self, call: &Call) -> Option<BytesMut> {
@@ -198,11 +206,11 @@ impl Brokers {
         let topics = request.topics.unwrap().into_iter().map(|wanted| {
             let exists = wanted.name.as_ref().is_some_and(|name| name.as_str() == "t");
             let topic = MetadataResponseTopic::default().with_name(wanted.name);
-            match exists {
-                true => {
+            match self.topic_error.or((!exists).then_some(ErrorCode::UnknownTopicOrPartition)) {
+                None => {
                     topic.with_topic_id(self.topic_id).with_partitions(partitions.clone().collect())
                 }
-                false => topic.with_error_code(ErrorCode::UnknownTopicOrPartition.code()),
+                Some(code) => topic.with_error_code(code.code()),
             }
         });
         MetadataResponse::default()
