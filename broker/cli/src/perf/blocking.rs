@@ -1,5 +1,5 @@
-//! Producers and consumers on the blocking client, for logins and brokers that `millrace-client`
-//! does not support.
+//! Producers and consumers on the blocking client, for brokers that lack the API versions of
+//! Kafka 3.1, which `millrace-client` needs. `perf` measures any Kafka-protocol cluster.
 
 use super::consumers::{Arrival, Source};
 use super::producers::Sink;

@@ -178,14 +178,15 @@ pub fn run(command: Command) -> Result<()> {
 fn write(load: &Load, is_end_to_end: bool) -> Result<()> {
     let (target, topic) = (load.connect.target()?, &load.topic);
     create_if_missing(&target, load)?;
-    let options = options::choose(&load.connect, &target, topic)?;
+    let options = options::translate(&target.bootstrap, &load.connect.properties()?)?;
     let mut blocking_clients = Vec::new();
-    let mut writers = match &options {
-        Some(options) => polling_producers(&target, options.clone(), load)?,
-        None => blocking_producers(&target, &mut blocking_clients, load)?,
+    let polling = options::unless_unsupported(polling_producers(&target, options.clone(), load))?;
+    let (mut writers, options) = match polling {
+        Some(writers) => (writers, Some(&options)),
+        None => (blocking_producers(&target, &mut blocking_clients, load)?, None),
     };
     let mut readers = match is_end_to_end {
-        true => consumers::open(&target, options.as_ref(), topic, Position::END)?,
+        true => consumers::open(&target, options, topic, Position::END)?,
         false => Vec::new(),
     };
     let schedule = load.schedule();
@@ -226,7 +227,7 @@ fn write(load: &Load, is_end_to_end: bool) -> Result<()> {
     Ok(())
 }
 
-/// They connect at the same time, because each spends some time warming up.
+/// They connect at the same time, because each takes several round trips.
 fn polling_producers<'a>(
     target: &Target,
     mut options: Options,
@@ -284,8 +285,10 @@ fn read(args: &Read) -> Result<()> {
     let target = args.connect.target()?;
     let follows = args.from == Position::END;
     let ends = Partitions::of(&mut target.client()?).offsets(&args.topic, None, Start::End)?;
-    let options = options::choose(&args.connect, &target, &args.topic)?;
-    let mut readers = consumers::open(&target, options.as_ref(), &args.topic, args.from)?;
+    let options = options::translate(&target.bootstrap, &args.connect.properties()?)?;
+    let open = |options| consumers::open(&target, options, &args.topic, args.from);
+    let polling = options::unless_unsupported(open(Some(&options)))?;
+    let mut readers = polling.map_or_else(|| open(None), Ok)?;
     let left = |positions: &TopicOffsets| -> u64 {
         let left = |((_, index), offset): (&(String, i32), &i64)| Some(ends.get(index)? - offset);
         positions.iter().filter_map(left).map(|left| left.max(0) as u64).sum()

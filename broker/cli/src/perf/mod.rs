@@ -4,7 +4,7 @@
 //! latency counts from then. A stall therefore shows in all the records that it delayed.
 //!
 //! Records travel through `millrace-client`. The blocking client prepares the run, and also carries
-//! the records where the other cannot connect.
+//! the records for brokers that are too old for the other.
 
 mod blocking;
 mod command;

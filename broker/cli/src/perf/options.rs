@@ -1,11 +1,9 @@
 //! Turns the connection settings of the command line into the options of `millrace-client`.
 
-use super::polling;
-use crate::connect::{Connect, Target};
 use crate::output::note;
 use crate::produce::CodecName;
 use crate::security_flags::Properties;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use client::Security;
 use millrace_client::{Compression, Error, OffsetReset, Options, Sasl, Tls};
 use std::time::Duration;
@@ -18,22 +16,18 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 /// As in `millrace consume`.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
-/// `None`, with a note to the user, if only the blocking client can do this run.
-pub fn choose(connect: &Connect, target: &Target, topic: &str) -> Result<Option<Options>> {
-    let reason = match translate(&target.bootstrap, &connect.properties()?)? {
-        None => "it does not support this login".to_owned(),
-        Some(options) => match polling::open(&options, topic) {
-            Ok(_) => return Ok(Some(options)),
-            Err(error @ (Error::Protocol { .. } | Error::Invalid { .. })) => error.to_string(),
-            Err(error) => return Err(error.into()),
-        },
+/// `None`, with a note to the user, if `millrace-client` failed to connect where the blocking
+/// client may succeed: to an older broker, or past a malformed address in the list.
+pub fn unless_unsupported<T>(connected: Result<T>) -> Result<Option<T>> {
+    let cause = connected.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
+    let Some(cause @ (Error::Protocol { .. } | Error::Invalid { .. })) = cause else {
+        return connected.map(Some);
     };
-    note(&format!("millrace: using the blocking client instead of millrace-client: {reason}"));
+    note(&format!("millrace: using the blocking client instead of millrace-client: {cause}"));
     Ok(None)
 }
 
-/// `None` for a login that `millrace-client` lacks.
-fn translate(bootstrap: &str, properties: &Properties) -> Result<Option<Options>> {
+pub fn translate(bootstrap: &str, properties: &Properties) -> Result<Options> {
     let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
     let mut options = Options::new(addresses.collect::<Vec<_>>().join(","));
     // As in the other commands; quotas may name it.
@@ -57,9 +51,12 @@ fn translate(bootstrap: &str, properties: &Properties) -> Result<Option<Options>
         ("PLAIN", _) => Some(Sasl::plain(user, password)),
         ("SCRAM-SHA-256", "") => Some(Sasl::scram_sha_256(user, password)),
         ("SCRAM-SHA-512", "") => Some(Sasl::scram_sha_512(user, password)),
-        _ => return Ok(None),
+        ("SCRAM-SHA-256", _) => Some(Sasl::delegation_token_sha_256(user, password)),
+        ("SCRAM-SHA-512", _) => Some(Sasl::delegation_token_sha_512(user, password)),
+        ("OAUTHBEARER", _) => Some(Sasl::oauth_bearer(get("sasl.oauthbearer.token").trim())),
+        (mechanism, _) => bail!("perf does not support the mechanism {mechanism}"),
     };
-    Ok(Some(options))
+    Ok(options)
 }
 
 pub fn compression(codec: CodecName) -> Compression {
@@ -76,31 +73,29 @@ pub fn compression(codec: CodecName) -> Compression {
 mod tests {
     use super::*;
 
-    fn login(mechanism: &str, jaas_options: &str) -> Option<String> {
-        let jaas = format!("Module required username=\"a\" password=\"b\" {jaas_options};");
-        let properties = [
-            ("security.protocol", "SASL_PLAINTEXT"),
-            ("sasl.mechanism", mechanism),
-            ("sasl.jaas.config", &jaas),
-            ("sasl.oauthbearer.token", "t"),
-        ];
-        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let options = translate("a:1", &properties.into()).unwrap()?;
-        Some(format!("{:?}", options.sasl.unwrap()))
-    }
-
     #[test]
-    fn a_login_is_translated_or_left_to_the_blocking_client() {
-        for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
-            assert_eq!(login(mechanism, ""), Some(format!("Sasl({mechanism:?})")));
+    fn a_login_keeps_its_mechanism() {
+        for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"] {
+            for is_token in [false, true] {
+                let jaas = format!("Module required tokenauth=\"{is_token}\";");
+                let properties = [
+                    ("security.protocol", "SASL_PLAINTEXT"),
+                    ("sasl.mechanism", mechanism),
+                    ("sasl.jaas.config", &jaas),
+                    ("sasl.username", "a"),
+                    ("sasl.password", "b"),
+                    ("sasl.oauthbearer.token", "t"),
+                ];
+                let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
+                let sasl = translate("a:1", &properties.into()).unwrap().sasl.unwrap();
+                assert_eq!(format!("{sasl:?}"), format!("Sasl({mechanism:?})"));
+            }
         }
-        assert_eq!(login("OAUTHBEARER", ""), None);
-        assert_eq!(login("SCRAM-SHA-256", "tokenauth=\"true\""), None);
     }
 
     #[test]
     fn empty_addresses_are_skipped_as_in_the_other_commands() {
-        let options = translate("a:1, b:2,", &Properties::new()).unwrap().unwrap();
+        let options = translate("a:1, b:2,", &Properties::new()).unwrap();
         assert_eq!(options.bootstrap, "a:1,b:2");
         assert!(options.tls.is_none() && options.sasl.is_none());
     }

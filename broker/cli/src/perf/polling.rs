@@ -3,7 +3,7 @@
 
 use super::consumers::{Arrival, Source};
 use super::producers::Sink;
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use client::TopicOffsets;
 use millrace_client::{Address, Client, Error, Event, Options, Outcome, ProducerRecord};
 use millrace_client::{Start, Topic};
@@ -16,35 +16,19 @@ const OUTAGE_MAX: Duration = Duration::from_secs(10);
 const FAILURE_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// Bounds how long an interrupt or the end of the run goes unnoticed.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-const WARM_UP_MIN: Duration = Duration::from_millis(20);
 
-/// A client that knows the topic's partitions.
-pub fn open(options: &Options, topic: &str) -> Result<(Client, Topic), Error> {
-    let (mut client, began) = (Client::new(options.clone())?, Instant::now());
-    loop {
-        match client.open_topic(topic, WAIT_MAX) {
-            Ok(topic) => return Ok((client, topic)),
-            Err(error @ (Error::Protocol { .. } | Error::Authentication { .. })) => {
-                return Err(error);
-            }
-            Err(error) if began.elapsed() > OUTAGE_MAX => return Err(error),
-            Err(_) => client.wait(WAIT_MAX)?,
-        }
-    }
-}
-
-/// Lets a client connect to the leaders, so that the first records do not wait for that. It does
-/// not report when it has, but needs about as many round trips as it did since `began_opening`.
-fn warm_up(client: &mut Client, began_opening: Instant) -> Result<(), Error> {
-    poll_for(client, 2 * began_opening.elapsed() + WARM_UP_MIN)
-}
-
-fn poll_for(client: &mut Client, length: Duration) -> Result<(), Error> {
-    let began = Instant::now();
-    while let Some(left) = length.checked_sub(began.elapsed()) {
-        client.wait(left)?;
-    }
-    Ok(())
+/// A client that is connected to the leaders of the partitions that `prepare` has named.
+fn connect(
+    options: &Options,
+    name: &str,
+    prepare: impl FnOnce(&mut Client, Topic) -> Result<(), Error>,
+) -> Result<(Client, Topic)> {
+    let mut client = Client::new(options.clone())?;
+    let topic = client.topic(name)?;
+    prepare(&mut client, topic)?;
+    let ready = client.wait_until_ready(OUTAGE_MAX);
+    ready.with_context(|| format!("cannot connect to the leaders of topic {name}"))?;
+    Ok((client, topic))
 }
 
 pub struct PollingProducer {
@@ -54,10 +38,7 @@ pub struct PollingProducer {
 
 impl PollingProducer {
     pub fn open(options: &Options, topic: &str) -> Result<Self> {
-        let began = Instant::now();
-        let (mut client, topic) = open(options, topic)?;
-        client.producer().warm_up(topic)?;
-        warm_up(&mut client, began)?;
+        let (client, topic) = connect(options, topic, |it, topic| it.producer().warm_up(topic))?;
         Ok(Self { client, topic })
     }
 }
@@ -99,16 +80,14 @@ pub struct PollingConsumer {
 impl PollingConsumer {
     /// Connects to the leaders, but fetches nothing from `positions` before the first wait.
     pub fn open(options: &Options, topic: &str, positions: TopicOffsets) -> Result<Self> {
-        let began = Instant::now();
-        let (mut client, topic) = open(options, topic)?;
-        let partitions = || positions.keys().map(|(_, index)| topic.partition(*index));
-        partitions().try_for_each(|it| client.consumer().assign(it, Start::Latest))?;
-        warm_up(&mut client, began)?;
-        // The connection is free again once its waiting fetch has returned.
-        partitions().try_for_each(|it| client.consumer().unassign(it))?;
-        poll_for(&mut client, options.fetch_wait + WARM_UP_MIN)?;
-        for (partition, offset) in partitions().zip(positions.values()) {
-            client.consumer().assign(partition, Start::Offset(*offset))?;
+        let (mut client, topic) = connect(options, topic, |client, topic| {
+            positions.iter().try_for_each(|((_, index), offset)| {
+                client.consumer().assign(topic.partition(*index), Start::Offset(*offset))?;
+                client.consumer().pause(topic.partition(*index))
+            })
+        })?;
+        for (_, index) in positions.keys() {
+            client.consumer().resume(topic.partition(*index))?;
         }
         Ok(Self { client, topic, positions, outage: None })
     }

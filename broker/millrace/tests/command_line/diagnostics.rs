@@ -1,5 +1,11 @@
 //! `millrace top`, `perf` and `debug bundle`.
 
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use protocol::messages::ApiVersionsResponse;
+use protocol::{ApiKey, ApiResponse};
+
 use super::shell::Shell;
 use crate::node::address::own_host;
 use crate::node::eventually;
@@ -41,6 +47,55 @@ fn perf_follows_the_size_limit_of_the_topic_with_every_codec_and_reports_a_rejec
         "millrace perf consume t --from -7 => fetch 7",
         "millrace perf consume t --from end --duration 1ms => age 0",
         "millrace perf produce t -n 1 --record-size 5000 !> MESSAGE_TOO_LARGE",
+    ]);
+}
+
+fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    socket.read_exact(&mut length)?;
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut frame).map(|()| frame)
+}
+
+fn write_frame(socket: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
+    socket.write_all(&[&(frame.len() as u32).to_be_bytes(), frame].concat())
+}
+
+/// Relays requests, but offers Metadata only up to the version of Kafka 3.0.
+fn relay_as_an_old_broker(mut client: TcpStream, mut node: TcpStream) -> io::Result<()> {
+    loop {
+        let request = read_frame(&mut client)?;
+        write_frame(&mut node, &request)?;
+        let mut response = read_frame(&mut node)?;
+        if request[..2] == (ApiKey::ApiVersions as i16).to_be_bytes() {
+            let (version, body) = (request[3].into(), response.split_off(4));
+            let mut served = ApiVersionsResponse::decode_body(body.into(), version).unwrap();
+            let is_metadata = |key| key == ApiKey::Metadata as i16;
+            served.api_keys.iter_mut().find(|it| is_metadata(it.api_key)).unwrap().max_version = 11;
+            let mut body = Default::default();
+            served.encode_body(&mut body, version).unwrap();
+            response.extend_from_slice(&body);
+        }
+        write_frame(&mut client, &response)?;
+    }
+}
+
+#[test]
+fn perf_measures_a_broker_that_is_too_old_for_the_polling_client() {
+    let shell = Shell::start(&[]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (old, node) = (listener.local_addr().unwrap(), shell.node.address.clone());
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(node) = TcpStream::connect(&node) else { return };
+            std::thread::spawn(move || relay_as_an_old_broker(client, node));
+        }
+    });
+    let result = shell.json(&format!("millrace perf e2e t -n 20 -b {old}"));
+    assert_eq!(result["e2e"]["records"], 20, "{result}");
+    shell.transcript(&[
+        &format!("millrace perf consume t -b {old} => fetch 20"),
+        &format!("millrace perf produce t -n 1 -b {old} 2>&1 => using the blocking client"),
     ]);
 }
 

@@ -1,4 +1,4 @@
-//! `millrace perf` with each kind of login, whichever client carries its records.
+//! `millrace perf` with each kind of login.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -42,12 +42,13 @@ fn perf_works_with_a_client_certificate_and_every_login() {
     let mut ada = Connection::open_with(&node.address, &security).unwrap();
     let token = ada.call(&CreateDelegationTokenRequest::default()).unwrap();
     let secret = BASE64_STANDARD.encode(&token.hmac);
-    for (login, is_blocking) in [
-        (login("PLAIN", "ada", "a", false), false),
-        (scram, false),
-        (login("SCRAM-SHA-512", "ada", "a", false), false),
-        (login("SCRAM-SHA-256", &token.token_id, &secret, true), true),
-        (login_with(1, "EdDSA", json!({"sub": "ada", "exp": 4_000_000_000_u64})), true),
+    for login in [
+        login("PLAIN", "ada", "a", false),
+        scram,
+        login("SCRAM-SHA-512", "ada", "a", false),
+        login("SCRAM-SHA-256", &token.token_id, &secret, true),
+        login("SCRAM-SHA-512", &token.token_id, &secret, true),
+        login_with(1, "EdDSA", json!({"sub": "ada", "exp": 4_000_000_000_u64})),
     ] {
         let file = site.write("client.properties", &format!("{tls}{login}"));
         let load = ["perf", "e2e", "t", "-n", "10", "--connections", "2", "-o", "json"];
@@ -56,6 +57,6 @@ fn perf_works_with_a_client_certificate_and_every_login() {
         let notes = String::from_utf8_lossy(&output.stderr).into_owned();
         let result: Value = serde_json::from_str(&stdout(output)).unwrap();
         assert_eq!(result["e2e"]["records"], 10, "{login}");
-        assert_eq!(notes.contains("blocking client"), is_blocking, "{login}: {notes}");
+        assert!(!notes.contains("blocking client"), "{login}: {notes}");
     }
 }
