@@ -20,7 +20,8 @@ pub struct Cluster {
     /// One loopback address per node.
     pub hosts: Vec<Ipv4Addr>,
     pub running: Vec<Option<Process>>,
-    /// Extra config lines for each node, by index; they apply from its next start.
+    /// Extra config lines for each node, by index; they apply from its next start. `{host}` and
+    /// `{home}` stand for its address and its directory.
     pub settings: fn(usize) -> String,
 }
 
@@ -68,7 +69,9 @@ impl Cluster {
              millrace.metrics.listen={}\n{}",
             member.properties(&testkit::voters(&all)),
             member.http(),
-            (self.settings)(index),
+            (self.settings)(index)
+                .replace("{host}", &self.hosts[index].to_string())
+                .replace("{home}", &home.display().to_string()),
         );
         member.configure(&properties).expect("a file");
         spawn(member.command(binary()).stdout(Stdio::piped()).stderr(Stdio::piped()))

@@ -8,14 +8,15 @@ use protocol::{ApiKey, ApiResponse};
 
 use super::steps::{TIMEOUT, assign_all, create, event, next_number, open, read, send, until};
 
-/// `fail` is given the leader's id. The timeouts are so long that only suspicion can end a silence.
+/// Uses the empty topic `failover`. `fail` is given the leader's id. The timeouts are so long that
+/// only suspicion can end a silence.
 pub fn nothing_is_lost_doubled_or_reordered(options: &Options, fail: impl FnOnce(i32)) {
     const COUNT: u64 = 4000;
     const UNREAD_MAX: u64 = 50;
     let mut options = options.clone();
     options.request_timeout = TIMEOUT + Duration::from_secs(60);
     options.delivery_timeout = options.request_timeout;
-    let (mut client, topic) = create(&options, "failover", 1, 3);
+    let (mut client, topic) = open(&options, "failover");
     assign_all(&mut client, topic, Start::Earliest);
     let (mut sent, mut written, mut read, mut fail) = (0, 0, 0, Some(fail));
     until(&mut client, |client| {

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::steps::{TIMEOUT, assign_all, create, read, until, write};
 use super::{failover, groups, records, transactions};
 use crate::node::Node;
-use crate::node::cluster::Cluster;
+use crate::node::cluster::{Cluster, NODES};
 use crate::security::oauth::{key_set, token};
 use crate::security::site::{Site, USERS, millrace, stdout};
 
@@ -58,6 +58,7 @@ fn transactions_are_atomic_and_fenced() {
 #[test]
 fn a_killed_leader_is_followed() {
     let mut cluster = Cluster::start();
+    cluster.create("failover", 1);
     let options = Options::new(cluster.bootstrap());
     failover::nothing_is_lost_doubled_or_reordered(&options, |id| cluster.kill(id as usize - 1));
 }
@@ -65,8 +66,23 @@ fn a_killed_leader_is_followed() {
 #[test]
 fn a_silent_leader_is_followed() {
     let cluster = Cluster::start();
+    cluster.create("failover", 1);
     let options = Options::new(cluster.bootstrap());
     failover::nothing_is_lost_doubled_or_reordered(&options, |id| cluster.pause(id as usize - 1));
+}
+
+#[test]
+fn a_silent_leader_is_followed_from_its_own_socket_and_from_that_of_a_follower() {
+    const LISTENERS: &str =
+        "listeners=PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093,LOCAL://{home}/socket";
+    for distance in [0, 1] {
+        let cluster = Cluster::start_with(|_| LISTENERS.to_owned());
+        cluster.create("failover", 1);
+        let local = (cluster.leader("failover", 0) + distance) % NODES;
+        let options = Options::new(format!("unix:{}/socket", cluster.home(local).display()));
+        let pause = |id| cluster.pause(id as usize - 1);
+        failover::nothing_is_lost_doubled_or_reordered(&options, pause);
+    }
 }
 
 #[test]
