@@ -31,8 +31,8 @@ fn is_final(error: &Error) -> bool {
         || error.code().is_some_and(|code| !code.known().is_retriable())
 }
 
-/// Explains the wait for a response that any broker can give. All brokers check the same
-/// credentials, but one unusable address says nothing about the others.
+/// Explains the wait for a response that any broker can give. One unusable address says nothing
+/// about the others, even if it rejects the login: it may be another listener.
 pub(crate) fn awaiting_any_broker(cx: &Context) -> Obstacle {
     if cx.network.address_ids().any(|id| cx.network.is_open(id, Lane::Metadata)) {
         return Obstacle::PENDING;
@@ -42,8 +42,16 @@ pub(crate) fn awaiting_any_broker(cx: &Context) -> Obstacle {
     let gravest = errors().flatten().max_by_key(|error| (is_rejected(error), is_final(error)));
     gravest.map_or(Obstacle::PENDING, |error| Obstacle {
         error: error.clone(),
-        is_final: is_rejected(error) || (is_final(error) && errors().all(|it| it.is_some())),
+        is_final: is_final(error) && errors().all(|it| it.is_some()),
     })
+}
+
+/// Explains the wait for a coordinator, whose connection is on `lane`. It may move, so its failure
+/// is never final.
+pub(crate) fn awaiting_coordinator(cx: &Context, lane: Lane) -> Obstacle {
+    let closed = cx.network.address_ids().filter(|id| !cx.network.is_open(*id, lane));
+    let error = closed.filter_map(|id| cx.network.error(id, lane)).next().cloned();
+    error.map_or_else(|| awaiting_any_broker(cx), |error| Obstacle { error, is_final: false })
 }
 
 /// The topic's number of partitions, once that is known.

@@ -199,3 +199,24 @@ fn a_denial_ends_a_wait_at_once_and_the_next_wait_asks_again() {
         );
     });
 }
+
+#[test]
+fn a_wait_for_an_unreachable_coordinator_names_the_failure_of_its_connection() {
+    let closing = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = closing.local_addr().unwrap().port();
+    std::thread::spawn(move || closing.incoming().for_each(drop));
+    let (mut options, brokers) = scripted_broker("127.0.0.1");
+    options.group_id = Some("g".into());
+    let mut client = Client::new(options).unwrap();
+    let topic = client.open_topic("t", TIMEOUT).unwrap();
+    {
+        let mut brokers = brokers.lock().unwrap();
+        brokers.addresses.push(("127.0.0.1".to_owned(), port.into()));
+        brokers.coordinators.broker = 1;
+    }
+    client.consumer().subscribe(&[topic]).unwrap();
+    let began = Instant::now();
+    while !matches!(client.wait_until_ready(Duration::from_secs(2)), Err(Error::Io { .. })) {
+        assert!(began.elapsed() < TIMEOUT, "no wait has named the failure");
+    }
+}

@@ -177,7 +177,7 @@ fn records_in_flight_when_the_node_is_killed_are_written_once() {
 
 #[test]
 fn a_login_follows_the_offer() {
-    let (host, _node) = Host::start(
+    let (host, node) = Host::start(
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOCAL:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.\
          PlainLoginModule required user_ada=\"right\";",
@@ -186,6 +186,12 @@ fn a_login_follows_the_offer() {
     options.sasl = Some(Sasl::plain("ada", "right"));
     let (mut client, topic) = create(&options, "t", 1, 1);
     write(&mut client, topic, 0..1);
+    let mut mixed = options.clone();
+    for bootstrap in [[&node.address, &host.site.address], [&host.site.address, &node.address]] {
+        mixed.bootstrap = bootstrap.map(String::as_str).join(",");
+        // The port has no SASL, which says nothing about the socket.
+        open(&mixed, "t");
+    }
     options.sasl = Some(Sasl::plain("ada", "wrong"));
     let error = Client::new(options).unwrap().open_topic("t", TIMEOUT).unwrap_err();
     assert!(matches!(error, Error::Authentication { .. }), "{error}");

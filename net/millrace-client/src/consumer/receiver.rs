@@ -10,7 +10,7 @@ use crate::Options;
 use crate::context::Context;
 use crate::metadata::Coordinator;
 use crate::network::{Call, Lane, Lost, Response, Role};
-use crate::readiness::{Obstacle, Readiness, awaiting_any_broker, check_leader};
+use crate::readiness::{Obstacle, Readiness, awaiting_coordinator, check_leader};
 use crate::wire::Parsed;
 
 /// The parts that need a group id.
@@ -71,7 +71,7 @@ impl Receiver {
         if let Some(Group { member, .. }) = self.group.as_ref().filter(|it| it.member.is_joining())
         {
             let rejection = member.rejection.clone();
-            return Err(rejection.map_or_else(|| awaiting_any_broker(cx), Into::into));
+            return Err(rejection.map_or_else(|| awaiting_coordinator(cx, Lane::Group), Into::into));
         }
         for (partition, cursor) in self.cursors.all.iter().filter(|(_, it)| !it.is_revoked) {
             check_leader(cx, *partition, Lane::Fetch)?;

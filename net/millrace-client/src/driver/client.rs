@@ -109,7 +109,7 @@ impl Client {
     /// Like [`topic`](Self::topic), and polls until the topic's partitions are known.
     ///
     /// # Errors
-    /// At once after [`Error::Authentication`], if the topic is not authorized, or after
+    /// At once if the topic is not authorized, or after [`Error::Authentication`] or
     /// [`Error::Protocol`] when no other address is left to try. After the timeout, the best
     /// explanation: the broker's error, the connection's, or [`Error::TimedOut`].
     pub fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {

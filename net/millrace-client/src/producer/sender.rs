@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::metadata::Inquiry;
 use crate::network::{Call, Lane, Lost, Response, Role, Serial};
 use crate::options::millis;
-use crate::readiness::{Readiness, awaiting_any_broker, check_leader, check_topic};
+use crate::readiness::{Readiness, awaiting_coordinator, check_leader, check_topic};
 use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
 use crate::{Error, Options, TopicPartition};
 
@@ -81,7 +81,9 @@ impl Sender {
         };
         match has_id {
             true => Ok(()),
-            false => Err(error.map_or_else(|| awaiting_any_broker(cx), Into::into)),
+            false => {
+                Err(error.map_or_else(|| awaiting_coordinator(cx, Lane::Transaction), Into::into))
+            }
         }
     }
 
