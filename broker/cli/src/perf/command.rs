@@ -20,6 +20,7 @@ use client::{
 };
 use indicatif::ProgressBar;
 use millrace_client::Options;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread::{self, Scope, ScopedJoinHandle};
@@ -167,7 +168,14 @@ fn join(threads: Threads<'_>) -> Result<Tally> {
     })
 }
 
+/// Each client takes several descriptors for each broker. Above the hard limit, connecting fails.
+fn raise_descriptor_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+}
+
 pub fn run(command: Command) -> Result<()> {
+    raise_descriptor_limit();
     match command {
         Command::Produce(load) => write(&load, false),
         Command::E2e(load) => write(&load, true),

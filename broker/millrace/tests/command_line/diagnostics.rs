@@ -20,6 +20,12 @@ fn top_finds_the_metrics_of_a_group_with_control_characters_in_its_name() {
 }
 
 #[test]
+fn perf_opens_more_files_than_the_soft_limit_allows() {
+    let line = "ulimit -S -n 32; millrace perf produce t -n 50 --connections 20 => produce 50";
+    Shell::start(&[]).transcript(&[line]);
+}
+
+#[test]
 fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
     let shell = Shell::start(&[]);
     let result = shell.json("millrace perf e2e t -p 2 --rate 2000 --records 100 --record-size 16");
