@@ -21,7 +21,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use local_store::wal::WalError;
-use runtime::sync::Notify;
 use runtime::time::{Instant, sleep, timeout};
 
 use crate::apply::Event;
@@ -98,9 +97,12 @@ impl<W: FrameLog> RaftShard<W> {
                 if let Some(result) = done {
                     break result?;
                 }
-                done = done_or_work(write.as_mut(), &self.work).await;
-                if done.is_none() {
+                let work = async {
+                    self.work.notified().await;
                     self.limit_padding(&mut padding).await;
+                };
+                done = done_or_work(write.as_mut(), work).await;
+                if done.is_none() {
                     let which = self.state.borrow().closes_during_write();
                     self.close_windows(which)?;
                     self.dispatch(apply, transport);
@@ -268,13 +270,16 @@ async fn poll_once<F: Future>(mut write: Pin<&mut F>) -> Option<F::Output> {
 }
 
 /// Returns the write's result, or `None` if new work arrives before it completes.
-async fn done_or_work<F: Future>(mut write: Pin<&mut F>, work: &Notify) -> Option<F::Output> {
-    let mut notified = pin!(work.notified());
+async fn done_or_work<F: Future>(
+    mut write: Pin<&mut F>,
+    work: impl Future<Output = ()>,
+) -> Option<F::Output> {
+    let mut work = pin!(work);
     poll_fn(|context| {
         if let Poll::Ready(output) = write.as_mut().poll(context) {
             return Poll::Ready(Some(output));
         }
-        notified.as_mut().poll(context).map(|()| None)
+        work.as_mut().poll(context).map(|()| None)
     })
     .await
 }
