@@ -12,8 +12,8 @@ const CURVES: [(Stack, &str); 5] = [
     (Stack::SharedMemory, "series millrace"),
     (Stack::Aeron, "series dashed"),
 ];
-const NOTE: &str = "Aeron's driver and archive share one thread on the broker's CPU; its archive \
-                    syncs where both sync. Without waiting for it, Aeron is below the axis.";
+const NOTE: &str = "Aeron's driver and archive share one thread. Without waiting for its archive, \
+                    it is below the axis.";
 
 /// `None` if no latency was measured.
 pub fn draw(results: &Results) -> Option<String> {
