@@ -27,8 +27,6 @@ pub enum InvalidConfig {
     NullValue { names: Vec<String> },
     #[error("Cannot update these configs dynamically: [{name}]")]
     NotDynamic { name: String },
-    #[error("Unknown config name: {name}")]
-    UnknownBrokerConfig { name: String },
     #[error("Error due to duplicate config keys")]
     DuplicateKeys,
     #[error("Unknown operation type {code}")]

@@ -340,7 +340,9 @@ fn altered(
             }
             overrides::check_broker_format(image, alterations)?;
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
-            alter_broker(image, scope, from, alterations, requested.replaces)?
+            // As in Kafka, both APIs store unknown keys for plug-ins.
+            let after = image.defaults().alter_dynamic(scope, from, alterations);
+            after.map_err(|error| ApiError::invalid_request(error.to_string()))?
         }
         ConfigResource::ClientMetrics(_) => {
             let after = client_metrics::altered(from, alterations)?;
@@ -356,22 +358,6 @@ fn altered(
         stored.replace(image, &target, &after)?;
     }
     Ok(difference(target, before, after))
-}
-
-/// As in Kafka, unknown keys are stored for plug-ins, except through the legacy API.
-fn alter_broker(
-    image: &Image,
-    scope: DynamicScope,
-    from: &BTreeMap<String, String>,
-    alterations: &[Alteration],
-    replaces: bool,
-) -> Result<BTreeMap<String, String>, ApiError> {
-    let unknown = alterations.iter().find(|altered| config::broker_key(&altered.name).is_none());
-    if let Some(Alteration { name, .. }) = unknown.filter(|_| replaces) {
-        return Err(InvalidConfig::UnknownBrokerConfig { name: name.clone() }.into());
-    }
-    let altered = image.defaults().alter_dynamic(scope, from, alterations);
-    altered.map_err(|error| ApiError::invalid_request(error.to_string()))
 }
 
 /// The difference between two maps of overrides, as one record.

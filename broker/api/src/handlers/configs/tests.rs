@@ -146,7 +146,6 @@ fn group_and_client_metrics_overrides_are_stored() {
 #[test]
 fn the_old_api_replaces_all_overrides_of_a_resource() {
     let mut image = image();
-    let text = |text: &str| StrBytes::from_string(text.to_owned());
     let mut requested =
         incremental(IncrementalAlterConfigsRequest::default().with_resources(vec![resource(
             TOPIC,
@@ -159,11 +158,34 @@ fn the_old_api_replaces_all_overrides_of_a_resource() {
     apply(&mut image, change.records);
     let overrides: Vec<_> = image.topic("t").expect("there").overrides.iter().collect();
     assert_eq!(overrides, [("retention.ms", "5")], "max.message.bytes is gone");
-    requested[0].kind = BROKER;
-    requested[0].name = text("");
-    let api_error =
-        decide(&image, &requested, false).response[0].api_error.clone().expect("rejected");
-    assert_eq!(api_error.error.code(), 40, "retention.ms is not a broker key");
+}
+
+#[test]
+fn both_apis_store_an_unknown_broker_key_and_reject_a_static_one() {
+    for replaces in [false, true] {
+        for (name, node) in [("", None), ("1", Some(NodeId(1)))] {
+            for (key, error) in [
+                ("no.such.key", None),
+                ("cleanup.policy", None),
+                ("node.id", Some(ErrorCode::InvalidRequest)),
+            ] {
+                let mut image = image();
+                let resources = vec![resource(BROKER, name, &[(key, SET, "7")])];
+                let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
+                let mut requested = incremental(request);
+                requested[0].replaces = replaces;
+                let change = decide(&image, &requested, false);
+                assert_eq!(
+                    change.response[0].api_error.as_ref().map(|it| it.error),
+                    error,
+                    "{key}"
+                );
+                apply(&mut image, change.records);
+                let stored = image.configs.get(&ConfigResource::Broker(node));
+                assert_eq!(stored.is_some_and(|it| it[key] == "7"), error.is_none(), "{key}");
+            }
+        }
+    }
 }
 
 #[test]
