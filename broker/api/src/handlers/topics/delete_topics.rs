@@ -90,20 +90,19 @@ fn reject_all(requested: &[DeleteTopicState], api_error: &ApiError) -> DeleteTop
     DeleteTopicsResponse::default().with_responses(responses.collect())
 }
 
-/// A duplicate topic gets one error. If a topic is given by both name and id, the later entry is
-/// rejected.
+/// A duplicate name or id gets one error. So does a topic that is given by both, and it stays.
 pub(super) fn decide(
     image: &Image,
     requested: &[DeleteTopicState],
 ) -> Change<Vec<DeletableTopicResult>> {
     let (mut records, mut response) = (Vec::new(), Vec::new());
     let protected = ProtectedTopics::of(image);
-    let mut deleted = BTreeSet::new();
     let mut repeated = BTreeSet::new();
     let mut times: BTreeMap<_, usize> = BTreeMap::new();
     for state in requested {
         *times.entry(key(state)).or_default() += 1;
     }
+    let times_of = |key| times.get(&key).copied().unwrap_or(0);
     for state in requested {
         // An entry with both a name and an id, or with neither, gets its own error each time.
         let is_named = state.name.is_some() == state.topic_id.is_nil();
@@ -115,16 +114,22 @@ pub(super) fn decide(
             true => Err(duplicate(state)),
             false => find(image, state),
         };
+        if let Ok(topic) = found {
+            let id = Uuid::from_bytes(topic.id.0);
+            if times_of((Some(&*topic.name), Uuid::nil())) == 1 && times_of((None, id)) > 0 {
+                // The entry with the name reports it for both.
+                if state.name.is_some() {
+                    let message =
+                        "The provided topic name maps to an ID that was already supplied.";
+                    let api_error = ApiError::new(ErrorCode::InvalidRequest, message);
+                    response.push(rejected(state, api_error).with_topic_id(id));
+                }
+                continue;
+            }
+        }
         let found = found.and_then(|topic| match protected.check_deletion(topic) {
             Ok(()) => Ok(topic),
             Err(error) => Err(ApiError::new(ErrorCode::PolicyViolation, error.to_string())),
-        });
-        let found = found.and_then(|topic| match deleted.insert(topic.id) {
-            true => Ok(topic),
-            false => Err(ApiError::new(
-                ErrorCode::InvalidRequest,
-                "The provided topic name maps to an ID that was already supplied.",
-            )),
         });
         match found {
             Ok(topic) => {

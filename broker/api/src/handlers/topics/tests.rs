@@ -203,7 +203,6 @@ fn a_topic_is_deleted_by_name_or_id_and_gets_another_id_when_it_is_created_again
     let requested = [
         by_name("a"),
         by_id(id(&image, "b")),
-        by_name("b"),
         by_name("c"),
         by_name("c"),
         by_name("nope"),
@@ -215,12 +214,32 @@ fn a_topic_is_deleted_by_name_or_id_and_gets_another_id_when_it_is_created_again
     ];
     let change = delete_topics::decide(&image, &requested);
     let codes: Vec<i16> = change.response.iter().map(|topic| topic.error_code).collect();
-    assert_eq!(codes, [0, 0, 42, 42, 3, 100, 42, 42, 42, 42]);
+    assert_eq!(codes, [0, 0, 42, 3, 100, 42, 42, 42, 42]);
     apply(&mut image, change.records);
     let left: Vec<&str> = image.topics().map(|topic| &*topic.name).collect();
     assert_eq!(left, ["c"]);
     create(&mut image, vec![topic("a", 1)]);
     assert_ne!(id(&image, "a"), first);
+}
+
+#[test]
+fn a_topic_that_is_given_by_both_name_and_id_is_not_deleted() {
+    let mut image = image();
+    create(&mut image, vec![topic("a", 1)]);
+    let id = Uuid::from_bytes(image.topic("a").expect("there").id.0);
+    let by_name = DeleteTopicState::default().with_name(Some(name("a")));
+    let by_id = DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let conflict = (Some(name("a")), id, 42);
+    for (requested, expected) in [
+        (vec![by_name.clone(), by_id.clone()], vec![conflict.clone()]),
+        (vec![by_id.clone(), by_name.clone()], vec![conflict.clone()]),
+        (vec![by_id.clone(), by_id, by_name], vec![(None, id, 42), conflict]),
+    ] {
+        let change = delete_topics::decide(&image, &requested);
+        let results = change.response.into_iter().map(|it| (it.name, it.topic_id, it.error_code));
+        assert_eq!(results.collect::<Vec<_>>(), expected);
+        assert!(change.records.is_empty());
+    }
 }
 
 #[test]
