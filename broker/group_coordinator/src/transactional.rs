@@ -48,6 +48,11 @@ impl GroupCoordinator {
         transaction: TransactionRef,
         request: OffsetCommitRequest,
     ) {
+        // As in Kafka, only a commit outside a transaction may use the empty group id.
+        if request.group_id.is_empty() {
+            let failed = all_failed(request, GroupError::InvalidGroupId);
+            return self.respond(token, Response::OffsetCommit(failed));
+        }
         self.effects.calls.push(Call::VerifyTransaction(token, transaction.clone()));
         self.verifications.insert(token, Verification { transaction, request, is_outdated: false });
     }

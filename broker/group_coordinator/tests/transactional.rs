@@ -185,3 +185,14 @@ fn a_member_of_an_old_generation_cannot_commit() {
         assert_eq!(outcome(world), expected, "{member} in generation {generation}");
     }
 }
+
+#[test]
+fn an_empty_group_id_is_rejected_before_it_joins_the_transaction() {
+    let world = &mut World::new(Settings::default());
+    let producer = Producer { id: 1, epoch: 0 };
+    let transaction =
+        TransactionRef { transactional_id: "x".into(), producer, adds_partition: true };
+    world.request(Request::TxnOffsetCommit(transaction, commit("", "", -1, 10)));
+    assert!(world.calls.is_empty());
+    assert_eq!(outcome(world), Some(GroupError::InvalidGroupId));
+}
