@@ -8,7 +8,7 @@ use protocol::messages::*;
 use super::fresh;
 use crate::node::Node;
 use crate::node::eventually;
-use crate::node::requests::text;
+use crate::node::requests::{name, text};
 
 fn pending_member(connection: &mut Connection, group: &str) -> i16 {
     let protocol = join_group_request::JoinGroupRequestProtocol::default().with_name(text("range"));
@@ -133,6 +133,9 @@ fn a_group_that_is_named_twice_appears_once_in_the_response() {
     let request = DescribeGroupsRequest::default().with_groups(names.to_vec());
     let described = connection.call(&request).expect("a response").groups;
     assert_eq!(described.iter().map(|group| &**group.group_id).collect::<Vec<_>>(), ["g", "h"]);
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(names.to_vec());
+    let described = connection.call(&request).expect("a response").groups;
+    assert_eq!(described.iter().map(|group| &**group.group_id).collect::<Vec<_>>(), ["g", "h"]);
     let group = |name| {
         offset_fetch_request::OffsetFetchRequestGroup::default()
             .with_group_id(name)
@@ -141,4 +144,22 @@ fn a_group_that_is_named_twice_appears_once_in_the_response() {
     let request = OffsetFetchRequest::default().with_groups(names.map(group).to_vec());
     let fetched = connection.call_up_to(&request, 9).expect("a response").groups;
     assert_eq!(fetched.iter().map(|group| &**group.group_id).collect::<Vec<_>>(), ["g", "h"]);
+}
+
+#[test]
+fn each_entry_of_an_offset_fetch_that_names_partitions_gets_its_result() {
+    let (_data, node) = with_group();
+    let entry = |topic: &str| {
+        let topic = offset_fetch_request::OffsetFetchRequestTopics::default()
+            .with_name(name(topic))
+            .with_partition_indexes(vec![0]);
+        offset_fetch_request::OffsetFetchRequestGroup::default()
+            .with_group_id(GroupId(text("g")))
+            .with_topics(Some(vec![topic]))
+    };
+    let entries = vec![entry("a"), entry("b").with_topics(None), entry("b"), entry("a")];
+    let request = OffsetFetchRequest::default().with_groups(entries);
+    let fetched = node.connect().call_up_to(&request, 9).expect("a response").groups;
+    let topics = fetched.iter().map(|group| group.topics.first().map(|topic| &**topic.name));
+    assert_eq!(topics.collect::<Vec<_>>(), [Some("a"), None, Some("b"), Some("a")]);
 }

@@ -1,6 +1,6 @@
 //! OffsetFetch (key 9). Versions up to 7 query one group; later versions query several, each on its
-//! own shard. A duplicate group gets one result; otherwise a small request could cause an
-//! arbitrarily large response.
+//! own shard. All offsets of a group are listed once, however often they are requested; otherwise a
+//! small request could cause an arbitrarily large response.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -38,8 +38,10 @@ pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetF
         if request.groups.len() > 1 {
             ctx.reserve_listing().await;
         }
-        let mut seen = BTreeSet::new();
-        let groups = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
+        let mut listed = BTreeSet::new();
+        let groups = request.groups.into_iter();
+        let groups =
+            groups.filter(|group| group.topics.is_some() || listed.insert(group.group_id.clone()));
         let groups = query_each(groups, |group| {
             fetch_group(&ctx, group, request.require_stable, &metadata_bytes)
         })
