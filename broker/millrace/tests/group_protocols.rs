@@ -148,7 +148,11 @@ fn a_protocol_that_is_not_listed_is_rejected_but_share_groups_are_always_served(
         .with_group_id(GroupId(text("g")))
         .with_member_id(text("m"))
         .with_subscribed_topic_names(Some(vec![TopicName(text("t"))]));
-    assert_eq!(connection.call(&join).unwrap().error_code, 0);
+    eventually("the member is assigned", || {
+        let response = connection.call(&join).unwrap();
+        assert_eq!(response.error_code, 0);
+        response.assignment?.topic_partitions.pop()
+    });
     assert_eq!(describe(&node), ("share".into(), vec!["t-0".into()]));
     let mut listed = |group_type: &str| {
         let request = ListGroupsRequest::default().with_types_filter(vec![text(group_type)]);

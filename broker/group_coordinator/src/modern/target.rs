@@ -3,6 +3,10 @@
 //! Both happen in heartbeats, so an idle group costs nothing when topics change. Assignments are at
 //! least `*.assignment.interval.ms` apart (KIP-1263), so a join storm needs few of them.
 //!
+//! A new share group begins with an empty assignment, or its first member would acquire the whole
+//! backlog before those that start with it have joined. Kafka has that pause because it assigns
+//! only share partitions whose state it has initialized.
+//!
 //! A small group is assigned within the heartbeat. A large one would hold the shard for too long, so
 //! the heartbeat copies the input into a [`Call::Assign`], and its result is stored later.
 
@@ -62,6 +66,12 @@ pub(super) fn update_target(operation: &mut Operation<'_, '_>) -> bool {
     let elapsed_ms = cx.clock.wall_ms.saturating_sub(last.timestamp_ms);
     // A wall clock that went backwards delays nothing.
     if (0..interval_ms).contains(&elapsed_ms) || group.pending_target.is_some() {
+        return false;
+    }
+    let is_new = group.stored_target_epoch.is_none();
+    if group.group_type == GroupType::Share && is_new && interval_ms > 0 {
+        let timestamp_ms = cx.clock.wall_ms;
+        operation.write(Change::TargetEpoch(Some(TargetEpoch { timestamp_ms, ..last })));
         return false;
     }
     let input = AssignmentInput::new(group, cx.settings, cx.metadata);

@@ -287,6 +287,7 @@ testkit::transcripts!(
     some_classic_groups_cannot_be_upgraded,
     the_migration_policy_can_forbid_both_directions,
     share_members_share_partitions_without_revocation,
+    share_members_that_start_together_are_assigned_together,
     a_group_id_has_one_type,
     streams_groups_wait_for_their_topics,
     invalid_topologies_are_rejected,
