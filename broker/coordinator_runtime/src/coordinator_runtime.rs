@@ -56,6 +56,7 @@ pub struct CoordinatorRuntime<S: Coordinator> {
     handle_image: fn(&Rc<Self>, &ImageDelta<'_>),
     /// Rate-limits the warning that the internal topic waits for nodes.
     pub(crate) missing_nodes_warning: LogRateLimiter,
+    pub(crate) creation_warning: LogRateLimiter,
     coordinator_shards: RefCell<BTreeMap<i32, Rc<CoordinatorShard<S>>>>,
     /// The timer task's wake-up time, or `i64::MAX` if there is no deadline.
     sleeps_until: Cell<i64>,
@@ -89,6 +90,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             handle_request: CoordinatorShard::handle,
             handle_image: Self::follow_image,
             missing_nodes_warning: LogRateLimiter::default(),
+            creation_warning: LogRateLimiter::default(),
             coordinator_shards: RefCell::default(),
             sleeps_until: Cell::new(0),
             earlier: Notify::new(),

@@ -9,7 +9,7 @@ use metadata::{MetadataRecord, NodeId, PartitionPlacement, TopicId, place_partit
 
 use crate::{Coordinator, CoordinatorRuntime, TopicSettings};
 
-/// Minimum interval between warnings about missing nodes, which every client retry would repeat.
+/// Minimum interval between warnings about a failed creation, which every client retry would repeat.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Longest that the request which creates the topic waits for its leaders to be elected.
@@ -35,7 +35,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     /// voters that the file names, since those are known to be coming.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// [`ChangeError`], which is also logged.
     pub async fn ensure_topic(self: &Rc<Self>) -> Result<(), ChangeError> {
         if self.images.current().topic(S::TOPIC).is_some() {
             return Ok(());
@@ -63,7 +63,12 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
                 records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
                 Change { records, response: None }
             })
-            .await?;
+            .await
+            .inspect_err(|cause| {
+                if self.creation_warning.is_due(WARNING_INTERVAL) {
+                    tracing::warn!(topic = S::TOPIC, %cause, "failed to auto-create a topic");
+                }
+            })?;
         if let Some(replicas) = missing
             && self.missing_nodes_warning.is_due(WARNING_INTERVAL)
         {

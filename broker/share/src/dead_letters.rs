@@ -129,7 +129,11 @@ async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topi
         if !config.auto_creates_topic {
             return Err(unusable("does not exist; create it"));
         }
-        create_topic(shard, name.clone()).await;
+        if let Err(cause) = create_topic(shard, name.clone()).await
+            && shard.topic_creation_log.is_due(LOG_INTERVAL)
+        {
+            tracing::warn!(topic = name.as_str(), cause, "failed to auto-create a topic");
+        }
         return Err(Failure::Retriable);
     };
     match topic.overrides.get(ENABLE_KEY) {
@@ -138,24 +142,24 @@ async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topi
     }
 }
 
-/// Creates the topic with the broker's default layout.
-async fn create_topic(shard: &ShareShard, name: String) {
+/// Creates the topic with the broker's default layout, unless it exists.
+async fn create_topic(shard: &ShareShard, name: String) -> Result<(), String> {
     let settings = shard.images.settings();
     let partitions = settings.num_partitions as usize;
     let replicas = settings.default_replication_factor as usize;
     let topic = TopicId::random();
     let create = move |image: &Image| {
+        if image.topic(&name).is_some() {
+            return Change { records: Vec::new(), response: Ok(()) };
+        }
         let replicas = replicas.min(image.brokers().count()).max(1);
-        let placed =
-            image.topic(&name).is_none().then(|| place_partitions(image, partitions, replicas));
-        let Some((mut records, partitions)) = placed.flatten() else {
-            return Change { records: Vec::new(), response: () };
+        let Some((mut records, partitions)) = place_partitions(image, partitions, replicas) else {
+            let cause = format!("too few brokers are reachable for {replicas} replica(s)");
+            return Change { records: Vec::new(), response: Err(cause) };
         };
         let configs = vec![(ENABLE_KEY.to_owned(), "true".to_owned())];
         records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
-        Change { records, response: () }
+        Change { records, response: Ok(()) }
     };
-    if let Err(error) = shard.metadata_writer.change_metadata(create).await {
-        tracing::debug!(%error, "failed to create a dead-letter topic; will retry");
-    }
+    shard.metadata_writer.change_metadata(create).await.map_err(|error| error.to_string())?
 }

@@ -59,6 +59,7 @@ pub struct ShareShard {
     /// This shard's connections that have opened a session.
     pub(crate) session_connections: RefCell<BTreeSet<u64>>,
     pub(crate) dead_letter_log: LogRateLimiter,
+    pub(crate) topic_creation_log: LogRateLimiter,
     /// Resolved configs by group id, for the image with version `configs_version`. Groups without
     /// overrides share the entry of the empty id, which bounds the map.
     configs: RefCell<BTreeMap<String, Rc<ShareGroupConfig>>>,
@@ -91,6 +92,7 @@ impl ShareShard {
             sessions: RefCell::new(ShareSessions::within(session_partitions)),
             session_connections: RefCell::default(),
             dead_letter_log: LogRateLimiter::default(),
+            topic_creation_log: LogRateLimiter::default(),
             configs: RefCell::default(),
             configs_version: Cell::default(),
             created: Instant::now(),

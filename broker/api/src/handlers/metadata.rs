@@ -150,7 +150,7 @@ async fn push_by_name<'a>(
     let view = ctx.metadata();
     let creator = create.then(|| ctx.metadata().or_on_cluster(Operation::Create));
     let mut missing = Vec::new();
-    let is_full = std::cell::LazyCell::new(|| ctx.metadata().is_full_for_auto_creation());
+    let limit_error = std::cell::LazyCell::new(|| ctx.metadata().auto_creation_error());
     let mut error_of_missing = |name: &str| {
         let creation = creator.as_ref();
         let creation =
@@ -158,11 +158,15 @@ async fn push_by_name<'a>(
         match creation.transpose() {
             Err(denied) => denied.code(),
             Ok(_) if !is_valid_name(name) => ErrorCode::InvalidTopicException,
-            Ok(Some(_)) if !INTERNAL_TOPICS.contains(&name) && *is_full => {
-                ErrorCode::PolicyViolation
-            }
-            Ok(creation) => {
-                missing.extend(creation);
+            Ok(None) => ErrorCode::UnknownTopicOrPartition,
+            Ok(Some(creation)) => {
+                if !INTERNAL_TOPICS.contains(&name)
+                    && let Some(cause) = &*limit_error
+                {
+                    ctx.auto_creations().log_failure(name, ErrorCode::PolicyViolation, cause);
+                    return ErrorCode::PolicyViolation;
+                }
+                missing.push(creation);
                 ErrorCode::UnknownTopicOrPartition
             }
         }

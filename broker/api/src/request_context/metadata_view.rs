@@ -57,15 +57,9 @@ impl MetadataView<'_> {
         self
     }
 
-    /// Whether the partition limit of a node rejects the next auto-created topic. Logs why.
-    pub fn is_full_for_auto_creation(&self) -> bool {
-        let error = auto_creation_error(&self.image, &self.ctx.shard.node.config);
-        if let Some(error) = error
-            && self.ctx.shard.auto_creations.is_warning_due()
-        {
-            tracing::warn!(%error, "failed to auto-create a topic");
-        }
-        error.is_some()
+    /// Why the partition limit of a node rejects the next auto-created topic, if it does.
+    pub fn auto_creation_error(&self) -> Option<metadata::PartitionLimitError> {
+        auto_creation_error(&self.image, &self.ctx.shard.node.config)
     }
 
     /// Checks an operation on a topic that need not exist, and wraps the part of the request that

@@ -173,3 +173,32 @@ fn broker_loggers_describe_and_change_the_levels() {
     let logged = |topic| it.log.so_far().contains(&format!("topic created topic=\"{topic}\""));
     assert_eq!(["before", "during", "after"].map(logged), [false, true, false]);
 }
+
+#[test]
+fn a_failed_automatic_topic_creation_is_logged_with_its_cause() {
+    let ask_for = |it: &Observed, topic: &str| {
+        let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(true);
+        assert_ne!(it.node.connect().call(&request).unwrap().topics[0].error_code, 0);
+    };
+    for (setting, topic, cause) in [
+        ("default.replication.factor=3", "orders", "replication factor of 3"),
+        ("num.partitions=1", "a_b", "collides"),
+        ("num.partitions=200", "orders", "millrace.node.partitions.max"),
+    ] {
+        let limit = "millrace.node.partitions.max=100";
+        let it = Observed::start(&["millrace.log.format=json", limit, setting]);
+        let existing = client::NewTopic { name: "a.b".to_owned(), ..client::NewTopic::default() };
+        // Only with the second setting can it be created, and only there it matters.
+        assert_eq!(it.node.client().create_topic(&existing).is_ok(), topic == "a_b");
+        ask_for(&it, topic);
+        let line: Value = eventually(cause, || {
+            let log = it.log.so_far();
+            serde_json::from_str(log.lines().find(|it| it.contains("failed to auto-create"))?).ok()
+        });
+        assert_eq!(line["fields"]["topic"], topic);
+        assert!(line["fields"]["cause"].as_str().unwrap().contains(cause), "{line}");
+    }
+}

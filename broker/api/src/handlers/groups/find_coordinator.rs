@@ -37,18 +37,17 @@ async fn find_all(ctx: RequestContext, request: FindCoordinatorRequest) -> FindC
         true => &request.coordinator_keys[..],
         false => std::slice::from_ref(&request.key),
     };
+    // A failure to create the topic is logged there, and leaves the coordinator unavailable.
     if request.key_type == KEY_TYPE_GROUP
         && keys.iter().any(|key| ctx.allows(Operation::Describe, Resource::group(key)))
-        && let Err(error) = ctx.ensure_offsets_topic().await
     {
-        tracing::warn!(%error, "failed to create the offsets topic");
+        let _ = ctx.ensure_offsets_topic().await;
     }
     if request.key_type == KEY_TYPE_TRANSACTION
         && ctx.has_transactions()
         && keys.iter().any(|key| ctx.allows(Operation::Describe, Resource::transactional_id(key)))
-        && let Err(error) = ctx.ensure_transactions_topic().await
     {
-        tracing::warn!(%error, "failed to create the transaction state topic");
+        let _ = ctx.ensure_transactions_topic().await;
     }
     ctx.wait_leaders_confirmed().await;
     if ctx.version() >= BATCHED_FROM {

@@ -13,6 +13,7 @@ use share::SHARE_STATE_TOPIC;
 use transactions::TRANSACTIONS_TOPIC;
 
 use super::create_topics::decide;
+use crate::error_codes::KafkaCode;
 use crate::request_context::{Authorized, RequestContext};
 
 /// Creates the topics in the background, with at most one creation per topic in flight on this
@@ -35,37 +36,30 @@ pub fn auto_create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
 }
 
 async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
-    if names.iter().any(|name| **name == OFFSETS_TOPIC)
-        && let Err(error) = ctx.ensure_offsets_topic().await
-    {
-        tracing::debug!(%error, "failed to auto-create the offsets topic");
+    // The coordinators log their own failures.
+    if names.iter().any(|name| **name == OFFSETS_TOPIC) {
+        let _ = ctx.ensure_offsets_topic().await;
     }
-    if names.iter().any(|name| **name == TRANSACTIONS_TOPIC)
-        && let Err(error) = ctx.ensure_transactions_topic().await
-    {
-        tracing::debug!(%error, "failed to auto-create the transaction state topic");
+    if names.iter().any(|name| **name == TRANSACTIONS_TOPIC) {
+        let _ = ctx.ensure_transactions_topic().await;
     }
-    if names.iter().any(|name| **name == SHARE_STATE_TOPIC)
-        && let Err(error) = ctx.ensure_share_state_topic().await
-    {
-        tracing::debug!(%error, "failed to auto-create the share state topic");
+    if names.iter().any(|name| **name == SHARE_STATE_TOPIC) {
+        let _ = ctx.ensure_share_state_topic().await;
     }
     names.retain(|name| {
         ![OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str())
     });
+    let Some(first) = names.first().map(|name| name.as_str().to_owned()) else { return };
     let topics = names.into_iter().map(|name| name.map(|name| topic(&name)));
     let node = ctx.node();
     let create = move |image: &Image, topics| {
         decide(image, &node.config, CreateTopicsRequest::default().with_topics(topics))
     };
     match ctx.change_metadata(topics.collect(), create).await {
-        Ok(topics) => {
-            for topic in topics.iter().filter(|topic| topic.error_code != 0) {
-                let (name, code) = (&**topic.name, topic.error_code);
-                tracing::debug!(name, code, "failed to auto-create topic");
-            }
+        Ok(results) => {
+            ctx.auto_creations().log_failures(&results);
         }
-        Err(error) => tracing::debug!(%error, "failed to auto-create topics"),
+        Err(error) => ctx.auto_creations().log_failure(&first, error.code(), error),
     }
 }
 

@@ -1,10 +1,13 @@
-//! The topics that a shard is auto-creating.
+//! The topics that a shard is auto-creating, and the log of the creations that fail.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
 
-use context::LogRateLimiter;
+use context::{LogRateLimiter, excerpt};
+use protocol::ErrorCode;
+use protocol::messages::create_topics_response::CreatableTopicResult;
 
 /// The most topics that a shard auto-creates at a time; others are created on a later request.
 const CREATING_MAX: usize = 1000;
@@ -14,7 +17,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct AutoCreations {
     creating: RefCell<BTreeSet<String>>,
-    warning: LogRateLimiter,
+    /// Each error has its own limit, so a client that retries in a loop hides no other cause.
+    warnings: RefCell<BTreeMap<ErrorCode, LogRateLimiter>>,
 }
 
 impl AutoCreations {
@@ -38,9 +42,31 @@ impl AutoCreations {
         self.creating.borrow().contains(name)
     }
 
-    /// Rate-limits the warning about rejected creations.
-    pub fn is_warning_due(&self) -> bool {
-        self.warning.is_due(WARNING_INTERVAL)
+    /// Logs why a topic was not created, at a limited rate.
+    pub fn log_failure(&self, topic: &str, error: ErrorCode, cause: impl Display) {
+        if self.warnings.borrow_mut().entry(error).or_default().is_due(WARNING_INTERVAL) {
+            let (topic, cause) = (excerpt(topic), cause.to_string());
+            tracing::warn!(topic, %error, cause = excerpt(&cause), "failed to auto-create a topic");
+        }
+    }
+
+    /// Logs the failures among `results`, and returns the first. A topic that another client has
+    /// created meanwhile is none.
+    pub fn log_failures<'a>(
+        &self,
+        results: &'a [CreatableTopicResult],
+    ) -> Option<&'a CreatableTopicResult> {
+        let mut first = None;
+        for result in results {
+            let error = ErrorCode::from_code(result.error_code);
+            let error = error.unwrap_or(ErrorCode::UnknownServerError);
+            if error.is_error() && error != ErrorCode::TopicAlreadyExists {
+                let cause = result.error_message.as_deref().unwrap_or_default();
+                self.log_failure(&result.name, error, cause);
+                first = first.or(Some(result));
+            }
+        }
+        first
     }
 
     /// Unmarks topics whose creation has succeeded or failed.

@@ -157,14 +157,9 @@ async fn create_internal_topics(ctx: &RequestContext, missing: &[InternalTopic])
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(0);
     let create = create_topics::handle(ctx.clone(), request);
     let response = runtime::time::timeout(CREATE_TIMEOUT, create).await.ok()?;
-    // Another member may have been faster.
-    let harmless = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
-    let failed = response.topics.into_iter().find(|topic| !harmless.contains(&topic.error_code))?;
-    Some(format!(
-        "; failed to create {}: {}",
-        failed.name.0,
-        failed.error_message.unwrap_or_default()
-    ))
+    let failed = ctx.auto_creations().log_failures(&response.topics)?;
+    let cause = failed.error_message.as_deref().unwrap_or_default();
+    Some(format!("; failed to create {}: {cause}", failed.name.0))
 }
 
 fn convert_response(member: GroupHeartbeatResponse) -> StreamsGroupHeartbeatResponse {
