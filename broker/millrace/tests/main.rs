@@ -27,6 +27,7 @@ mod durability;
 #[cfg(all(not(simulation), not(feature = "glommio")))]
 mod embedded;
 mod failing_disk;
+mod file_access;
 mod formation;
 mod full_disk;
 mod full_disks_in_a_cluster;

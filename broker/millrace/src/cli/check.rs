@@ -16,6 +16,8 @@ use std::time::Duration;
 use runtime::shards::{CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Realtime, StartError};
 use serde_json::json;
 
+use super::file_access;
+
 /// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
@@ -287,11 +289,17 @@ fn reports_free_pages(features: &str) -> bool {
     features.trim().as_bytes().get(5) == Some(&b'1')
 }
 
-/// Checks that this user can write to the directory, or create it.
+/// Checks that this user can write to the directory, or create it, and may use the files in it.
 fn directory(data: &Path) -> Finding {
+    if let Err(message) = file_access::check(data) {
+        return fatal("data", message);
+    }
     let at = existing_parent(data);
     match probe_write(&at) {
-        Ok(()) => good("data", format!("{} can be written to", at.display())),
+        Ok(()) => match file_access::warning(data) {
+            Some(warning) => advice("data", warning),
+            None => good("data", format!("{} can be written to", at.display())),
+        },
         Err(e) => fatal(
             "data",
             format!("{}: {e}; let the broker's user write or choose another --data", at.display()),

@@ -21,7 +21,7 @@ use tracing::Level;
 use super::args::StartOptions;
 use super::check::{self, Finding, advice, fatal, good};
 use super::startup::{self, Prepared};
-use super::{config_file, free_ports, logs, run_node, web};
+use super::{config_file, file_access, free_ports, logs, run_node, web};
 use crate::node;
 
 /// A finding is fatal if `start` would fail, and advice if it would log a warning.
@@ -53,14 +53,9 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
         config.data_dir.display()
     );
     let mut findings = vec![good("node", summary), super::memory_plan::node_finding(&context)];
-    let is_running = is_locked(&config.data_dir);
-    findings.push(match &is_running {
-        Ok(true) => advice("data", "a node is running on this directory; stop it before a start"),
-        Ok(false) => writable_finding(&config.data_dir),
-        Err(error) => fatal("data", run_node::unusable_directory(&config.data_dir, error)),
-    });
+    let (data, is_running) = data_findings(config);
+    findings.extend(data);
     findings.extend(audit_log(&config.access.audit, &config.data_dir));
-    let is_running = is_running.unwrap_or(false);
     findings.push(listeners(addresses, &config.data_dir, is_running));
     findings.extend(web::check(&context, is_running).err().map(|text| fatal("listeners", text)));
     if config.is_tuned_for_latency {
@@ -71,6 +66,29 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
         findings.extend(trial_start(config, options));
     }
     findings
+}
+
+/// The findings about the data directories, and whether a node is running on them.
+fn data_findings(config: &NodeConfig) -> (Vec<Finding>, bool) {
+    // A node with several drives starts on one that it may use.
+    let mut dirs = [&config.data_dir].into_iter().chain(&config.drives.dirs);
+    let dir = dirs.find(|dir| file_access::check(dir).is_ok()).unwrap_or(&config.data_dir);
+    let is_running = is_locked(dir);
+    let finding = match (file_access::check_node(config), &is_running) {
+        (Err(message), _) => fatal("data", message),
+        (_, Ok(true)) => {
+            advice("data", "a node is running on this directory; stop it before a start")
+        }
+        (_, Ok(false)) => writable_finding(dir),
+        (_, Err(error)) => fatal("data", run_node::unusable_directory(dir, error)),
+    };
+    let mut findings = vec![finding];
+    if findings[0].level != check::Level::Fatal {
+        let warning = |dir| file_access::check(dir).err().or_else(|| file_access::warning(dir));
+        let warnings = config.drives.dirs.iter().map(|dir| dir.as_path()).filter_map(warning);
+        findings.extend(warnings.map(|text| advice("data", text)));
+    }
+    (findings, is_running.unwrap_or(false))
 }
 
 /// Whether a process holds the lock of the data directory.

@@ -10,6 +10,7 @@ mod data_directory;
 mod dev_security;
 mod environment;
 mod examples;
+mod file_access;
 pub(crate) mod free_ports;
 mod log_filter;
 mod log_format;

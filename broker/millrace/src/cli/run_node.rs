@@ -137,6 +137,7 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
 }
 
 fn run(mut config: NodeConfig) -> Result<(), String> {
+    super::file_access::check_node(&config)?;
     let _locks = lock_all(&mut config)?;
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
@@ -216,7 +217,9 @@ fn lock_all(config: &mut NodeConfig) -> Result<Vec<fs::File>, String> {
 /// Locks the data directory. The lock is released when the process exits.
 pub(super) fn lock(dir: &Path) -> Result<fs::File, String> {
     let path: PathBuf = dir.join(LOCK_FILE);
-    let cannot = |error| unusable_directory(dir, &error);
+    let cannot = |error| {
+        super::file_access::check(dir).err().unwrap_or_else(|| unusable_directory(dir, &error))
+    };
     fs::create_dir_all(dir).map_err(cannot)?;
     let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(cannot)?;
