@@ -97,7 +97,7 @@ export async function start(args) {
     /**
      * Runs a client command.
      * @param {string[]} words
-     * @param {string} [input]
+     * @param {string | Buffer} [input]
      */
     cli: (words, input) => execFileSync(binary, [...words, '--bootstrap', bootstrap], { input, stdio: 'pipe' }),
     /**

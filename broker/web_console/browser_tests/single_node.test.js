@@ -65,6 +65,49 @@ test('a record with a script tag is shown as text, as JSON and in hex', async ()
   await page.keyboard.press('Escape');
 });
 
+test('a FIX message is shown as text, and as fields with their names', async () => {
+  const message = (/** @type {string[]} */ ...fields) => ['8=FIX.4.4', ...fields, ''].join('\x01');
+  const value = dialog.getByRole('region', { name: 'Value' });
+  /** @param {string} text Of the record's row. */
+  const fieldsOf = async (text) => {
+    await row(text).click();
+    await value.getByRole('cell', { name: 'BeginString' }).waitFor();
+    const rows = await value.locator('tbody tr').all();
+    return (await Promise.all(rows.map((field) => field.locator('td').allTextContents()))).map((cells) => cells.join(';'));
+  };
+  await api('POST', 'topics', { name: 'fix' });
+  cli(['produce', 'fix'], Buffer.concat([
+    Buffer.from(`${message('35=D', '55=AAPL', '54=1', `58=${MARKUP}`, '354=7', '355=é\x0155=X', '9001=a=b', '40=constructor', 'rest')}\n`),
+    Buffer.from(`${message('55=NESN', '58=Zürich', '95=99', '96=short', '10=000')}\n`, 'latin1'),
+    Buffer.from('8=FIXT.1.1|35=8|55=MSFT\n'),
+    Buffer.from(`${message('55=LONG', ...Array(3000).fill('269=0'))}\n`),
+    Buffer.from('8=\x01\x02\n'),
+  ]));
+  await open('topics/fix');
+  await row('38 3d 01 02').waitFor();
+  await screenshot('fix-records');
+  assert.deepEqual(await fieldsOf('8=FIX.4.4|35=D|55=AAPL|'), [
+    '8;BeginString;FIX.4.4', '35;MsgType;D NewOrderSingle', '55;Symbol;AAPL', '54;Side;1 Buy', `58;Text;${MARKUP}`,
+    '354;EncodedTextLen;7', '355;EncodedText;é␁55=X', '9001;;a=b', '40;OrdType;constructor', ';;rest',
+  ]);
+  await screenshot('fix');
+  assert.equal(await page.locator('body script, main img, dialog img').count(), 0);
+  await value.getByRole('button', { name: 'Hex' }).click();
+  await value.getByText('2e 34 01 33 35').waitFor();
+  await page.keyboard.press('Escape');
+  assert.deepEqual((await fieldsOf('58=Zürich|')).slice(2), ['58;Text;Zürich', '95;RawDataLength;99', '96;RawData;short', '10;CheckSum;000']);
+  await page.keyboard.press('Escape');
+  assert.deepEqual((await fieldsOf('55=MSFT')).slice(1), ['35;MsgType;8 ExecutionReport', '55;Symbol;MSFT']);
+  await page.keyboard.press('Escape');
+  await row('55=LONG').click();
+  await value.getByText('more; see them as text').waitFor();
+  assert.equal(await value.locator('tbody tr').count(), 2000);
+  await page.keyboard.press('Escape');
+  await page.getByLabel('Search', { exact: true }).fill('55=aapl');
+  await page.keyboard.press('Enter');
+  assert.equal(await row('35=D').locator('mark').textContent(), '55=AAPL');
+});
+
 test('records are browsed, searched with progress and cancel, and tailed', async () => {
   await api('POST', 'topics', { name: 'orders' });
   const order = (/** @type {number} */ id) => JSON.stringify({ id, customer: `customer-${id % 97}`, status: id === 7 ? 'declined' : 'paid', total: id * 3.5 });

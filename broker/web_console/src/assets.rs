@@ -15,6 +15,8 @@ const FILES: &[(&str, &str)] = embed![
     "dialog.js",
     "diff.js",
     "dom.js",
+    "fix.js",
+    "fix_dictionary.js",
     "format.js",
     "icon.svg",
     "index.html",

@@ -1,9 +1,11 @@
-// Shows the bytes of a record as decoded JSON, JSON, text or hex.
+// Shows the bytes of a record as decoded JSON, JSON, FIX fields, text or hex.
 
 /** @import { Child } from '../dom.js' */
+/** @import { FixField } from '../fix.js' */
 /** @import { Field, Header, TopicRecord } from '../types.js' */
 import { openDialog } from '../dialog.js';
 import { fill, h } from '../dom.js';
+import { decodeFix, fixLine, isFix, parseFix } from '../fix.js';
 import { bytes, count, timestamp } from '../format.js';
 import { isJson, jsonBlock } from '../json.js';
 import { Table } from '../table.js';
@@ -25,7 +27,14 @@ function bytesOf({ text, base64 = '' }) {
 const hex = (data) => Array.from(data, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
 
 /** @param {Field} field */
-const readableText = ({ text }) => (text === undefined || CONTROL.test(text) ? undefined : text);
+const holdsFix = ({ text, base64 = '' }) => isFix(text ?? atob(base64.slice(0, PREVIEW_CHARS)));
+
+/** @param {Field} field */
+function readableText(field) {
+  const { text } = field;
+  if (holdsFix(field)) return fixLine(text ?? decodeFix(bytesOf(field)));
+  return text === undefined || CONTROL.test(text) ? undefined : text;
+}
 
 /**
  * One line for a table, with the first occurrence of `wanted` marked.
@@ -59,6 +68,24 @@ function hexDump(data) {
   return lines.join('\n');
 }
 
+/** @param {Uint8Array} data */
+function fixView(data) {
+  const { fields, bytesLeft } = parseFix(data);
+  /** @type {Table<FixField & {index: number}>} */
+  const table = new Table({
+    isLog: true,
+    key: (field) => String(field.index),
+    empty: () => h('div'),
+    columns: [
+      { title: 'Tag', value: (field) => field.tag, kind: 'number' },
+      { title: 'Name', value: (field) => field.name ?? '' },
+      { title: 'Value', cell: ({ value, meaning }) => [value, meaning && ' ', meaning && badge(meaning, 'info')], kind: 'mono wrap' },
+    ],
+  });
+  table.set(fields.map((field, index) => ({ ...field, index })));
+  return h('div', 'stack', table.element, bytesLeft > 0 && notice(`${bytes(bytesLeft)} more; see them as text`, 'info'));
+}
+
 /**
  * @param {Field} field
  * @param {string} name
@@ -78,11 +105,12 @@ function download(field, name) {
 function fieldView(title, field, fileName) {
   if (!field) return h('div', 'row', h('h3', {}, title), badge('null'));
   const { schema, text } = field;
-  const asText = () => h('pre', 'code', text ?? new TextDecoder().decode(bytesOf(field)));
+  const asText = () => h('pre', 'code', readableText(field) ?? text ?? new TextDecoder().decode(bytesOf(field)));
   /** @type {Record<string, () => HTMLElement>} */
   const formats = {
     ...(schema && { Schema: () => jsonBlock(schema.json) }),
     ...(text !== undefined && /^\s*[{[]/.test(text) && isJson(text) && { JSON: () => jsonBlock(text) }),
+    ...(holdsFix(field) && { FIX: () => fixView(bytesOf(field)) }),
     ...(readableText(field) !== undefined && { Text: asText }),
     Hex: () => h('pre', 'code', hexDump(bytesOf(field))),
   };
