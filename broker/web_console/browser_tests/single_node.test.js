@@ -195,6 +195,32 @@ test('schemas are registered and compared, and records are encoded and decoded w
   assert.equal(found.records.length, 1);
 });
 
+test('adding a user that exists asks before it replaces the password', async () => {
+  /** @type {string[]} */
+  const saved = [];
+  page.on('request', (request) => request.method() === 'PUT' && saved.push(request.postDataJSON().password));
+  await open('access/users');
+  await see('No users');
+  await click('Add user');
+  // The page has not seen this user yet.
+  await api('PUT', 'users/alice', { password: 'first' });
+  await submit({ Name: 'alice', Password: 'second' }, 'Save');
+  const question = page.getByRole('dialog', { name: 'Replace the password of alice' });
+  await question.waitFor();
+  await screenshot('replace-password');
+  // A repeated Enter cancels.
+  await page.keyboard.press('Enter');
+  await question.waitFor({ state: 'detached' });
+  await submit({ Password: 'third' }, 'Save');
+  await question.getByRole('button', { name: 'Replace' }).click();
+  await see('Saved user alice');
+  await page.locator('dialog').first().waitFor({ state: 'detached' });
+  await row('alice').getByRole('button', { name: 'Change password' }).click();
+  await submit({ Password: 'fourth' }, 'Save');
+  await dialog.waitFor({ state: 'detached' });
+  assert.deepEqual(saved, ['third', 'fourth']);
+});
+
 test('10,000 topics are paged, sorted and filtered by keyboard', async () => {
   const [model] = await api('GET', 'topics');
   const json = Array.from({ length: 10_000 }, (_, index) => ({ ...model, internal: false, compacted: index % 7 === 0, name: `events-${index}`, bytes: index * 77_000 }));

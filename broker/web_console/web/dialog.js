@@ -65,7 +65,7 @@ export function openDialog({ title, body, wide, submit, danger, action, done }) 
 }
 
 /**
- * Asks before something is removed.
+ * Asks before something is removed or replaced.
  * @param {string} title
  * @param {string} consequence
  * @param {() => Promise<string>} action

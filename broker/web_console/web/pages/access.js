@@ -110,11 +110,21 @@ function usersTab(view) {
   const setPassword = (existing) => {
     const name = input({ required: true, value: existing ?? '' });
     const password = input({ required: true, type: 'password', autocomplete: 'new-password' });
-    openDialog({
+    const save = () => call('PUT', path`users/${name.value}`, { password: password.value }).then(() => `Saved user ${name.value}.`);
+    // The cluster is asked, because the table may be older than the user.
+    const exists = async () => /** @type {User[]} */ (await call('GET', 'users')).some((user) => user.name === name.value);
+    const confirmReplacement = () => {
+      const consequence = 'This user already exists. Clients with the old password will no longer be able to log in.';
+      confirmRemoval(`Replace the password of ${name.value}`, consequence, save, () => {
+        form.closest('dialog')?.close();
+        refresh();
+      });
+    };
+    const { form } = openDialog({
       title: existing ? `Change the password of ${existing}` : 'Add a user',
       submit: 'Save',
       body: [!existing && field('Name', name), field('Password', password, 'For SCRAM-SHA-256 and SCRAM-SHA-512.')],
-      action: () => call('PUT', path`users/${name.value}`, { password: password.value }).then(() => `Saved user ${name.value}.`),
+      action: async () => (!existing && (await exists()) ? confirmReplacement() : save()),
       done: refresh,
     });
   };
