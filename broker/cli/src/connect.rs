@@ -1,15 +1,19 @@
 //! The options that every client command has: which cluster to use, how to log in, and how to print.
 //!
-//! A flag wins over its environment variable, and both over the profile. The current profile applies
-//! only if no address is given, so its credentials never go to another cluster by accident.
+//! A flag wins over the environment, and so does a profile or a file that a flag names. Variables win
+//! over a profile that no flag names. The current profile applies only if no address is given, so
+//! its credentials never go to another cluster by accident.
 
+use crate::given::{Given, is_flag};
 use crate::profile::{BOOTSTRAP_KEY, Profiles};
-use crate::security_flags::{Properties, SecurityFlags};
+use crate::security_flags::{Origin, Properties, SecurityFlags};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use client::{Client, Security};
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
+const BOOTSTRAP_VARIABLE: &str = "MILLRACE_BOOTSTRAP";
+pub const REGISTRY_KEY: &str = "schema.registry.url";
 
 #[derive(Debug, Args)]
 pub struct Connect {
@@ -20,12 +24,12 @@ pub struct Connect {
         long,
         visible_alias = "bootstrap-server",
         value_name = "HOST:PORT",
-        env = "MILLRACE_BOOTSTRAP"
+        env = BOOTSTRAP_VARIABLE
     )]
-    bootstrap: Option<String>,
+    bootstrap: Option<Given<String>>,
     /// Use the address and security settings of this profile
     #[arg(long, value_name = "NAME", env = "MILLRACE_PROFILE")]
-    profile: Option<String>,
+    profile: Option<Given<String>>,
     /// How results are printed
     #[arg(short, long, value_enum, default_value = "table")]
     pub output: Output,
@@ -59,18 +63,44 @@ impl Connect {
 
     /// The client properties that result from the profile, the file and the flags.
     pub fn properties(&self) -> Result<Properties> {
-        let profile = match (&self.profile, &self.bootstrap) {
-            (Some(name), _) => Profiles::of_user()?.read(name)?,
-            (None, Some(_)) => Properties::new(),
-            (None, None) => {
-                Profiles::of_user().map_or(Ok(Properties::new()), |it| it.read_current())?
-            }
+        let mut profile = self.profile()?.map(|(_, properties)| properties).unwrap_or_default();
+        let own = profile.get(BOOTSTRAP_KEY).cloned();
+        let given = self.bootstrap.as_ref().and_then(|it| it.get(!is_flag(&self.profile)));
+        let bootstrap = given.cloned().or(own.clone());
+        // Schema commands would otherwise still go to the cluster that the flag has replaced.
+        if is_flag(&self.bootstrap) && !is_flag(&self.profile) && bootstrap != own {
+            profile.remove(REGISTRY_KEY);
+        }
+        let variable = std::env::var(BOOTSTRAP_VARIABLE).ok();
+        let origin = match is_flag(&self.profile) {
+            true if variable.is_some() && variable != bootstrap => Origin::FlagForOtherCluster,
+            true => Origin::Flag,
+            false => Origin::Implicit,
         };
-        let bootstrap = self.bootstrap.clone().or(profile.get(BOOTSTRAP_KEY).cloned());
-        let mut properties = self.security.apply(profile)?;
+        let mut properties = self.security.apply(profile, origin)?;
         properties.remove(BOOTSTRAP_KEY);
         properties.extend(bootstrap.map(|address| (BOOTSTRAP_KEY.to_owned(), address)));
         Ok(properties)
+    }
+
+    /// The address of the schema registry, given the value of `--registry` or its variable.
+    /// `None` if the cluster must be asked for it.
+    pub fn registry(&self, option: Option<&Given<String>>) -> Result<Option<String>> {
+        let own = self.properties()?.remove(REGISTRY_KEY);
+        let is_named = is_flag(&self.profile) || own.is_some() && self.security.names_file();
+        Ok(option.and_then(|it| it.get(!is_named)).cloned().or(own))
+    }
+
+    /// The name and the content of the profile in effect.
+    fn profile(&self) -> Result<Option<(String, Properties)>> {
+        let name = match (&self.profile, &self.bootstrap) {
+            (Some(name), _) => Some(name.value.clone()),
+            (None, Some(_)) => None,
+            (None, None) => Profiles::of_user().map_or(Ok(None), |it| it.current())?,
+        };
+        let Some(name) = name else { return Ok(None) };
+        let properties = Profiles::of_user()?.read(&name)?;
+        Ok(Some((name, properties)))
     }
 }
 

@@ -23,6 +23,7 @@ mod drive;
 mod encoding;
 mod escape;
 mod examples;
+mod given;
 mod group;
 mod health;
 mod health_report;

@@ -5,7 +5,7 @@ use crate::connect::Output;
 use crate::examples::examples;
 use crate::output::{done, json, lines, table};
 use crate::secrets::{REDACTED, is_secret_key};
-use crate::security_flags::{Properties, SecurityFlags, read_properties};
+use crate::security_flags::{Origin, Properties, SecurityFlags, read_properties};
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use client::Security;
@@ -110,7 +110,7 @@ fn updated(
     flags: &SecurityFlags,
 ) -> Result<Properties> {
     let old_bootstrap = old.get(BOOTSTRAP_KEY).cloned();
-    let mut properties = flags.apply(old)?;
+    let mut properties = flags.apply(old, Origin::Implicit)?;
     let bootstrap = bootstrap.or(properties.remove(BOOTSTRAP_KEY)).or(old_bootstrap);
     let bootstrap = bootstrap.context("a new profile needs --bootstrap HOST:PORT")?;
     check_addresses(&bootstrap)?;

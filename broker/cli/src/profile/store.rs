@@ -59,11 +59,6 @@ impl Profiles {
         Ok(properties)
     }
 
-    /// Empty if no profile is current.
-    pub fn read_current(&self) -> Result<Properties> {
-        self.current()?.map_or(Ok(Properties::new()), |name| self.read(&name))
-    }
-
     pub fn current(&self) -> Result<Option<String>> {
         let path = self.directory.join(CURRENT);
         // A service account often inherits a HOME that it cannot enter.
@@ -157,7 +152,7 @@ mod tests {
         let written = Properties::from(pairs.map(|(k, v)| (k.to_owned(), v.to_owned())));
         profiles.write("p", &written).unwrap();
         profiles.set_current(Some("p")).unwrap();
-        assert_eq!(profiles.read_current().unwrap(), written);
+        assert_eq!(profiles.read(&profiles.current().unwrap().unwrap()).unwrap(), written);
         let mode = fs::metadata(profiles.path("p").unwrap()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         profiles.delete("p").unwrap();

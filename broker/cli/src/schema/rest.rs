@@ -1,6 +1,7 @@
 //! Finds the schema registry of a cluster, and calls its REST API.
 
 use crate::command::Connect;
+use crate::given::Given;
 use crate::metrics::reachable;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
@@ -11,7 +12,6 @@ use schemas::{Dependency, Schema, SchemaType};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const URL_KEY: &str = "schema.registry.url";
 const LOGIN_KEY: &str = "basic.auth.user.info";
 const LISTEN_KEY: &str = "millrace.registry.listen";
 
@@ -20,7 +20,7 @@ pub struct RegistryFlags {
     /// The schema registry as [https://]HOST:PORT; several are separated by commas (default: the
     /// client property schema.registry.url, or the millrace.registry.listen of the nodes)
     #[arg(long, value_name = "URL", env = "MILLRACE_REGISTRY")]
-    registry: Option<String>,
+    registry: Option<Given<String>>,
 }
 
 /// An error response of the registry.
@@ -42,7 +42,7 @@ impl Rest {
         let mut properties = connect.properties()?;
         let protocol = properties.get("security.protocol").cloned().unwrap_or_default();
         let has_tls = protocol.ends_with("SSL");
-        let urls = match flags.registry.clone().or(properties.get(URL_KEY).cloned()) {
+        let urls = match connect.registry(flags.registry.as_ref())? {
             Some(urls) => urls.split(',').map(|url| url.trim().to_owned()).collect(),
             None => discover(connect)?,
         };

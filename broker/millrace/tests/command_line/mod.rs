@@ -5,6 +5,7 @@ mod diagnostics;
 mod link_access;
 mod link_reversal;
 mod links;
+mod precedence;
 mod protected_topics;
 mod records;
 mod shell;
