@@ -189,6 +189,7 @@ pub fn run(command: Command) -> Result<()> {
         }
         Command::Remove(rules) => {
             let acls = rules.acls()?;
+            rules.connect.confirm(&format!("remove {} ACL(s)", acls.len()))?;
             let removed = rules.connect.client()?.access().delete_acls(&acls)?;
             ensure!(removed > 0, "no such ACL exists; `millrace acl list` shows those that do");
             let sentence = format!("removed {removed} ACL(s)");

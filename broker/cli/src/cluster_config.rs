@@ -81,6 +81,10 @@ impl Scope {
 
     fn change(&self, verb: &str, changes: &[(String, Option<String>)]) -> Result<()> {
         let resource = self.resource(self.node);
+        if let Some((key, _)) = changes.iter().find(|it| crate::question::can_delete_records(&it.0))
+        {
+            self.connect.confirm(&format!("change {key} for {resource}"))?;
+        }
         Configs::of(&mut self.connect.client()?).alter(&resource, changes, false)?;
         let keys: Vec<&str> = changes.iter().map(|(key, _)| key.as_str()).collect();
         let sentence = format!("{verb} {} for {resource}", keys.join(", "));

@@ -6,6 +6,7 @@
 
 use crate::given::{Given, is_flag};
 use crate::profile::{BOOTSTRAP_KEY, Profiles};
+use crate::question::{self, CONFIRM_KEY};
 use crate::security_flags::{Origin, Properties, SecurityFlags};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -30,6 +31,9 @@ pub struct Connect {
     /// Use the address and security settings of this profile
     #[arg(long, value_name = "NAME", env = "MILLRACE_PROFILE")]
     profile: Option<Given<String>>,
+    /// Do not ask before a destructive command, even if the profile says so
+    #[arg(short, long)]
+    yes: bool,
     /// How results are printed
     #[arg(short, long, value_enum, default_value = "table")]
     pub output: Output,
@@ -59,6 +63,26 @@ impl Connect {
         let mut properties = self.properties()?;
         let bootstrap = properties.remove(BOOTSTRAP_KEY).unwrap_or(DEFAULT_BOOTSTRAP.to_owned());
         Ok(Target { bootstrap, security: Security::from_properties(&properties)? })
+    }
+
+    /// Names the cluster on which `action`, as in "delete topic orders", is about to happen, and asks
+    /// first if the profile says so. Every destructive command calls it before its first change.
+    pub fn confirm(&self, action: &str) -> Result<()> {
+        self.confirm_at(action, &self.cluster()?)
+    }
+
+    /// Like [`Self::confirm`], for a `place` other than the cluster.
+    pub fn confirm_at(&self, action: &str, place: &str) -> Result<()> {
+        let (name, mut profile) = self.profile()?.unzip();
+        let name = name.map(|name| format!(" (profile {name})")).unwrap_or_default();
+        let setting = profile.as_mut().and_then(|it| it.remove(CONFIRM_KEY)).filter(|_| !self.yes);
+        question::confirm(&format!("{action} on {place}{name}"), setting.as_deref())
+    }
+
+    /// The cluster as messages name it.
+    pub fn cluster(&self) -> Result<String> {
+        let address = self.properties()?.remove(BOOTSTRAP_KEY);
+        Ok(format!("cluster {}", address.as_deref().unwrap_or(DEFAULT_BOOTSTRAP)))
     }
 
     /// The client properties that result from the profile, the file and the flags.

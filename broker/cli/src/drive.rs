@@ -240,6 +240,7 @@ fn delete_strays(connect: &Connect, node: i32, paths: &[String]) -> Result<()> {
         bail!("{path} is no stray directory of node {node}; `millrace drive strays` lists them");
     }
     strays.retain(|stray| paths.iter().any(|path| names(path, stray)));
+    connect.confirm(&format!("delete {} stray directories of node {node}", strays.len()))?;
     for stray in &strays {
         LogDirs::of(&mut client).delete_stray(node, stray)?;
     }

@@ -45,6 +45,7 @@ mod position;
 mod produce;
 mod profile;
 mod progress;
+mod question;
 mod quota;
 mod record_json;
 mod recover;

@@ -100,6 +100,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Remove { entity, keys, connect } => {
             let keys = if keys.is_empty() { QuotaKind::ALL.to_vec() } else { keys };
             let changes: Vec<_> = keys.iter().map(|kind| (kind.key(), None)).collect();
+            connect.confirm(&format!("remove quotas for {}", entity.resolve()?))?;
             alter(&connect, &entity, &changes, "removed")
         }
         Command::List { connect } => print(&connect.client()?.access().quotas()?, connect.output),

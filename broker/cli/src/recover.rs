@@ -16,6 +16,7 @@ use crate::command::{Connect, Output};
 use crate::health_report::use_current_node;
 use crate::output::{json, list, note, print_line, table};
 use crate::progress;
+use crate::question::is_accepted;
 use crate::remove::replace_voters;
 
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -59,7 +60,9 @@ pub fn run(args: &Args) -> Result<()> {
     if args.dry_run {
         return Ok(());
     }
-    if !args.allow_data_loss && !is_confirmed(output)? {
+    if args.allow_data_loss {
+        args.connect.confirm(&format!("give up nodes {nodes}"))?;
+    } else if !is_confirmed(&args.connect)? {
         bail!("nothing was changed; to accept this plan, repeat with --allow-data-loss");
     }
     // A node may have returned while the question was open, and must then keep its vote.
@@ -205,14 +208,11 @@ fn show(plan: &Value, nodes: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_confirmed(output: Output) -> Result<bool> {
-    if output == Output::Json || !stdin().is_terminal() {
+fn is_confirmed(connect: &Connect) -> Result<bool> {
+    if connect.output == Output::Json || !stdin().is_terminal() {
         return Ok(false);
     }
-    note("type yes to accept this plan:");
-    let mut line = String::new();
-    stdin().read_line(&mut line)?;
-    Ok(line.trim() == "yes")
+    is_accepted(&format!("type yes to accept this plan for {}:", connect.cluster()?))
 }
 
 /// Waits until the partitions serve, and have the replicas that they can get. Returns the last report.

@@ -60,6 +60,9 @@ pub fn run(args: &Args) -> Result<()> {
     let removal = Removal { node, successor: None, options, timeout, output };
     let mut client = removal.connect(connect)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
+    if !options.dry_run {
+        connect.confirm(&format!("remove node {node}"))?;
+    }
     // A controller that is not a voter appears in no list; only unregistering it reveals it.
     if !removal.is_known(&mut client)?
         && (options.dry_run || unregister_if_stopped(&mut client, node)?)

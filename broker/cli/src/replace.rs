@@ -57,6 +57,7 @@ pub fn run(args: &Args) -> Result<()> {
         }
         return execute(&mut client, &steps, options, output).map(drop);
     }
+    connect.confirm(&format!("replace node {old} with node {new}"))?;
     move_vote(&mut client, old_voter, new_voter)?;
     removal.execute(&mut client)?;
     let left: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();

@@ -70,6 +70,7 @@ fn change(Members { role, users, connect }: &Members, add: bool) -> Result<()> {
         for name in &names {
             ensure!(current.iter().any(|it| it == name), "{name} is not a member of role {role}");
         }
+        connect.confirm(&format!("remove {} from role {role}", names.join(", ")))?;
     }
     client.access().set_role_members(role, &members, add)?;
     let (verb, preposition) = if add { ("added", "to") } else { ("removed", "from") };

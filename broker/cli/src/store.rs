@@ -33,6 +33,9 @@ pub enum Command {
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Confirm { force, connect } => {
+            if force {
+                connect.confirm("take over the object store")?;
+            }
             RemoteStore::of(&mut connect.client()?).confirm(force)?;
             done(connect.output, "confirmed the object store", &json!({"action": "confirmed"}))
         }
@@ -42,6 +45,9 @@ pub fn run(command: Command) -> Result<()> {
 
 fn clean(connect: &Connect, dry_run: bool) -> Result<()> {
     let (mut client, mut all) = (connect.client()?, Vec::new());
+    if !dry_run {
+        connect.confirm("delete the unknown objects of the object store")?;
+    }
     for node in client.live_nodes()? {
         let mut store = RemoteStore::of(&mut client);
         // A response is bounded, so a node may have more.

@@ -176,6 +176,7 @@ fn abort(id: &str, connect: &Connect) -> Result<()> {
     if described.state != ONGOING {
         bail!("{id} has no transaction to abort: its state is {}", described.state);
     }
+    connect.confirm(&format!("abort the transaction of {id}"))?;
     client.fence_producer(&described)?;
     let sentence = format!("fenced the producer of {id}, which aborts its open transaction");
     done(connect.output, &sentence, &json!({"transactional_id": id, "fenced": true}))
@@ -193,7 +194,10 @@ fn abort_hanging(topic: &str, partition: i32, start_offset: i64, connect: &Conne
             "the transaction at {place} is not hanging; abort it on all its partitions with \
              `millrace txn abort {id}`"
         ),
-        Some((open, None)) => client.abort_on_partition(topic, &open)?,
+        Some((open, None)) => {
+            connect.confirm(&format!("abort the transaction at {place}"))?;
+            client.abort_on_partition(topic, &open)?;
+        }
     }
     let value = json!({"topic": topic, "partition": partition, "start_offset": start_offset});
     done(connect.output, &format!("aborted the transaction at {place}"), &value)

@@ -59,6 +59,7 @@ pub fn run(command: Command) -> Result<()> {
             let credentials = client.access().scram_users()?.remove(&name).with_context(|| {
                 format!("user {name} does not exist; `millrace user list` shows those that do")
             })?;
+            connect.confirm(&format!("delete user {name}"))?;
             for (mechanism, _) in credentials {
                 client.access().delete_credential(&name, mechanism)?;
             }

@@ -46,6 +46,7 @@ pub fn run(command: &Command) -> Result<()> {
         }
         (Command::Remove { .. }, Some(voter)) => {
             check_voters(&mut client, None, Some(node))?;
+            connect.confirm(&format!("remove the vote of node {node}"))?;
             client.remove_voter(voter)?;
         }
         (Command::Add { .. }, Some(_)) => {}

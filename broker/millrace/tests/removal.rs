@@ -30,6 +30,8 @@ fn removed(asked: &Place, node: i32) {
     let output = remove(asked, node, &[]);
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{message}");
+    let announcement = format!("about to remove node {node} on cluster {}", asked.address());
+    assert!(message.contains(&announcement), "{message}");
 }
 
 /// Starts a removal and waits until it asks for the node to be stopped.

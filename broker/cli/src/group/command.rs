@@ -57,10 +57,12 @@ pub fn run(command: Command) -> Result<()> {
         }
         Command::Seek(args) => seek::run(&args),
         Command::Delete { group, topic: None, connect } => {
+            connect.confirm(&format!("delete group {group}"))?;
             GroupAdmin::of(&mut connect.client()?).delete(&group)?;
             done(connect.output, &format!("deleted group {group}"), &json!({"deleted": group}))
         }
         Command::Delete { group, topic: Some(topic), connect } => {
+            connect.confirm(&format!("delete the offsets of group {group} in topic {topic}"))?;
             GroupAdmin::of(&mut connect.client()?).delete_offsets(&group, &topic)?;
             let sentence = format!("deleted the offsets of group {group} in topic {topic}");
             done(connect.output, &sentence, &json!({"group": group, "deleted_offsets": topic}))

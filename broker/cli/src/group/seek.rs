@@ -55,7 +55,10 @@ pub fn run(args: &Args) -> Result<()> {
     }
     match args.dry_run {
         true => note("dry run: nothing is committed"),
-        false => GroupAdmin::of(consumer.client()).reset_offsets(group, &new)?,
+        false => {
+            args.connect.confirm(&format!("move the offsets of group {group}"))?;
+            GroupAdmin::of(consumer.client()).reset_offsets(group, &new)?;
+        }
     }
     let old = offsets.into_iter().filter_map(|it| Some(((it.topic, it.partition), it.committed?)));
     print(&old.collect(), &new, args.connect.output)

@@ -151,6 +151,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::Promote(promote) => promote.run(),
         Command::Reverse(reverse) => reverse.run(),
         Command::Delete { name, delete_topics, connect } => {
+            let topics = if delete_topics { " and its mirror topics" } else { "" };
+            connect.confirm(&format!("delete link {name}{topics}"))?;
             Links::of(&mut connect.client()?).delete(&name, delete_topics)?;
             done(connect.output, &format!("deleted link {name}"), &json!({"deleted": name}))
         }
@@ -215,6 +217,11 @@ impl Promote {
         let before = status.into_iter().flat_map(|link| link.topics);
         let mut before: Vec<_> = before.filter(|topic| topic.state != "promoted").collect();
         before.retain(|topic| self.topics.is_empty() || self.topics.contains(&topic.name));
+        self.connect.confirm(&format!(
+            "promote {} topic(s) of link {}",
+            before.len(),
+            self.name
+        ))?;
         let promote = || links.promote(&self.name, &self.topics, self.force);
         until_possible(self.timeout, promote, |reason| {
             format!(

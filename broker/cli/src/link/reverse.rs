@@ -35,6 +35,9 @@ impl Reverse {
         let (name, mut client) = (&definition.name, definition.connect.client()?);
         let mut options = ReversalOptions::default();
         (options.is_dry_run, options.allows_data_loss) = (self.dry_run, self.allow_data_loss);
+        if !self.dry_run {
+            definition.connect.confirm(&format!("turn topics into mirrors of link {name}"))?;
+        }
         for _ in 0..STEPS_MAX {
             let step = || Links::of(&mut client).reverse(name, &settings, &options);
             let report = until_possible(self.timeout, step, |reason| {

@@ -4,6 +4,7 @@ use super::store::{BOOTSTRAP_KEY, Profiles, check_addresses};
 use crate::connect::Output;
 use crate::examples::examples;
 use crate::output::{done, json, lines, table};
+use crate::question::CONFIRM_KEY;
 use crate::secrets::{REDACTED, is_secret_key};
 use crate::security_flags::{Origin, Properties, SecurityFlags, read_properties};
 use anyhow::{Context, Result};
@@ -18,12 +19,17 @@ pub enum Command {
     #[command(after_help = examples!(
         "millrace profile set prod --bootstrap kafka1:9093 --tls-ca ca.pem --sasl-user alice",
         "millrace profile set staging --command-config client.properties",
+        "millrace profile set prod --confirm",
     ))]
     Set {
         name: String,
         /// Nodes of the cluster, separated by commas
         #[arg(short, long, visible_alias = "bootstrap-server", value_name = "HOST:PORT")]
         bootstrap: Option<String>,
+        /// Make destructive commands ask first; --confirm=false turns that off
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+        #[arg(default_missing_value = "true")]
+        confirm: Option<bool>,
         #[command(flatten)]
         print: Print,
         #[command(flatten)]
@@ -70,10 +76,10 @@ pub struct Print {
 pub fn run(command: Command) -> Result<()> {
     let profiles = Profiles::of_user()?;
     match command {
-        Command::Set { name, bootstrap, print, security } => {
+        Command::Set { name, bootstrap, confirm, print, security } => {
             let path = profiles.path(&name)?;
             let old = if path.exists() { read_properties(&path)? } else { Properties::new() };
-            profiles.write(&name, &updated(old, bootstrap, &security)?)?;
+            profiles.write(&name, &updated(old, bootstrap, confirm, &security)?)?;
             let sentence = format!("saved profile {name} in {}", path.display());
             done(print.output, &sentence, &json!({"saved": name, "path": path.to_string_lossy()}))
         }
@@ -107,10 +113,14 @@ pub fn run(command: Command) -> Result<()> {
 fn updated(
     old: Properties,
     bootstrap: Option<String>,
+    confirm: Option<bool>,
     flags: &SecurityFlags,
 ) -> Result<Properties> {
     let old_bootstrap = old.get(BOOTSTRAP_KEY).cloned();
+    // A properties file replaces the security settings, but must not turn the question off.
+    let confirm = confirm.map(|it| it.to_string()).or(old.get(CONFIRM_KEY).cloned());
     let mut properties = flags.apply(old, Origin::Implicit)?;
+    properties.extend(confirm.map(|value| (CONFIRM_KEY.to_owned(), value)));
     let bootstrap = bootstrap.or(properties.remove(BOOTSTRAP_KEY)).or(old_bootstrap);
     let bootstrap = bootstrap.context("a new profile needs --bootstrap HOST:PORT")?;
     check_addresses(&bootstrap)?;

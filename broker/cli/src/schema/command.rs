@@ -232,13 +232,17 @@ fn check(submission: &Submission, version: Option<Version>) -> Result<()> {
 
 fn delete(target: &Target, subject: &str, version: Option<Version>, permanent: bool) -> Result<()> {
     let (rest, mut path) = (target.rest()?, subject_path(subject));
+    let mut action =
+        format!("{}delete subject {subject}", if permanent { "permanently " } else { "" });
     if let Some(Version(mut version)) = version {
         // Both requests must name the same version.
         if version == "latest" {
             version = rest.get(&format!("{path}/versions/latest"))?["version"].to_string();
         }
         path += &format!("/versions/{version}");
+        action += &format!(", version {version},");
     }
+    target.connect.confirm_at(&action, &format!("schema registry {}", rest.addresses()))?;
     let is_soft_deleted = |it: &Rejected| SOFT_DELETED.contains(&it.code);
     let deleted = match rest.call("DELETE", &path, None) {
         Err(error) if !permanent || !error.downcast_ref().is_some_and(is_soft_deleted) => {

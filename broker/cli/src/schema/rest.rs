@@ -76,6 +76,12 @@ impl Rest {
         Ok(Rest { endpoints: urls.iter().map(endpoint).collect::<Result<_>>()? })
     }
 
+    /// The addresses as messages name them.
+    pub fn addresses(&self) -> String {
+        let all = self.endpoints.iter().map(|(it, context)| format!("{}{context}", it.address()));
+        all.collect::<Vec<_>>().join(",")
+    }
+
     /// Whether the URL names a context.
     pub fn has_context(&self) -> bool {
         self.endpoints.iter().any(|(_, context)| !context.is_empty())

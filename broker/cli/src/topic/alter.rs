@@ -43,6 +43,10 @@ pub fn run(args: &Args) -> Result<()> {
     alter(&mut client, args, true)?;
     let mut steps = replication_steps(&mut client, args)?;
     if !args.dry_run {
+        let mut keys = args.configs.iter().map(|(key, _)| key).chain(&args.deleted_configs);
+        if let Some(key) = keys.find(|key| crate::question::can_delete_records(key)) {
+            args.connect.confirm(&format!("change {key} of topic {topic}"))?;
+        }
         alter(&mut client, args, false)?;
         if args.partitions.is_some() {
             steps = replication_steps(&mut client, args)?;

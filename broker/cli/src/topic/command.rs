@@ -95,6 +95,7 @@ pub fn run(command: Command) -> Result<()> {
             bail!("{topic} holds the committed offsets of all groups; delete groups instead")
         }
         Command::Delete { topic, connect } => {
+            connect.confirm(&format!("delete topic {topic}"))?;
             connect.client()?.delete_topic(&topic)?;
             done(connect.output, &format!("deleted topic {topic}"), &json!({"deleted": topic}))
         }

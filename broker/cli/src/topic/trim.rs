@@ -54,7 +54,10 @@ pub fn run(args: &Args) -> Result<()> {
             check_with_broker(consumer.client(), topic, &new)?;
             note("dry run: nothing is deleted");
         }
-        false => new = Partitions::of(consumer.client()).delete_records(topic, &new)?,
+        false => {
+            args.connect.confirm(&format!("delete records of topic {topic}"))?;
+            new = Partitions::of(consumer.client()).delete_records(topic, &new)?;
+        }
     }
     let rows = new.iter().map(|(index, new)| (index, old.get(index).unwrap_or(new), new));
     if args.connect.output == Output::Json {

@@ -29,7 +29,7 @@ fn a_topic_is_altered_trimmed_and_described() {
         "millrace topic trim t --before 2962-12-01 !> in the future; to delete all records, use --before end",
         "millrace topic trim t --before 4 !> past the end of t-1",
         "millrace topic trim t --before end --dry-run => 0 0 10 1 0 0",
-        "millrace topic trim t --before 4 -p 0 == partition old start new start 0 0 4",
+        "millrace topic trim t --before 4 -p 0 2>/dev/null == partition old start new start 0 0 4",
         "millrace consume t --format %s == 5678910",
     ]);
     let described = shell.json("millrace topic describe t");

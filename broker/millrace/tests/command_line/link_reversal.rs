@@ -54,7 +54,7 @@ fn the_old_site_catches_up_takes_over_and_is_followed_again() {
         &format!("{} --dry-run => orders continue unshared keep dry run", reverse_from(&new)),
         "millrace link status == no links",
         &format!("{} => orders continue unshared keep reversed link back", reverse_from(&new)),
-        &format!("{} == link back is reversed already", reverse_from(&new)),
+        &format!("{} 2>/dev/null == link back is reversed already", reverse_from(&new)),
         "echo x | millrace produce orders !> read-only",
         &produce("unshared", "x"),
     ]);

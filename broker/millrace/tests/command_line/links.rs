@@ -69,7 +69,7 @@ fn a_link_mirrors_a_secured_source_until_it_is_promoted() {
         "millrace link promote dc1 => promoted 2 topic(s)",
         "echo 7 | millrace produce orders --partition 0 2>/dev/null == ",
         "millrace consume orders --group g --format '%o=%s ' 2>/dev/null == 5=5 6=6 7=7",
-        "millrace link delete dc1 == deleted link dc1",
+        "millrace link delete dc1 2>/dev/null == deleted link dc1",
         "millrace link status dc1 !> does not exist",
     ]);
 }

@@ -1,6 +1,7 @@
 //! The client commands of the binary, as a user runs them.
 
 mod administration;
+mod confirmation;
 mod diagnostics;
 mod link_access;
 mod link_reversal;

@@ -13,7 +13,7 @@ fn the_registry_keeps_its_topic_and_starts_empty_if_it_is_deleted_on_purpose() {
     shell.transcript(&["millrace topic delete _schemas !> add !_schemas to millrace.protected"]);
     assert_eq!(register("b", "long"), 2);
     shell.output("millrace cluster config set 'millrace.protected.topics=!_schemas'");
-    shell.transcript(&["millrace topic delete _schemas == deleted topic _schemas"]);
+    shell.transcript(&["millrace topic delete _schemas 2>/dev/null == deleted topic _schemas"]);
     assert_eq!(register("b", "long"), 1);
 }
 

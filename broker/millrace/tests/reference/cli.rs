@@ -11,7 +11,7 @@ use crate::node::process::binary;
 const SAMPLE: [&str; 2] = ["topic", "list"];
 /// The title of each set of shared options, and the prefixes of their long names.
 const SHARED: [(&str, &[&str]); 3] = [
-    ("Connection", &["--bootstrap", "--profile"]),
+    ("Connection", &["--bootstrap", "--profile", "--yes"]),
     ("Security", &["--command-config", "--tls", "--sasl-"]),
     ("Output", &["--output"]),
 ];
