@@ -29,6 +29,7 @@ pub enum Command {
     /// Write the lines of standard input as records
     #[command(after_help = examples!(
         "echo hello | millrace produce orders",
+        "echo 38=100 | millrace produce orders --key AAPL -H desk=tokyo",
         "millrace produce users --key-separator : < users.txt",
         "millrace consume orders -o json | millrace produce copy --input json",
     ))]

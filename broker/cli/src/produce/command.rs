@@ -32,6 +32,9 @@ pub struct Args {
         value_name = "FORMAT"
     )]
     input: InputFormat,
+    /// The key of every record
+    #[arg(long, value_name = "TEXT", conflicts_with = "key_separator")]
+    key: Option<String>,
     /// Split each line into key and value at the first occurrence of this text
     #[arg(short, long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
@@ -52,7 +55,7 @@ pub struct Args {
     #[arg(short, long, value_enum, default_value = "none")]
     codec: CodecName,
     /// A header for every record; may be repeated
-    #[arg(long = "header", value_name = "KEY=VALUE", value_parser = pair)]
+    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = pair)]
     headers: Vec<(String, String)>,
     #[command(flatten)]
     encoding: EncodingFlags,
@@ -95,6 +98,15 @@ pub fn run(args: Args) -> Result<()> {
     if args.input == InputFormat::Json && (args.key_separator.is_some() || args.null.is_some()) {
         bail!("--key-separator and --null apply to text; a JSON record has a key and can be null");
     }
+    if args.input == InputFormat::Json && args.key.is_some() {
+        bail!("--key applies to text; a JSON record has its own key");
+    }
+    if let Some(separator) = args.key_separator.as_deref().filter(|it| looks_like_key(it)) {
+        note(&format!(
+            "millrace: -k is the key separator, so each line is split at `{separator}`; to give \
+             every record that key, use --key"
+        ));
+    }
     let mut client = args.connect.client()?;
     let transcoder =
         Transcoder::for_writing(&args.encoding, &args.schemas, &args.topic, &args.connect)?;
@@ -118,6 +130,11 @@ pub fn run(args: Args) -> Result<()> {
         Output::Json => done(Output::Json, "", &json!({"topic": args.topic, "written": written}))?,
     }
     Ok(())
+}
+
+/// In kcat and rpk, `-k` is the key. Separators are usually punctuation or white space.
+fn looks_like_key(separator: &str) -> bool {
+    separator.contains(char::is_alphanumeric) && !separator.starts_with('\\')
 }
 
 /// Writes lines until the input ends or a line is invalid. Lines before an invalid one are flushed.
@@ -203,7 +220,7 @@ fn parse(
 
 fn text_record(line: &[u8], args: &Args) -> Result<InputRecord> {
     let (key, value) = match &args.key_separator {
-        None => (None, line),
+        None => (args.key.as_deref().map(str::as_bytes), line),
         Some(separator) => {
             let (key, value) = split(line, separator.as_bytes())
                 .with_context(|| format!("has no `{separator}`"))?;
@@ -226,7 +243,7 @@ fn split<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::{split, text_record as record};
+    use super::{looks_like_key, split, text_record as record};
 
     fn args(line: &str) -> Option<super::Args> {
         use clap::Parser;
@@ -248,6 +265,12 @@ mod tests {
     #[test]
     fn an_empty_separator_is_rejected() {
         assert!(args("produce t -k ").is_none());
+    }
+
+    #[test]
+    fn only_a_separator_with_letters_or_digits_looks_like_a_key() {
+        assert!(["AAPL", "42", "user:7", "^N225", "東京"].into_iter().all(looks_like_key));
+        assert!(![":", "::", " => ", "\t", "\x01", r"\t"].into_iter().any(looks_like_key));
     }
 
     #[test]

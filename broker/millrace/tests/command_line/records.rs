@@ -53,6 +53,19 @@ fn produce_stores_exactly_the_json_that_consume_prints() {
 }
 
 #[test]
+fn produce_sets_a_key_and_headers_and_warns_about_a_separator_that_looks_like_a_key() {
+    Shell::start(&[]).transcript(&[
+        "echo '55=AAPL|38=1' | millrace produce t --key AAPL -H a=1 --header b=2 == 1 records written to t",
+        "millrace consume t --format '%k %s %h' == AAPL 55=AAPL|38=1 a=1,b=2",
+        "echo '55=AAPL|38=1' | millrace produce cut -k AAPL => use --key",
+        "millrace consume cut --format '%k %s' == 55= |38=1",
+        "echo a:b | millrace produce cut -k : == 1 records written to cut",
+        "echo a:b | millrace produce t --key a -k : !> cannot be used with",
+        "echo '{}' | millrace produce t --key a -i json !> has its own key",
+    ]);
+}
+
+#[test]
 fn json_names_its_encodings_so_that_a_copy_is_exact() {
     let encoded = "millrace consume t -o json --key-encoding hex --value-encoding base64";
     Shell::start(&[]).transcript(&[
