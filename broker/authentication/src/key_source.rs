@@ -124,7 +124,8 @@ fn fetch(url: &Setting, tls: &Settings) -> Result<KeySet, SettingError> {
     let document = match url.value.strip_prefix("file:") {
         Some(path) => {
             let value = path.strip_prefix("//").unwrap_or(path).to_owned();
-            Setting { key: url.key.clone(), value }.read_file()?
+            let bytes = Setting { key: url.key.clone(), value }.read_file()?;
+            config::decode_properties(&bytes).into_bytes()
         }
         None => http_get::get(&url.value, tls)
             .map_err(|error| url.error(format!("cannot fetch the key set: {error}")))?,

@@ -92,7 +92,9 @@ impl Scope<'_> {
     /// The JAAS file with the modules of its context `<listener>.KafkaServer` or `KafkaServer`.
     fn jaas_context(&self) -> Result<Option<(Setting, Vec<Module>)>, SettingError> {
         let Some(file) = self.jaas_file() else { return Ok(None) };
-        let contexts = jaas::parse_file(&String::from_utf8_lossy(&file.read_file()?));
+        // A comment ends at a line feed only.
+        let text = config::decode_properties(&file.read_file()?).replace("\r\n", "\n");
+        let contexts = jaas::parse_file(&text.replace('\r', "\n"));
         let mut contexts = contexts.map_err(|error| file.file_error(error))?;
         let own = contexts.remove(&format!("{}.KafkaServer", self.listener.to_lowercase()));
         Ok(own.or_else(|| contexts.remove("KafkaServer")).map(|modules| (file, modules)))

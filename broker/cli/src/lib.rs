@@ -29,6 +29,7 @@ mod health;
 mod health_report;
 mod import;
 mod info;
+mod input;
 mod interrupt;
 mod link;
 mod maintenance;

@@ -2,8 +2,9 @@
 
 use crate::command::{Connect, Output};
 use crate::examples::examples;
+use crate::input::{Input, Lines};
 use crate::output::{done, json, printable, table};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Subcommand;
 use security::ScramMechanism;
 use serde_json::json;
@@ -88,6 +89,14 @@ fn read_password() -> Result<String> {
     const HOW: &str = "pipe the password into this command, as in: \
                        read -rs PW; echo \"$PW\" | millrace user set alice";
     ensure!(!stdin().is_terminal(), HOW);
-    let line = stdin().lines().next().transpose().context("cannot read the password")?;
-    line.filter(|line| !line.is_empty()).with_context(|| format!("the password is empty; {HOW}"))
+    let mut lines = Lines::of(stdin(), false);
+    loop {
+        match lines.next().context("cannot read the password")? {
+            Input::Line(line) if !line.is_empty() => {
+                return String::from_utf8(line).ok().context("the password is not UTF-8");
+            }
+            Input::Line(_) | Input::Pause => {}
+            Input::End => bail!("the password is empty; {HOW}"),
+        }
+    }
 }

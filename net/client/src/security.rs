@@ -126,5 +126,5 @@ fn token(properties: &Properties) -> Result<String, SettingError> {
     let path = properties.get(URL).and_then(|url| url.strip_prefix("file:"));
     let value = path.ok_or_else(|| SettingError::new(URL, problem))?.to_owned();
     let content = Setting { key: URL.to_owned(), value }.read_file()?;
-    Ok(String::from_utf8_lossy(&content).trim().to_owned())
+    Ok(String::from_utf8_lossy(&content).trim_start_matches('\u{feff}').trim().to_owned())
 }

@@ -2,10 +2,9 @@
 //!
 //! Records are sent as soon as the input pauses, and in large batches while it does not.
 
-use super::lines::{Input, Lines};
-use super::text_line::text_of;
 use crate::command::{Connect, Output};
 use crate::encoding::{EncodingFlags, Field, SchemaFlags, Transcoder};
+use crate::input::{Input, Lines};
 use crate::output::{done, file_size, note};
 use crate::position::now_ms;
 use crate::progress;
@@ -42,7 +41,8 @@ pub struct Args {
     /// compacted topic
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// Keep a leading byte order mark and the carriage returns of Windows line ends
+    /// Send the bytes between line feeds unchanged: keep empty lines, carriage returns and a byte
+    /// order mark
     #[arg(long)]
     raw: bool,
     /// Write all records to this partition
@@ -119,11 +119,12 @@ pub fn run(args: Args) -> Result<()> {
         Some(bytes) => progress::bar(bytes, "{bytes}/{total_bytes}, {msg}"),
         None => progress::spinner("{bytes}, {msg}"),
     };
-    let copied = copy(Lines::of(std::io::stdin()), &args, &transcoder, &mut writer, &progress);
+    let copied =
+        copy(Lines::of(std::io::stdin(), args.raw), &args, &transcoder, &mut writer, &progress);
     progress.finish_and_clear();
     let written = writer.written();
     if let Err(error) = copied {
-        bail!("{error:#}; {written} records are acknowledged");
+        bail!("{error:#}; {written} records are acknowledged as written to {}", args.topic);
     }
     match args.connect.output {
         Output::Table => note(&format!("{written} records written to {}", args.topic)),
@@ -146,6 +147,7 @@ fn copy(
     progress: &ProgressBar,
 ) -> Result<()> {
     let (mut number, mut shown, mut has_noted) = (0u64, None, false);
+    let mut skipped = 0u64;
     let ended = loop {
         if shown.replace(writer.written()) != Some(writer.written()) {
             progress.set_message(format!("{} records acknowledged", writer.written()));
@@ -161,9 +163,12 @@ fn copy(
         };
         number += 1;
         progress.inc(line.len() as u64 + 1);
-        let mut record = match parse(&line, number, args, transcoder) {
+        let mut record = match record_of(&line, args, transcoder) {
             Ok(Some(record)) => record,
-            Ok(None) => continue,
+            Ok(None) => {
+                skipped += 1;
+                continue;
+            }
             Err(reason) => break Err(anyhow!("line {number} {reason:#}")),
         };
         if let Some(missing) = record.partition.take_if(|it| *it as usize >= writer.partitions())
@@ -174,6 +179,11 @@ fn copy(
         }
         write(writer, &record)?;
     };
+    if skipped > 0 && args.input == InputFormat::Text {
+        progress.suspend(|| {
+            note(&format!("millrace: skipped {skipped} empty lines; --raw keeps them"))
+        });
+    }
     writer.flush()?;
     ended
 }
@@ -189,18 +199,24 @@ fn write(writer: &mut Writer<'_>, record: &InputRecord) -> Result<()> {
     })?)
 }
 
-/// The record of a line, with the flags applied; `None` for a blank line between JSON records.
-fn parse(
-    line: &[u8],
-    number: u64,
-    args: &Args,
-    transcoder: &Transcoder,
-) -> Result<Option<InputRecord>> {
-    let text = if args.raw { line } else { text_of(line, number).map_err(|it| anyhow!(it))? };
+/// The record of a line; `None` for an empty line, and for white space that cannot be a record.
+fn record_of(line: &[u8], args: &Args, transcoder: &Transcoder) -> Result<Option<InputRecord>> {
+    let may_skip = !args.raw || args.input == InputFormat::Json;
+    // With `--null ''`, an empty line is a tombstone.
+    if may_skip && line.is_empty() && args.null.as_deref() != Some("") {
+        return Ok(None);
+    }
+    match parse(line, args, transcoder) {
+        Err(_) if may_skip && line.trim_ascii().is_empty() => Ok(None),
+        parsed => parsed.map(Some),
+    }
+}
+
+/// The record of a line, with the flags applied.
+fn parse(line: &[u8], args: &Args, transcoder: &Transcoder) -> Result<InputRecord> {
     let mut record = match args.input {
-        InputFormat::Text => text_record(text, args)?,
-        InputFormat::Json if text.trim_ascii().is_empty() => return Ok(None),
-        InputFormat::Json => record_json::read(text)?,
+        InputFormat::Text => text_record(line, args)?,
+        InputFormat::Json => record_json::read(line)?,
     };
     let added = args.headers.iter().map(|(name, value)| (name.clone(), Some(value.clone().into())));
     record.headers.extend(added);
@@ -215,7 +231,7 @@ fn parse(
         })
         .transpose()?;
     record.partition = args.partition.or(record.partition.filter(|_| !args.repartition));
-    Ok(Some(record))
+    Ok(record)
 }
 
 fn text_record(line: &[u8], args: &Args) -> Result<InputRecord> {

@@ -275,7 +275,8 @@ fn compatibility(target: &Target, subject: Option<&str>, level: Option<String>) 
 fn body(submission: &Submission) -> Result<Value> {
     let file = &submission.file;
     let schema = read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let schema_type = match (submission.schema_type, file.extension().and_then(|it| it.to_str())) {
+    let extension = file.extension().and_then(|it| it.to_str()).map(str::to_ascii_lowercase);
+    let schema_type = match (submission.schema_type, extension.as_deref()) {
         (Some(TypeName::Protobuf), _) | (None, Some("proto")) => "PROTOBUF",
         (Some(TypeName::Json), _) => "JSON",
         (None, Some("json")) if !is_avro(&schema) => "JSON",
@@ -299,5 +300,5 @@ fn read(file: &Path) -> Result<String> {
     if input.take(SCHEMA_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCHEMA_BYTES_MAX {
         bail!("a schema may have {SCHEMA_BYTES_MAX} bytes at most");
     }
-    Ok(String::from_utf8(bytes)?.trim_start_matches('\u{feff}').to_owned())
+    crate::input::text_of(bytes)
 }

@@ -9,4 +9,5 @@ mod links;
 mod precedence;
 mod protected_topics;
 mod records;
+mod saved_files;
 mod shell;

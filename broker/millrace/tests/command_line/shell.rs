@@ -66,6 +66,11 @@ impl Shell {
         (output.status.success(), String::from_utf8_lossy(&printed).into_owned())
     }
 
+    /// Writes a file in the working directory.
+    pub fn write(&self, name: &str, content: &[u8]) {
+        fs::write(self.home.path().join(name), content).expect("the file is written");
+    }
+
     pub fn output(&self, line: &str) -> String {
         let (has_succeeded, printed) = self.run(line);
         assert!(has_succeeded, "{line}: {printed}");

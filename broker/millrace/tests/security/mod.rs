@@ -9,6 +9,7 @@ pub mod oauth;
 mod peers;
 mod perf;
 mod reload;
+mod saved_files;
 pub mod site;
 mod token_rights;
 mod tokens;

@@ -1,0 +1,7 @@
+//! Reads text as editors save it: in UTF-8 or UTF-16, with any line ends.
+
+mod decoder;
+mod lines;
+
+pub use decoder::text_of;
+pub use lines::{Input, Lines};
