@@ -53,6 +53,8 @@ pub struct NodeContext {
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
     /// The bound address of the schema registry, if this node serves it.
     pub registry_address: OnceLock<std::net::SocketAddr>,
+    /// The bound address of the metrics port, if this node has one.
+    pub metrics_address: OnceLock<std::net::SocketAddr>,
     /// The node is recovering from a lost majority (`broker/millrace/src/node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
     pub is_recovering_alone: AtomicBool,
@@ -115,6 +117,7 @@ impl NodeContext {
             addresses: OnceLock::new(),
             bound: OnceLock::new(),
             registry_address: OnceLock::new(),
+            metrics_address: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
             relay_nodes_min: AtomicUsize::new(RELAY_NODES_MIN),
             replica_absence_ms_max: AtomicI64::new(REPLICA_ABSENCE_MS_MAX),

@@ -28,6 +28,7 @@ pub fn serve_node(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), Str
              address"
         )
     })?;
+    let _ = node.metrics_address.set(listener.local_addr().unwrap_or(address));
     crate::serve(
         listener,
         Limits::default().within(&node.memory),

@@ -91,6 +91,22 @@ fn the_nodes_of_a_development_cluster_exit_with_it_even_if_it_is_killed() {
 }
 
 #[test]
+fn top_shows_the_shards_of_every_node_of_a_development_cluster() {
+    let home = tempfile::tempdir().unwrap();
+    let port = free_port().to_string();
+    let mut command = millrace();
+    command.args(["dev", "--nodes", "2", "--shards", "1", "--port", &port, "--data"]);
+    command.arg(home.path());
+    let cluster = Node::run(command);
+    let top = ["top", "--interval", "1ms", "-o", "json", "-b", &cluster.address];
+    let (has_succeeded, printed) = output(millrace().args(top));
+    assert!(has_succeeded, "{printed}");
+    let report: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(report["shards"].as_array().map(Vec::len), Some(2), "{report}");
+    assert!(cluster.stop().success());
+}
+
+#[test]
 fn a_server_properties_of_kafka_starts_a_node_unchanged() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");

@@ -30,12 +30,15 @@ const REGISTRY: Service =
 static ADDRESS_LINE: OnceLock<String> = OnceLock::new();
 static MAILBOX: OnceLock<Mailbox<Message>> = OnceLock::new();
 
-/// The settings with which `millrace dev` turns both on, except those that the user has `set`.
-/// Without `has_usual_ports`, the system chooses the ports.
+/// The settings with which `millrace dev` turns on both and the metrics, except those that the user
+/// has `set`. Without `has_usual_ports`, the system chooses the ports.
 pub(super) fn dev_properties(has_usual_ports: bool, set: &[String]) -> String {
     let address = |port| format!("127.0.0.1:{}", if has_usual_ports { port } else { 0 });
     let addresses = [CONSOLE, REGISTRY].map(|service| (service.key, address(service.port)));
-    let settings = addresses.into_iter().chain([("millrace.http.port.fallback", "true".into())]);
+    // `millrace top` asks the node for this port, so it needs no fixed one that could be in use.
+    let metrics = ("millrace.metrics.listen", address(0));
+    let fallback = ("millrace.http.port.fallback", "true".into());
+    let settings = addresses.into_iter().chain([metrics, fallback]);
     let unset = settings.filter(|(key, _)| !set.iter().any(|pair| pair.starts_with(key)));
     unset.map(|(key, value)| [key, "=", &value, "\n"].concat()).collect()
 }

@@ -24,7 +24,7 @@ pub(super) fn log_ready(shard: &Shard, took: Duration) {
         listeners = bound.join(","),
         advertised = advertised.join(","),
         peer_address = shown(addresses.and_then(|it| Some(it.peers.as_ref()?.address))),
-        metrics_address = shown(addresses.and_then(|it| Some(it.metrics.as_ref()?.address))),
+        metrics_address = shown(node.metrics_address.get().copied()),
         metadata_leader = image.controller.map(|leader| leader.0),
         format_version = %image.format_version(),
         replicas = image.replicas_on(image.node),

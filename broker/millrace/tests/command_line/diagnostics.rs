@@ -27,7 +27,7 @@ fn perf_opens_more_files_than_the_soft_limit_allows() {
 
 #[test]
 fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
-    let shell = Shell::start(&[]);
+    let shell = Shell::start(&["millrace.metrics.listen="]);
     let result = shell.json("millrace perf e2e t -p 2 --rate 2000 --records 100 --record-size 16");
     for row in [&result["produce"], &result["e2e"]] {
         assert_eq!((&row["records"], &row["bytes"]), (&100.into(), &1600.into()), "{result}");
@@ -127,8 +127,8 @@ fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
 }
 
 #[test]
-fn top_finds_the_metrics_port_and_knows_the_names_of_its_series() {
-    let shell = Shell::start(&[&format!("millrace.metrics.listen={}:9644", own_host())]);
+fn top_finds_the_metrics_port_of_a_development_broker_and_knows_the_names_of_its_series() {
+    let shell = Shell::start(&[]);
     shell.output("seq 3 | millrace produce t && millrace group seek g --to 1 --topic t");
     let report = eventually("the group's lag in the metrics", || {
         let report = shell.json("millrace top --interval 100ms");

@@ -120,7 +120,7 @@ async fn write_results(
         for requested in &request.resources {
             yield_if_slice_used().await;
             let mut result = describer.describe(view.image_for(&checked), levels, requested);
-            show_registry_address(ctx, &mut result);
+            show_bound_ports(ctx, &mut result);
             let (bytes, bytes_max) = (write(result)?, ctx.memory().listing_bytes_max());
             if bytes > bytes_max {
                 describer.stop_at(bytes_max, "bytes");
@@ -134,15 +134,19 @@ async fn write_results(
     Ok(writer)
 }
 
-/// Reports the address that the schema registry has bound, by which the command line finds it. The
-/// configured port may be 0, or in use by another node.
-fn show_registry_address(ctx: &RequestContext, result: &mut DescribeConfigsResult) {
+/// Reports the bound ports of the schema registry and the metrics, by which the command line finds
+/// them. The configured port may be 0, or in use by another node.
+fn show_bound_ports(ctx: &RequestContext, result: &mut DescribeConfigsResult) {
     if result.resource_type != resource::BROKER {
         return;
     }
-    let Some(bound) = ctx.node().registry_address.get().copied() else { return };
-    let configs = result.configs.iter_mut();
-    for config in configs.filter(|config| *config.name == *"millrace.registry.listen") {
+    for config in &mut result.configs {
+        let bound = match &*config.name {
+            "millrace.registry.listen" => ctx.node().registry_address.get().copied(),
+            "millrace.metrics.listen" => ctx.node().metrics_address.get().copied(),
+            _ => None,
+        };
+        let Some(bound) = bound else { continue };
         let host = config.value.as_ref().and_then(|value| value.rsplit_once(':'));
         config.value = host.map(|(host, _)| format!("{host}:{}", bound.port()).into());
     }
