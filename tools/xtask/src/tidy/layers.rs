@@ -22,7 +22,11 @@ const fn layer(name: &'static str, crates: &'static str, avoids: &'static [&'sta
 
 /// Every crate that ships, lowest layer first.
 const LAYERS: &[Layer] = &[
-    layer("formats", "encoding limiter protocol record remote_log sasl tls bounded_regex", &[]),
+    layer(
+        "formats",
+        "encoding limiter protocol record remote_log sasl tls bounded_regex record_filter",
+        &[],
+    ),
     layer("settings", "security config", &[]),
     layer("system", "shared_memory runtime", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
