@@ -237,6 +237,31 @@ impl Schema {
         }
     }
 
+    /// Like [`Schema::decode`], for a key or value that is not in the wire format. `message` names
+    /// a Protobuf message; the default is the first.
+    ///
+    /// # Errors
+    /// If the record was not written with this schema, or exceeds a limit.
+    pub fn decode_bare(&self, message: Option<&str>, bytes: &[u8]) -> Result<String, RecordError> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => protobuf::decode_bare(schema, message, bytes),
+            Parsed::Avro(_) | Parsed::Json(_) => self.decode_payload(None, bytes),
+        }
+    }
+
+    /// Whether this is a Protobuf file that defines the message, or without a name any message.
+    pub fn has_message(&self, name: Option<&str>) -> bool {
+        matches!(&self.0, Parsed::Protobuf(schema) if protobuf::find_message(schema, name).is_some())
+    }
+
+    /// The paths that a Protobuf source file imports directly.
+    ///
+    /// # Errors
+    /// If the text is malformed or exceeds a limit.
+    pub fn protobuf_imports(text: &str) -> Result<Vec<String>, SchemaError> {
+        protobuf::imports(text)
+    }
+
     /// Converts JSON to the wire format. `message` names a Protobuf message; the default is the
     /// first.
     ///

@@ -40,6 +40,10 @@ pub(crate) fn compile(text: &str, dependencies: &[Dependency]) -> Result<Protobu
     Ok(Protobuf { origin: Origin::Descriptor, ..compile_text(&text, dependencies)? })
 }
 
+pub(crate) fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
+    Ok(parse(text)?.imports.into_iter().map(|(_, name)| name).collect())
+}
+
 pub(super) fn compile_text(
     text: &str,
     dependencies: &[Dependency],

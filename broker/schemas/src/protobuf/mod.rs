@@ -21,8 +21,8 @@ mod slot;
 mod text;
 
 pub(crate) use compatibility::check;
-pub(crate) use compile::{Protobuf, compile};
+pub(crate) use compile::{Protobuf, compile, imports};
 pub(crate) use identity::identity;
 pub use indexes::IndexMatch;
 pub(crate) use indexes::{has_ambiguous_indexes, index_match, renumbered};
-pub(crate) use records::{decode, encode};
+pub(crate) use records::{decode, decode_bare, encode, find_message};

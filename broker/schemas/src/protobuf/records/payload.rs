@@ -58,14 +58,31 @@ pub(crate) fn decode(
     to_json::convert(&record.map_err(RecordError::mismatch)?)
 }
 
+/// Decodes a message that has no path.
+pub(crate) fn decode_bare(
+    schema: &Protobuf,
+    name: Option<&str>,
+    fields: &[u8],
+) -> Result<String, RecordError> {
+    let record = DynamicMessage::decode(require_message(schema, name)?, fields);
+    to_json::convert(&record.map_err(RecordError::mismatch)?)
+}
+
+fn require_message(
+    schema: &Protobuf,
+    name: Option<&str>,
+) -> Result<MessageDescriptor, RecordError> {
+    let missing = || RecordError::mismatch(format!("it has no message {}", name.unwrap_or("type")));
+    find_message(schema, name).ok_or_else(missing)
+}
+
 pub(crate) fn encode(
     schema: &Protobuf,
     name: Option<&str>,
     value: &Json,
     out: &mut Vec<u8>,
 ) -> Result<(), RecordError> {
-    let missing = || RecordError::mismatch(format!("it has no message {}", name.unwrap_or("type")));
-    let message = find_message(schema, name).ok_or_else(missing)?;
+    let message = require_message(schema, name)?;
     // The descriptor's path alternates between field numbers and indexes.
     let indexes: Vec<i32> = message.path().iter().copied().skip(1).step_by(2).collect();
     let indexes = if indexes == [0] { &[][..] } else { &indexes[..] };
@@ -78,7 +95,7 @@ pub(crate) fn encode(
     }
 }
 
-fn find_message(schema: &Protobuf, name: Option<&str>) -> Option<MessageDescriptor> {
+pub(crate) fn find_message(schema: &Protobuf, name: Option<&str>) -> Option<MessageDescriptor> {
     let file = &schema.resolved;
     let Some(name) = name else { return file.messages().next() };
     let names = [format!("{}.{name}", file.package_name()), name.to_owned()];
