@@ -10,5 +10,6 @@ struct Program {
 }
 
 fn main() {
-    std::process::exit(cli::run(Program::parse().command));
+    let (program, errors) = cli::parse::<Program>(std::env::args_os());
+    std::process::exit(cli::run(program.command, errors));
 }

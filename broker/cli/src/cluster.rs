@@ -156,9 +156,10 @@ pub struct PlanOptions {
     /// Show the planned reassignments without executing them
     #[arg(long)]
     pub dry_run: bool,
-    /// Limit the rate at which each node sends and receives replicas, until the command ends
+    /// Limit the rate at which each node sends and receives replicas, as in 50MiB, until the command
+    /// ends
     #[arg(long, value_name = "BYTES_PER_SECOND")]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
+    #[arg(value_parser = crate::units::positive_bytes)]
     pub throttle: Option<u64>,
 }
 

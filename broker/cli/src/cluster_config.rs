@@ -31,7 +31,7 @@ pub enum Command {
     },
     /// Set keys for all nodes or for one, without a restart
     #[command(after_help = examples!(
-        "millrace cluster config set log.retention.ms=86400000",
+        "millrace cluster config set log.retention.ms=1d",
         "millrace cluster config set --node 1 --loggers root=DEBUG",
     ))]
     Set {
@@ -122,7 +122,8 @@ pub fn run(command: Command) -> Result<()> {
                 Output::Table => lines([shown(&entry)]),
             }
         }
-        Command::Set { configs, scope } => {
+        Command::Set { mut configs, scope } => {
+            crate::units::convert_configs(&mut configs)?;
             // As in Kafka, a node stores any key, so a mistake would go unnoticed.
             for (key, _) in configs.iter().filter(|(key, _)| !scope.loggers && !is_broker_key(key))
             {

@@ -1,8 +1,8 @@
 //! The top-level commands.
 
 pub use crate::connect::{Connect, Output};
+use crate::error_format::ErrorFormat;
 use crate::examples::examples;
-use crate::output::{note, printable};
 use crate::{
     acl, bundle, cluster, consume, drive, group, perf, produce, profile, quota, role, schema,
     store, top, topic, txn, user,
@@ -18,7 +18,7 @@ pub enum Command {
         "millrace topic create orders --partitions 6",
         "millrace topic describe orders",
     ))]
-    Topic(topic::Command),
+    Topic(topic::Args),
     /// Change the replicas or the leader of one partition
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -39,6 +39,7 @@ pub enum Command {
         "millrace consume orders --last 10 --follow",
         "millrace consume orders refunds --from -1h --until -30m",
         "millrace consume orders --group billing --follow --format '%t %p %o %k=%s\\n'",
+        "millrace consume orders --value-schema order.proto --where 'value.price > 100'",
     ))]
     Consume(consume::Args),
     /// Inspect, reposition and delete groups of every type
@@ -133,9 +134,9 @@ pub enum Command {
 }
 
 /// Runs a command and returns its exit code: 0, or 1 after printing the error on standard error.
-pub fn run(command: Command) -> i32 {
+pub fn run(command: Command, errors: ErrorFormat) -> i32 {
     let done = match command {
-        Command::Topic(command) => topic::run(command),
+        Command::Topic(args) => topic::run(args),
         Command::Partition(command) => crate::partition::run(command),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
@@ -161,7 +162,7 @@ pub fn run(command: Command) -> i32 {
         Ok(()) => 0,
         Err(error) if output_closed(&error) => 0,
         Err(error) => {
-            note(&printable(&format!("millrace: {error:#}")));
+            errors.report(&error);
             1
         }
     }
@@ -229,6 +230,12 @@ mod tests {
             "millrace topic alter t",
             "millrace topic trim t",
             "millrace group seek g",
+            "millrace group seek g --to start --to-group h",
+            "millrace topic list --regex",
+            "millrace topic create --regex t",
+            "millrace consume t --where price>1",
+            "millrace consume t --value-message M",
+            "millrace consume t --value-schema f --value-encoding hex",
             "millrace consume t --group g --partition 0",
             "millrace consume t --format %s -o json",
             "millrace perf produce t --rate 0",

@@ -29,6 +29,11 @@ mod tests {
         parts.take_while(|word| !["|", "<", ">"].contains(word)).collect()
     }
 
+    fn assert_parses(line: &str) {
+        let words = crate::reorder(&Program::command(), &words(line));
+        Program::try_parse_from(words).unwrap_or_else(|e| panic!("{line}\n{e}"));
+    }
+
     fn check_examples(command: &clap::Command, path: &str) {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         let examples =
@@ -36,8 +41,7 @@ mod tests {
         for line in examples.lines() {
             assert!(line.contains(&format!(" {path}")), "not an example of {path}: {line}");
             for (at, _) in line.match_indices(" millrace ") {
-                Program::try_parse_from(words(&line[at..]))
-                    .unwrap_or_else(|e| panic!("{line}\n{e}"));
+                assert_parses(&line[at..]);
             }
         }
         for child in command.get_subcommands() {
@@ -60,8 +64,7 @@ mod tests {
         let blocks = guide.lines().filter(|line| line.starts_with("    "));
         for line in blocks.map(|line| line.split(" # ").next().unwrap()) {
             for (at, _) in line.match_indices(" millrace ") {
-                Program::try_parse_from(words(&line[at..]))
-                    .unwrap_or_else(|e| panic!("{line}\n{e}"));
+                assert_parses(&line[at..]);
             }
         }
     }

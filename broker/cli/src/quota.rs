@@ -21,7 +21,7 @@ pub enum Command {
     Set {
         #[command(flatten)]
         entity: Entity,
-        /// Limits such as producer_byte_rate=1048576. The others are consumer_byte_rate,
+        /// Limits such as producer_byte_rate=1MiB. The others are consumer_byte_rate,
         /// request_percentage, controller_mutation_rate and, for addresses, connection_creation_rate
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = limit)]
         limits: Vec<(QuotaKind, f64)>,
@@ -88,7 +88,9 @@ fn kind(key: &str) -> Result<QuotaKind, String> {
 
 fn limit(text: &str) -> Result<(QuotaKind, f64), String> {
     let (key, value) = text.split_once('=').ok_or("write KEY=VALUE")?;
-    Ok((kind(key)?, value.parse().map_err(|_| "the value must be a number")?))
+    let size = || crate::units::size(value).filter(|_| key.ends_with("_byte_rate"));
+    let number = value.parse().ok().or_else(|| Some(size()? as f64));
+    Ok((kind(key)?, number.ok_or("the value must be a number, or for bytes a size such as 10MiB")?))
 }
 
 pub fn run(command: Command) -> Result<()> {

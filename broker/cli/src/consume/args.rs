@@ -4,14 +4,19 @@ use super::format::Format;
 use crate::command::Connect;
 use crate::encoding::EncodingFlags;
 use crate::position::{self, FORMS, Position};
+use crate::topic::Selection;
 use clap::builder::NonEmptyStringValueParser;
 use client::Isolation;
+use record_filter::{Filter, FilterError};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+const SCHEMA_FILES: &str = "Schema files";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// One or more topics
-    #[arg(required = true, value_name = "TOPIC", value_delimiter = ',')]
-    pub(super) topics: Vec<String>,
+    #[command(flatten)]
+    pub(super) topics: Selection,
     #[arg(short, long, default_value = "beginning", value_name = "POSITION")]
     #[arg(value_parser = position::parse, allow_hyphen_values = true)]
     #[arg(help = format!("Where to start: {FORMS}"))]
@@ -30,7 +35,11 @@ pub struct Args {
     /// committed offset
     #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     pub(super) group: Option<String>,
-    /// Exit after this many records
+    /// Print only the records that meet this condition on key, value, value.FIELD or header.NAME,
+    /// with == != < <= > >= ~ contains, and, or, not; may be repeated
+    #[arg(short = 'w', long = "where", value_name = "CONDITION", value_parser = filter)]
+    pub(super) filters: Vec<Arc<Filter>>,
+    /// Exit after printing this many records
     #[arg(short = 'n', long)]
     pub(super) count: Option<u64>,
     /// Keep waiting for new records and partitions, through broker restarts, until Ctrl-C; implied
@@ -49,6 +58,28 @@ pub struct Args {
     isolation: IsolationLevel,
     #[command(flatten)]
     pub(super) connect: Connect,
+    /// Decode keys to JSON with this .proto or .avsc file
+    #[arg(long, value_name = "FILE", conflicts_with = "key_encoding", help_heading = SCHEMA_FILES)]
+    pub(super) key_schema: Option<PathBuf>,
+    /// The Protobuf message of keys (default: the one that the record names, or the first)
+    #[arg(long, value_name = "NAME", requires = "key_schema", help_heading = SCHEMA_FILES)]
+    #[arg(conflicts_with = "key_encoding")]
+    pub(super) key_message: Option<String>,
+    /// Decode values to JSON with this .proto or .avsc file
+    #[arg(long, value_name = "FILE", conflicts_with = "value_encoding", help_heading = SCHEMA_FILES)]
+    pub(super) value_schema: Option<PathBuf>,
+    /// The Protobuf message of values (default: the one that the record names, or the first)
+    #[arg(long, value_name = "NAME", requires = "value_schema", help_heading = SCHEMA_FILES)]
+    #[arg(conflicts_with = "value_encoding")]
+    pub(super) value_message: Option<String>,
+    /// Look for Protobuf imports here; may be repeated (default: the schema's directory, then the
+    /// current one)
+    #[arg(short = 'I', long = "proto-path", value_name = "DIR", help_heading = SCHEMA_FILES)]
+    pub(super) proto_paths: Vec<PathBuf>,
+}
+
+fn filter(text: &str) -> Result<Arc<Filter>, FilterError> {
+    Filter::parse(text).map(Arc::new)
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

@@ -19,7 +19,11 @@ pub enum Ends {
 impl Ends {
     /// Without `--follow`, reading stops at the current end offsets at the latest; otherwise a busy
     /// topic would never end.
-    pub fn locate(args: &Args, consumer: &mut Consumer) -> Result<Ends, ClientError> {
+    pub fn locate(
+        args: &Args,
+        topics: &[String],
+        consumer: &mut Consumer,
+    ) -> Result<Ends, ClientError> {
         let until = match args.until {
             None if args.follows() => return Ok(Ends::Open),
             Some(Position::At(Start::Time(ms))) if args.follows() && ms > now_ms() => {
@@ -27,7 +31,7 @@ impl Ends {
             }
             until => until.unwrap_or(Position::END),
         };
-        let mut offsets = until.locate(consumer, &args.topics, args.partition)?;
+        let mut offsets = until.locate(consumer, topics, args.partition)?;
         if let (Position::At(Start::Offset(offset)), true) = (until, args.follows()) {
             offsets.values_mut().for_each(|end| *end = offset);
         }
@@ -51,14 +55,14 @@ impl Ends {
 
 /// The first offset to read in each partition.
 pub fn starts(args: &Args, consumer: &mut Consumer, ends: &Ends) -> Result<TopicOffsets> {
-    let starts = args.from.locate(consumer, &args.topics, args.partition)?;
+    let starts = args.from.locate(consumer, args.topics.names(), args.partition)?;
     if let Some(count) = args.last {
-        let mut tops = consumer.locate(&args.topics, args.partition, Start::End)?;
+        let mut tops = consumer.locate(args.topics.names(), args.partition, Start::End)?;
         tops.iter_mut().for_each(|(partition, top)| *top = ends.of(partition).min(*top));
         return last::starts(consumer, &starts, tops, count as usize);
     }
     if let Position::At(from @ (Start::Offset(_) | Start::Time(_))) = args.from {
-        let ends = consumer.locate(&args.topics, args.partition, Start::End)?;
+        let ends = consumer.locate(args.topics.names(), args.partition, Start::End)?;
         if let Some(message) = past_the_end(from, &starts, &ends) {
             note(&format!("millrace: {message}"));
         }

@@ -1,7 +1,7 @@
 //! The group membership of `consume --group`.
 //!
-//! Offsets are committed only after their records have been flushed to standard output, so a crash
-//! or an eviction can repeat records but never skips any.
+//! Offsets are committed only after their records have been flushed to standard output or
+//! filtered out, so a crash or an eviction can repeat records but never skips any.
 
 use client::{Client, ClientError, Member, TopicOffsets};
 use std::time::{Duration, Instant};

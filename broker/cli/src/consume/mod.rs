@@ -5,6 +5,7 @@ mod bounds;
 mod format;
 mod group;
 mod last;
+mod local_schema;
 mod outage;
 mod printer;
 mod session;

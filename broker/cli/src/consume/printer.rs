@@ -3,21 +3,28 @@
 //! Keys and values are escaped on a terminal, and unchanged in a pipe or a file.
 
 use super::args::Args;
+use super::local_schema::LocalSchema;
 use crate::command::Output;
 use crate::encoding::{Field, Transcoder};
 use crate::escape::{printable_bytes, printable_json};
-use crate::output::file_size;
+use crate::output::{file_size, note};
 use crate::position;
 use crate::record_json;
 use anyhow::Result;
 use client::ReadRecord;
+use record_filter::{Header, Record};
+use registry_log::Framed;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 pub struct Printer<'a> {
     args: &'a Args,
     transcoder: Transcoder,
+    /// For keys and for values.
+    local_schemas: [Option<LocalSchema>; 2],
+    has_noted_schema_id: bool,
     out: BufWriter<StdoutLock<'static>>,
     is_terminal: bool,
 }
@@ -26,18 +33,40 @@ impl<'a> Printer<'a> {
     pub fn new(args: &'a Args) -> Result<Self> {
         let (transcoder, out) =
             (Transcoder::for_reading(&args.encoding, &args.connect)?, io::stdout().lock());
-        Ok(Self { args, transcoder, is_terminal: out.is_terminal(), out: BufWriter::new(out) })
+        let load = |path: &Option<PathBuf>, message: &Option<String>| {
+            let path = path.as_deref();
+            path.map(|it| LocalSchema::load(it, message.as_deref(), &args.proto_paths)).transpose()
+        };
+        let keys = load(&args.key_schema, &args.key_message)?;
+        let values = load(&args.value_schema, &args.value_message)?;
+        Ok(Self {
+            args,
+            transcoder,
+            local_schemas: [keys, values],
+            has_noted_schema_id: false,
+            is_terminal: out.is_terminal(),
+            out: BufWriter::new(out),
+        })
     }
 
     pub fn writes_to_file(&self) -> bool {
         file_size(self.out.get_ref()).is_some()
     }
 
-    pub fn print(&mut self, topic: &str, mut record: ReadRecord) -> Result<()> {
-        let mut decode =
-            |field, stored| self.transcoder.decode(field, topic, &record.headers, stored);
+    /// Returns false if `--where` excludes the record.
+    pub fn print(&mut self, topic: &str, mut record: ReadRecord) -> Result<bool> {
+        let mut decode = |field: Field, stored| match &mut self.local_schemas[field as usize] {
+            Some(schema) => {
+                let header = Framed::header(field == Field::Key, headers(&record.headers));
+                Ok(schema.decode(header, stored))
+            }
+            None => self.transcoder.decode(field, topic, &record.headers, stored),
+        };
         record.key = record.key.map(|key| decode(Field::Key, key)).transpose()?;
         record.value = record.value.map(|value| decode(Field::Value, value)).transpose()?;
+        if !self.is_wanted(&record) {
+            return Ok(false);
+        }
         let (out, is_terminal) = (&mut self.out, self.is_terminal);
         match (&self.args.format, self.args.connect.output) {
             (Some(format), _) => format.write(out, topic, &record, |out, bytes| {
@@ -49,18 +78,42 @@ impl<'a> Printer<'a> {
                 writeln!(out, "{}", printable_json(json.to_string()))?
             }
             (None, Output::Table) => {
-                if self.args.topics.len() > 1 {
+                if self.args.topics.is_pattern() || self.args.topics.names().len() > 1 {
                     write!(out, "{topic}\t")?;
                 }
                 write_line(out, &record, is_terminal)?;
             }
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Applies `--where` to the record as it would be printed.
+    fn is_wanted(&mut self, record: &ReadRecord) -> bool {
+        if self.args.filters.is_empty() {
+            return true;
+        }
+        let headers: Vec<_> = headers(&record.headers).collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let seen = Record { key, value, headers: &headers };
+        let is_wanted = self.args.filters.iter().all(|filter| filter.matches(seen));
+        // An empty result would otherwise suggest that no record has the field's value.
+        let has_schema_id = value.is_some_and(|it| it.starts_with(&[0, 0]));
+        if !is_wanted && has_schema_id && !std::mem::replace(&mut self.has_noted_schema_id, true) {
+            note(
+                "millrace: values seem to have a schema; --where sees their fields only with \
+                 --value-encoding schema or --value-schema",
+            );
+        }
+        is_wanted
     }
 
     pub fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+}
+
+fn headers(all: &[(String, Option<Vec<u8>>)]) -> impl Iterator<Item = Header<'_>> {
+    all.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
 }
 
 /// Partition, offset, time, key and value, separated by tabs; null is a dash.

@@ -12,14 +12,17 @@ use crate::progress;
 use anyhow::Result;
 use client::{ClientError, Consumer, Polled, Repositioned, TopicOffsets};
 use indicatif::ProgressBar;
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// How often `--follow` looks for added partitions.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it looks for new topics that match a pattern, which takes the metadata of all topics.
+const MATCH_INTERVAL: Duration = Duration::from_secs(3);
 
 struct Session<'a> {
     args: &'a Args,
+    /// The selected topics, and those that have matched since.
+    topics: Vec<String>,
     consumer: Consumer,
     group: Option<Membership>,
     printer: Printer<'a>,
@@ -29,12 +32,13 @@ struct Session<'a> {
     /// What remains of `--count`.
     records_left: u64,
     discovered_at: Instant,
+    matched_at: Instant,
     progress: ProgressBar,
 }
 
 pub fn run(mut args: Args) -> Result<()> {
-    let mut seen = BTreeSet::new();
-    args.topics.retain(|topic| seen.insert(topic.clone()));
+    args.topics.split_lists();
+    args.topics.resolve(&args.connect)?;
     let mut session = Session::open(&args)?;
     let interrupt = match session.group {
         Some(_) => Interrupt::on_signals()?,
@@ -48,12 +52,11 @@ pub fn run(mut args: Args) -> Result<()> {
 impl<'a> Session<'a> {
     fn open(args: &'a Args) -> Result<Self> {
         let mut consumer = Consumer::new(args.connect.client()?, args.isolation());
-        let ends = Ends::locate(args, &mut consumer)?;
+        let topics = args.topics.names().to_vec();
+        let ends = Ends::locate(args, &topics, &mut consumer)?;
         let starts = bounds::starts(args, &mut consumer, &ends)?;
         let (group, printed) = match &args.group {
-            Some(group) => {
-                (Some(Membership::new(group, &args.topics, starts)), TopicOffsets::new())
-            }
+            Some(group) => (Some(Membership::new(group, &topics, starts)), TopicOffsets::new()),
             None => (None, starts),
         };
         let printer = Printer::new(args)?;
@@ -65,6 +68,7 @@ impl<'a> Session<'a> {
         let (records_left, discovered_at) = (args.count.unwrap_or(u64::MAX), Instant::now());
         Ok(Self {
             args,
+            topics,
             consumer,
             group,
             printer,
@@ -72,6 +76,7 @@ impl<'a> Session<'a> {
             ends,
             records_left,
             discovered_at,
+            matched_at: discovered_at,
             progress,
         })
     }
@@ -114,7 +119,7 @@ impl<'a> Session<'a> {
         self.consumer.assign(unfinished);
         let mut polled = self.consumer.poll();
         if matches!(self.ends, Ends::Time(ms) if ms <= now_ms()) {
-            self.ends = Ends::locate(self.args, &mut self.consumer)?;
+            self.ends = Ends::locate(self.args, &self.topics, &mut self.consumer)?;
         }
         let failure = polled.failure.take();
         self.print(polled)?;
@@ -122,13 +127,19 @@ impl<'a> Session<'a> {
         failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Starts reading added partitions from their beginning.
-    fn discover(&mut self) -> Result<(), ClientError> {
+    /// Starts reading added partitions, and new topics that match, from their beginning.
+    fn discover(&mut self) -> Result<()> {
         let is_fixed = self.args.partition.is_some() || matches!(self.ends, Ends::Offsets(_));
         if is_fixed || self.discovered_at.elapsed() < DISCOVERY_INTERVAL {
             return Ok(());
         }
-        for topic in &self.args.topics {
+        if self.args.topics.is_pattern() && self.matched_at.elapsed() >= MATCH_INTERVAL {
+            self.topics.extend(self.args.topics.matches(self.consumer.client())?);
+            self.topics.sort();
+            self.topics.dedup();
+            self.matched_at = Instant::now();
+        }
+        for topic in &self.topics {
             for partition in self.consumer.leaders(topic)?.keys() {
                 self.printed.entry((topic.clone(), *partition)).or_insert(0);
             }
@@ -154,8 +165,7 @@ impl<'a> Session<'a> {
             key.0.replace_range(.., &topic);
             key.1 = record.partition;
             if self.records_left > 0 && record.offset < self.ends.of(&key) {
-                self.printer.print(&topic, record)?;
-                self.records_left -= 1;
+                self.records_left -= u64::from(self.printer.print(&topic, record)?);
             } else if let Some(offset) = reached.get_mut(&key) {
                 *offset = record.offset.min(*offset);
             }

@@ -30,6 +30,8 @@ pub enum Command {
     #[command(after_help = examples!(
         "millrace group seek billing --to start",
         "millrace group seek billing --to 2026-01-31T12:00:00+01:00 --topic orders --dry-run",
+        "millrace group seek billing-v2 --to-group billing",
+        "millrace group seek billing --to-file offsets.txt",
     ))]
     Seek(seek::Args),
     /// Delete a group that has no members, or only its offsets of one topic

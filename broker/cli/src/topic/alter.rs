@@ -1,21 +1,26 @@
 //! `millrace topic alter`: configs, partition count and replication factor.
 
 use super::command::pair;
+use super::selection::Selection;
 use crate::cluster::{self, PlanOptions};
 use crate::connect::{Connect, Output};
 use crate::majority::InMaintenance;
-use crate::output::{json, lines};
+use crate::output::{lines, note};
 use crate::plan;
+use crate::units::convert_configs;
 use anyhow::{Result, bail};
 use clap::ArgGroup;
 use client::{Client, ConfigResource, Configs, Partitions};
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[derive(Debug, clap::Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
+// Here `-r` is the replication factor.
+#[command(mut_arg("regex", |arg| arg.short(None)))]
 pub struct Args {
-    topic: String,
-    /// Set a topic configuration; may be repeated
+    #[command(flatten)]
+    topic: Selection,
+    /// Set a topic configuration, such as retention.ms=7d or retention.bytes=10GiB; may be repeated
     #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = pair, group = "change")]
     configs: Vec<(String, String)>,
     /// Return a configuration to the cluster's default; may be repeated
@@ -34,12 +39,17 @@ pub struct Args {
     connect: Connect,
 }
 
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(mut args: Args) -> Result<()> {
+    convert_configs(&mut args.configs)?;
+    args.topic.resolve(&args.connect)?;
+    let args = &args;
     let (topic, output) = (&args.topic, args.connect.output);
     let mut client = args.connect.client()?;
-    client.describe_topic(topic)?;
-    // Everything is checked first, so that an invalid option leaves the topic unchanged.
-    check_deleted_keys(&mut client, args)?;
+    // Everything is checked first, so that an invalid option leaves all topics unchanged.
+    topic.try_each(|name| {
+        client.describe_topic(name)?;
+        check_deleted_keys(&mut client, args, name)
+    })?;
     alter(&mut client, args, true)?;
     let mut steps = replication_steps(&mut client, args)?;
     if !args.dry_run {
@@ -53,22 +63,29 @@ pub fn run(args: &Args) -> Result<()> {
         }
     }
     if let Some(steps) = steps {
-        if steps.is_empty() && !args.dry_run {
-            confirm_replication(&mut client, &args.topic)?;
+        if !args.dry_run {
+            let is_moved = |name: &str| steps.iter().any(|step| step.topic == name);
+            for name in topic.names().iter().filter(|name| !is_moved(name)) {
+                confirm_replication(&mut client, name)?;
+            }
         }
         let options = PlanOptions { dry_run: args.dry_run, throttle: None };
         if !cluster::execute(&mut client, &steps, options, output)? && output == Output::Json {
             return Ok(());
         }
     }
-    report(args)
+    let reports = topic.names().iter().map(|name| report(args, name));
+    match output {
+        Output::Json => topic.print_json(reports.map(|(_, value)| value)),
+        Output::Table => lines(reports.flat_map(|(changes, _)| changes)),
+    }
 }
 
 /// The broker accepts the deletion of any key, as Kafka does, which would hide a misspelt one.
-fn check_deleted_keys(client: &mut Client, args: &Args) -> Result<()> {
+fn check_deleted_keys(client: &mut Client, args: &Args, topic: &str) -> Result<()> {
     for key in args.deleted_configs.iter().filter(|key| config::topic_key(key).is_none()) {
         // The cluster may be newer than this program.
-        let known = Configs::of(client).describe(&ConfigResource::Topic(args.topic.clone()))?;
+        let known = Configs::of(client).describe(&ConfigResource::Topic(topic.to_owned()))?;
         if !known.iter().any(|entry| entry.name == *key) {
             bail!(
                 "{key} is not a topic config; `millrace topic describe` lists those that are set"
@@ -82,14 +99,22 @@ fn alter(client: &mut Client, args: &Args, validate_only: bool) -> Result<()> {
     let set = args.configs.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let changes: Vec<_> =
         set.chain(args.deleted_configs.iter().map(|key| (key.clone(), None))).collect();
-    if !changes.is_empty() {
-        let resource = ConfigResource::Topic(args.topic.clone());
-        Configs::of(client).alter(&resource, &changes, validate_only)?;
+    let mut altered = Vec::new();
+    let result = args.topic.try_each(|topic| {
+        if !changes.is_empty() {
+            let resource = ConfigResource::Topic(topic.to_owned());
+            Configs::of(client).alter(&resource, &changes, validate_only)?;
+        }
+        if let Some(count) = args.partitions {
+            Partitions::of(client).create(topic, count, validate_only)?;
+        }
+        altered.push(topic.to_owned());
+        Ok(())
+    });
+    if result.is_err() && !validate_only && !altered.is_empty() {
+        note(&format!("millrace: altered configs and partitions only of {}", altered.join(", ")));
     }
-    if let Some(count) = args.partitions {
-        Partitions::of(client).create(&args.topic, count, validate_only)?;
-    }
-    Ok(())
+    result
 }
 
 fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan::Step>>> {
@@ -97,8 +122,13 @@ fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan
     cluster::ensure_no_reassignments(client)?;
     let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
     let maintenance = InMaintenance::fetch(client)?;
-    let steps = plan::replicate(&nodes, &assigned, &args.topic, replication.into(), &maintenance);
-    Ok(Some(steps.map_err(cluster::sentence)?))
+    let mut steps = Vec::new();
+    args.topic.try_each(|topic| {
+        let planned = plan::replicate(&nodes, &assigned, topic, replication.into(), &maintenance);
+        steps.extend(planned.map_err(cluster::sentence)?);
+        Ok(())
+    })?;
+    Ok(Some(steps))
 }
 
 /// Assigns a partition the replicas that it has. That ends the cluster's attempts to give the topic
@@ -108,8 +138,8 @@ fn confirm_replication(client: &mut Client, topic: &str) -> Result<()> {
     Ok(client.reassign(first.as_slice())?)
 }
 
-fn report(args: &Args) -> Result<()> {
-    let topic = &args.topic;
+/// The changes of one topic, as sentences and as JSON.
+fn report(args: &Args, topic: &str) -> (Vec<String>, Value) {
     let mut value = json!({ "altered": topic });
     let mut changes = Vec::new();
     for (key, new) in &args.configs {
@@ -132,8 +162,5 @@ fn report(args: &Args) -> Result<()> {
         value["dry_run"] = json!(true);
         changes.iter_mut().for_each(|change| change.insert_str(0, "without --dry-run: "));
     }
-    match args.connect.output {
-        Output::Json => json(&value),
-        Output::Table => lines(changes),
-    }
+    (changes, value)
 }

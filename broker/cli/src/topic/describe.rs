@@ -1,12 +1,13 @@
 //! The output of `millrace topic list|describe`.
 
+use super::selection::Selection;
 use crate::connect::{Connect, Output};
 use crate::health_report::use_current_node;
 use crate::output::{json, lines, list, note, number_or_dash, size_or_dash, table};
 use anyhow::Result;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use client::{Partition, Partitions, Topic, TopicDescription};
+use client::{Client, ClientError, Partition, Partitions, Topic, TopicDescription};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +24,31 @@ impl Sizes {
     }
 }
 
-pub fn run(topic: &str, connect: &Connect) -> Result<()> {
+pub fn run(mut selection: Selection, connect: &Connect) -> Result<()> {
+    selection.resolve(connect)?;
     let mut client = connect.client()?;
     let is_stale = !use_current_node(&mut client)?;
+    let print = |all: Vec<(TopicDescription, Sizes)>| {
+        if connect.output == Output::Json {
+            return selection.print_json(all.iter().map(|(description, sizes)| {
+                let mut value = as_json(description, sizes);
+                value["stale"] = is_stale.into();
+                value
+            }));
+        }
+        all.iter().enumerate().try_for_each(|(index, (description, sizes))| {
+            lines((index > 0).then_some(""))?;
+            print_description(description, sizes)
+        })
+    };
+    selection.each(|topic| describe(&mut client, topic, is_stale), print)
+}
+
+fn describe(client: &mut Client, topic: &str, is_stale: bool) -> Result<(TopicDescription, Sizes)> {
     let mut description = client.describe_topic(topic)?;
     let unreached = description.partitions.iter().filter(|it| it.leader >= 0 && it.end_offset < 0);
     for leader in unreached.map(|it| it.leader).collect::<BTreeSet<_>>() {
-        if let Err(error) = Partitions::of(&mut client).reach(leader) {
+        if let Err(error) = Partitions::of(client).reach(leader) {
             note(&format!("millrace: node {leader}: {error}"));
             // A node that is stale names the last leader it knew, however long that has been gone.
             let led =
@@ -41,18 +60,13 @@ pub fn run(topic: &str, connect: &Connect) -> Result<()> {
         description.partitions.iter().map(|it| (it.index, it.leader)).collect();
     let mut sizes = Sizes::default();
     // Sizes need Describe on the cluster, which a user of the topic may lack.
-    for replica in Partitions::of(&mut client).sizes(Some(topic)).unwrap_or_default() {
+    for replica in Partitions::of(client).sizes(Some(topic)).unwrap_or_default() {
         sizes.of_all_replicas += replica.bytes;
         if leaders.contains(&(replica.partition, replica.node)) {
             sizes.of_leaders.insert(replica.partition, replica.bytes);
         }
     }
-    if connect.output == Output::Json {
-        let mut value = as_json(&description, &sizes);
-        value["stale"] = is_stale.into();
-        return json(&value);
-    }
-    print_description(&description, &sizes)
+    Ok((description, sizes))
 }
 
 /// An id as Kafka's tools and logs show it.
@@ -71,7 +85,26 @@ fn summary(topic: &Topic) -> Value {
     })
 }
 
-pub fn print_list(topics: &[Topic], output: Output) -> Result<()> {
+/// A topic that is named is listed even if it is internal.
+pub fn list_topics(selection: &Selection, internal: bool, connect: &Connect) -> Result<()> {
+    let mut client = connect.client()?;
+    use_current_node(&mut client)?;
+    let (mut topics, given) = (client.topics()?, selection.given());
+    if selection.is_pattern() || given.is_empty() {
+        topics.retain(|topic| internal || !topic.internal);
+    } else {
+        topics.retain(|topic| given.contains(&topic.name));
+        if let Some(topic) = given.iter().find(|name| !topics.iter().any(|it| it.name == **name)) {
+            return Err(ClientError::NoTopic { topic: topic.clone() }.into());
+        }
+    }
+    if selection.is_pattern() {
+        topics = selection.filter(topics)?;
+    }
+    print_list(&topics, connect.output)
+}
+
+fn print_list(topics: &[Topic], output: Output) -> Result<()> {
     if output == Output::Json {
         return json(&topics.iter().map(summary).collect());
     }

@@ -1,9 +1,13 @@
 //! `millrace topic`.
 
 mod alter;
+mod args;
 mod command;
 mod describe;
+mod selection;
 mod trim;
 
-pub use command::{Command, pair, run};
+pub use args::{Args, run};
+pub use command::pair;
 pub use describe::kafka_id;
+pub use selection::Selection;

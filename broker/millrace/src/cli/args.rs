@@ -149,17 +149,23 @@ enum Output {
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
-    // Not a subcommand, so that neither completions nor man pages offer it.
+    // These are not subcommands, so that neither completions nor man pages offer them.
     let mut words = std::env::args_os().skip(1);
-    if words.next().is_some_and(|first| first == schema_worker::COMMAND) {
+    let first = words.next().unwrap_or_default();
+    if first == schema_worker::COMMAND {
         return schema_worker::run(words.next().and_then(|bytes| bytes.to_str()?.parse().ok()));
     }
-    let code = match Args::parse().command {
+    if first == cli::COMPLETE_COMMAND {
+        let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
+        return ExitCode::from(cli::complete(&Args::command(), &words));
+    }
+    let (args, errors) = cli::parse::<Args>(std::env::args_os());
+    let code = match args.command {
         Command::Dev(args) if args.nodes > 1 => run_cluster::dev(args),
         Command::Dev(args) => run_node::dev(args),
         Command::Start(args) => run_node::start(args),
         Command::Recover(args) => recover::run(args),
-        Command::Restore(args) => restore::run(&args),
+        Command::Restore(args) => restore::run(&args, errors),
         Command::Check(args) => {
             let findings = match &args.options.sources {
                 ConfigSources { config: None, env: false, .. } => check::inspect(&args.data),
@@ -169,7 +175,7 @@ pub fn run() -> ExitCode {
         }
         Command::Completions { shell } => manual::print_completions(Args::command(), shell),
         Command::Man { dir } => manual::write_man_pages(Args::command(), &dir),
-        Command::Client(command) => cli::run(*command),
+        Command::Client(command) => cli::run(*command, errors),
     };
     audit_log::flush();
     logs::flush();
@@ -181,7 +187,8 @@ mod tests {
     use super::*;
 
     fn parses(line: &str) -> bool {
-        Args::try_parse_from(line.split_whitespace()).is_ok()
+        let words: Vec<&str> = line.split_whitespace().collect();
+        Args::try_parse_from(cli::reorder(&Args::command(), &words)).is_ok()
     }
 
     #[test]

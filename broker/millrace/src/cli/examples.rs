@@ -4,7 +4,8 @@ pub(super) const MILLRACE: &str = "Examples:
   millrace dev
   millrace topic create orders --partitions 3
   echo hello | millrace produce orders
-  millrace consume orders";
+  millrace consume orders
+  millrace --profile prod topic list";
 
 pub(super) const DEV: &str = "Examples:
   millrace dev

@@ -12,11 +12,13 @@ use clap_mangen::Man;
 use super::run_node::report_failure;
 
 /// Prints the completion script; returns the exit code.
-pub(super) fn print_completions(mut command: Command, shell: Shell) -> i32 {
+pub(super) fn print_completions(command: Command, shell: Shell) -> i32 {
+    let mut command = cli::with_connection_flags(command);
     // The generator panics if it cannot write, as to a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "millrace", &mut script);
-    cli::print_line(String::from_utf8_lossy(&script).trim_end());
+    let script = String::from_utf8_lossy(&script);
+    cli::print_line(cli::add_name_completion(&shell.to_string(), &command, &script).trim_end());
     0
 }
 

@@ -3,6 +3,9 @@
 mod administration;
 mod confirmation;
 mod diagnostics;
+mod filters;
+mod general_options;
+mod group_seek;
 mod link_access;
 mod link_reversal;
 mod links;
@@ -11,3 +14,5 @@ mod protected_topics;
 mod records;
 mod saved_files;
 mod shell;
+mod tab_completion;
+mod topic_patterns;

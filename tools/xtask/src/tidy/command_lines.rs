@@ -69,6 +69,12 @@ impl Reference {
         starts.filter_map(|at| self.problem(&words[at + 1..])).collect()
     }
 
+    /// The shared options may also precede a subcommand.
+    fn shared_option(&self, name: &str) -> Option<&bool> {
+        let mut shared = self.0.iter().filter(|(title, _)| !title.starts_with("millrace"));
+        shared.find_map(|(_, options)| options.get(name))
+    }
+
     fn problem(&self, arguments: &[String]) -> Option<String> {
         let ends = |word: &str| word == "--" || word.starts_with(['|', '&', ';', ')', '<', '>']);
         let words = arguments.iter().map(|word| word.trim_matches(['[', ']', '.']));
@@ -76,14 +82,16 @@ impl Reference {
         let mut command = "millrace".to_owned();
         while let Some(word) = words.next() {
             let name = word.split('=').next().unwrap_or(word);
+            let is_group = self.0.keys().any(|title| title.starts_with(&format!("{command} ")));
             if is_option(name) {
-                match self.0.get(&command)?.get(name) {
+                let leading = || self.shared_option(name).filter(|_| is_group);
+                match self.0.get(&command)?.get(name).or_else(leading) {
                     Some(true) if name == word => drop(words.next()),
                     Some(_) => {}
                     None if ["-h", "--help"].contains(&name) => {}
                     None => return Some(format!("`{command}` has no option {name}")),
                 }
-            } else if self.0.keys().any(|title| title.starts_with(&format!("{command} "))) {
+            } else if is_group {
                 // Anything else is a placeholder, or not a command line at all.
                 if !word.starts_with(|c: char| c.is_ascii_lowercase()) || word == "help" {
                     return None;
@@ -171,6 +179,7 @@ Shared options: [connection](#connection-options).
         for line in [
             "millrace --version",
             "millrace topic",
+            "millrace -b a:1 topic trim t",
             "millrace COMMAND --help",
             "millrace topic trim t --before -x --dry-run -b a:1 --bootstrap-server=a:1 # --no",
             "millrace topic trim 'a --b' [--until POSITION]... | sort --reverse",
@@ -188,7 +197,8 @@ Shared options: [connection](#connection-options).
             ("$ millrace topic cut t", "`millrace topic cut` is not in"),
             ("echo a | A_B=c millrace topic trim t --pretend", "has no option --pretend"),
             ("for t in a; do millrace topic trim $t --dry-run -x; done", "has no option -x"),
-            ("id=$(millrace topic -b a:1)", "`millrace topic` has no option -b"),
+            ("id=$(millrace topic --dry-run)", "`millrace topic` has no option --dry-run"),
+            ("millrace -b a:1 topic cut", "`millrace topic cut` is not in"),
         ] {
             let problems = Reference::parse(PAGE).problems(line);
             assert!(problems.len() == 1 && problems[0].contains(problem), "{line}: {problems:?}");

@@ -43,11 +43,11 @@ pub(in crate::cli) struct RestoreArgs {
 }
 
 /// Restores a cluster; returns the exit code.
-pub(in crate::cli) fn run(args: &RestoreArgs) -> i32 {
+pub(in crate::cli) fn run(args: &RestoreArgs, errors: cli::ErrorFormat) -> i32 {
     match restore(args) {
         Ok(()) => 0,
         Err(error) => {
-            cli::note(&format!("millrace: {error}"));
+            errors.report_message(&error.to_string());
             1
         }
     }
