@@ -46,7 +46,8 @@ pub fn add_name_completion(shell: &str, root: &Command, script: &str) -> String 
     };
     match shell {
         "bash" => call_first(BASH),
-        "zsh" => call_first(ZSH),
+        // After `*::`, zsh would offer no options once the first of several names is typed.
+        "zsh" => escape_value_names(root, call_first(ZSH)).replace("\n'*::", "\n'*:"),
         "fish" => {
             // After an option that takes a value, fish applies only the rules of that option.
             let mut options = BTreeSet::new();
@@ -56,6 +57,15 @@ pub fn add_name_completion(shell: &str, root: &Command, script: &str) -> String 
         }
         _ => script.to_owned(),
     }
+}
+
+/// zsh takes a value name such as `HOST:PORT` for two values, and then skips a word of the line.
+fn escape_value_names(command: &Command, mut script: String) -> String {
+    let names = command.get_arguments().filter_map(|arg| arg.get_value_names()).flatten();
+    for name in names.map(|name| name.as_str()).filter(|name| name.contains(':')) {
+        script = script.replace(&format!("]:{name}:"), &format!("]:{}:", name.replace(':', "\\:")));
+    }
+    command.get_subcommands().fold(script, |script, inner| escape_value_names(inner, script))
 }
 
 /// The options that take names, as fish spells them.

@@ -1,6 +1,9 @@
 //! The completion of names, through the scripts that a user installs.
 
+use std::process::Command;
+
 use super::shell::Shell;
+use crate::node::process::binary;
 
 /// Prints what bash would insert for the line `$1`, of which it replaces the end `$2`.
 const BASH: &str = r#"source <(millrace completions bash)
@@ -60,4 +63,12 @@ fn zsh_gets_the_names_unevaluated() {
     let offer = |line: &str| shell.output(&format!("zsh -fc '{ZSH}' zsh {line} && test ! -e ran"));
     assert_eq!(offer("millrace consume o"), "offers\norders\n");
     assert_eq!(offer("millrace consume t --group=g"), format!("--group={HOSTILE_GROUP}\n"));
+}
+
+#[test]
+fn the_zsh_script_gives_an_address_one_word_and_offers_options_after_topics() {
+    let output = Command::new(binary()).args(["completions", "zsh"]).output().unwrap();
+    let script = String::from_utf8(output.stdout).unwrap();
+    assert!(script.contains(r"]:HOST\:PORT:") && !script.contains("]:HOST:PORT:"));
+    assert!(script.contains("'*:topics") && !script.contains("'*::topics"));
 }
