@@ -41,8 +41,7 @@ pub struct Args {
     /// compacted topic
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// Send the bytes between line feeds unchanged: keep empty lines, carriage returns and a byte
-    /// order mark
+    /// Send the bytes between line feeds unchanged: keep carriage returns and a byte order mark
     #[arg(long)]
     raw: bool,
     /// Write all records to this partition
@@ -180,9 +179,7 @@ fn copy(
         write(writer, &record)?;
     };
     if skipped > 0 && args.input == InputFormat::Text {
-        progress.suspend(|| {
-            note(&format!("millrace: skipped {skipped} empty lines; --raw keeps them"))
-        });
+        progress.suspend(|| note(&format!("millrace: skipped {skipped} blank lines")));
     }
     writer.flush()?;
     ended
@@ -199,13 +196,9 @@ fn write(writer: &mut Writer<'_>, record: &InputRecord) -> Result<()> {
     })?)
 }
 
-/// The record of a line; `None` for an empty line, and for white space that cannot be a record.
+/// The record of a line; `None` for a blank one that cannot be a record. In plain text it can.
 fn record_of(line: &[u8], args: &Args, transcoder: &Transcoder) -> Result<Option<InputRecord>> {
     let may_skip = !args.raw || args.input == InputFormat::Json;
-    // With `--null ''`, an empty line is a tombstone.
-    if may_skip && line.is_empty() && args.null.as_deref() != Some("") {
-        return Ok(None);
-    }
     match parse(line, args, transcoder) {
         Err(_) if may_skip && line.trim_ascii().is_empty() => Ok(None),
         parsed => parsed.map(Some),

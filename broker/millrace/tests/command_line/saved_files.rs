@@ -2,10 +2,10 @@
 
 use super::shell::Shell;
 
-/// `text` with each kind of line end, byte order mark and empty line.
-fn variants(text: &str) -> Vec<Vec<u8>> {
+/// `text` with each kind of line end and byte order mark, and with `gap` between its lines.
+fn variants(text: &str, gap: &str) -> Vec<Vec<u8>> {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let spaced = format!("\n{}\n", text.replace('\n', "\n\n"));
+    let spaced = format!("{gap}{}{gap}", text.replace('\n', &format!("\n{gap}")));
     vec![
         text.into(),
         text.replace('\n', "\r").into(),
@@ -28,7 +28,7 @@ fn produce_writes_the_same_records() {
         ("json", "{\"value\":\"a\"}\n{\"value\":\"é\"}\n", "-i json", "a,é,"),
         ("avro", "\"a\"\n\"é\"\n", "--value-subject text", r#""a","é","#),
     ] {
-        let files = variants(text);
+        let files = variants(text, if topic == "plain" { "" } else { "\n" });
         for file in &files {
             shell.write("in", file);
             shell.transcript(&[&format!("millrace produce {topic} {flags} < in => 2 records")]);
@@ -40,13 +40,14 @@ fn produce_writes_the_same_records() {
 }
 
 #[test]
-fn empty_lines_are_records_on_request_and_an_error_counts_what_was_written() {
+fn empty_lines_of_plain_text_are_records_and_an_error_counts_what_was_written() {
     Shell::start(&[]).transcript(&[
-        r"printf 'a\n\n \n' | millrace produce t => skipped 1 empty lines; --raw keeps them",
+        r"printf 'a\n\n \n' | millrace produce t == 3 records written to t",
         r"printf '\n' | millrace produce t --raw == 1 records written to t",
         r"printf '\n' | millrace produce t --key k --null '' == 1 records written to t",
-        "millrace consume t --format '%S ' == 1 1 0 -1",
+        "millrace consume t --format '%S ' == 1 0 1 0 -1",
         r"printf 'a:1\r \rb:2\rc\rd:4\r' | millrace produce u -k : !> line 4 has no `:`; 2 records",
+        r"printf 'a:1\n\n' | millrace produce v -k : => skipped 1 blank lines",
         "millrace consume u --format %k == ab",
     ]);
 }
@@ -63,7 +64,7 @@ fn a_schema_file_registers_the_same_schema() {
     ] {
         let expected = format!("version 1 of {extension}, with id {id} and type {schema_type}");
         let names = [extension.to_owned(), extension.to_uppercase()];
-        for (file, name) in variants(text).iter().zip(names.iter().cycle()) {
+        for (file, name) in variants(text, "\n").iter().zip(names.iter().cycle()) {
             shell.write(&format!("s.{name}"), file);
             let register = format!("millrace schema register {extension} s.{name}");
             shell.transcript(&[&format!("{register} => {expected}")]);
