@@ -1,3 +1,5 @@
+//! Both sides of a stream, in one process.
+
 use std::collections::VecDeque;
 use std::io::Read;
 use std::os::fd::AsFd;
