@@ -27,4 +27,4 @@ pub use context::{NodeContext, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
 pub use shard::Shard;
-pub(crate) use stream_count::COUNT_FILE;
+pub use stream_count::COUNT_FILE;

@@ -12,7 +12,7 @@ use std::path::Path;
 use context::{DataDirError, stream_dir};
 use runtime::fs;
 
-pub(crate) const COUNT_FILE: &str = "millrace-wal-streams";
+pub const COUNT_FILE: &str = "millrace-wal-streams";
 
 /// Fails with [`DataDirError::StreamMissing`] if a recorded stream is absent or empty.
 pub async fn check(dir: &Path) -> Result<(), DataDirError> {
