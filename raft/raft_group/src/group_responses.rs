@@ -18,12 +18,20 @@ pub(crate) struct Responses {
     /// Ticks since the election.
     pub ticks: u64,
     last: BTreeMap<ReplicaId, u64>,
+    /// The tick of each member's recently repeated large probe.
+    probed: BTreeMap<ReplicaId, u64>,
 }
 
 impl Responses {
     /// The tick of a member's last response; `None` if it has not responded in this term.
     pub fn last_of(&self, replica: ReplicaId) -> Option<u64> {
         self.last.get(&replica).copied()
+    }
+
+    /// Records a repeated large probe, unless the member has had one within `interval` ticks.
+    pub fn admit_probe(&mut self, replica: ReplicaId, interval: u64) -> bool {
+        self.probed.retain(|_, at| self.ticks - *at < interval);
+        !self.probed.contains_key(&replica) && self.probed.insert(replica, self.ticks).is_none()
     }
 
     /// Resets the state when leadership is lost.
@@ -42,10 +50,26 @@ impl Group {
         if !is_response || !self.is_leader() || message.term != self.raft.term {
             return;
         }
-        let Responses { ticks, last } = &mut self.responses;
+        let Responses { ticks, last, .. } = &mut self.responses;
         if last.insert(ReplicaId(message.from), *ticks).is_none() {
             // Dropping former members whenever the map grows bounds it by the size of the group.
             last.retain(|replica, _| self.raft.prs().get(replica.0).is_some());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_member_gets_one_repeated_probe_per_interval() {
+        let mut responses = Responses::default();
+        let mut admit = |ticks, replica| {
+            responses.ticks = ticks;
+            responses.admit_probe(ReplicaId(replica), 10)
+        };
+        let admitted = [(3, 1), (3, 1), (3, 2), (12, 1), (13, 1)].map(|(at, to)| admit(at, to));
+        assert_eq!(admitted, [true, false, true, false, true]);
     }
 }

@@ -45,9 +45,13 @@ impl Group {
         let withdrawal = self.verify_heartbeat(&mut message);
         let marked = is_marked(&message);
         let is_commit_notice = self.is_commit_notice(&message);
+        let repeats_probe = self.repeats_probe(&message);
         if self.raft.step(message).is_err() {
             let reason = "a proposal for a replica that does not lead";
             return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
+        }
+        if let Some(to) = repeats_probe {
+            self.limit_repeated_probe(to);
         }
         self.raft.msgs.extend(withdrawal);
         if is_commit_notice {

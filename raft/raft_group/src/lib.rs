@@ -22,6 +22,7 @@ mod group_checks;
 mod group_confirmation;
 mod group_log;
 mod group_memory;
+mod group_probes;
 mod group_proposals;
 mod group_pump;
 mod group_replica_acks;

@@ -124,3 +124,32 @@ fn a_busy_leader_leaves_room_for_other_groups() {
     node.finish();
     assert_eq!(last_after_one_more(&node, busy, (last, 2)), last + 1, "there is room again");
 }
+
+/// Ticks leader 1 and delivers all messages, but completes no write. Returns how many large appends
+/// it has sent.
+fn large_appends_in(ticks: usize, cluster: &mut Cluster) -> usize {
+    let mut count = 0;
+    for _ in 0..ticks {
+        cluster.at(1).shard.tick();
+        cluster.run(1);
+        while let Some(message) = cluster.network.first() {
+            count += usize::from(message.entries.iter().any(|entry| entry.data.len() > 64 << 10));
+            cluster.deliver(0);
+        }
+    }
+    count
+}
+
+#[test]
+fn heartbeat_responses_during_the_write_of_a_large_probe_do_not_each_repeat_it() {
+    let (mut cluster, large) = (Cluster::new(3, 1), "x".repeat(100_000));
+    cluster.elect(1);
+    cluster.cut[2] = true;
+    cluster.at(1).append(&large);
+    cluster.settle();
+    cluster.cut[2] = false;
+    assert_eq!(large_appends_in(10, &mut cluster), 2, "the probe, and one repetition");
+    assert_eq!(large_appends_in(10, &mut cluster), 1, "a lost probe is repeated later");
+    cluster.settle();
+    assert!(cluster.at(3).applied_text().concat() == large);
+}
