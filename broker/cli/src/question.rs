@@ -17,7 +17,7 @@ pub fn confirm(action: &str, setting: Option<&str>) -> Result<()> {
         Some("true") => true,
         Some(other) => bail!("the profile has {CONFIRM_KEY}={other}; write true or false"),
     };
-    // A question that nobody sees would look like a hang.
+    // Without a terminal, the prompt would look like a hang.
     ensure!(
         !must_ask || stdin().is_terminal() && stderr().is_terminal(),
         "the profile requires confirmation to {action}, and there is no terminal; repeat the \

@@ -1,9 +1,10 @@
 //! Limits how often a leader repeats a large probe.
 //!
 //! `raft` repeats an unacknowledged probe, with all its entries, after every heartbeat response.
-//! Heartbeats that queued behind a large probe get their responses in one burst, before the probe itself
-//! is durable. A copy for each would fill the connection for seconds, and hold up every other group
-//! on it. Dropping a copy is safe, like any loss of a message, and a later heartbeat repeats it.
+//! Heartbeats that were queued after a large probe get their responses in one burst, before the
+//! probe itself is durable. Repeating it for each would fill the connection for seconds, and delay
+//! every other group on it. Dropping a repetition is safe, like any loss of a message, and a later
+//! heartbeat causes another.
 
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
