@@ -75,10 +75,14 @@ fn problems(bootstrap: &str) -> Vec<String> {
 fn drive_lists_show_the_other_nodes_and_name_a_dead_one_that_is_not_fenced_yet() {
     let mut cluster = Cluster::start_with(without_fencing);
     cluster.kill(1);
-    for (list, nodes) in [("list", json!([1, 3])), ("strays", json!([]))] {
+    // Both run at once, because each retries the dead node until its timeout.
+    let running = [("list", json!([1, 3])), ("strays", json!([]))].map(|(list, nodes)| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
         command.args(["drive", list, "-o", "json", "-b", &cluster.bootstrap()]);
-        let output = command.output().unwrap();
+        (std::thread::spawn(move || command.output().unwrap()), nodes)
+    });
+    for (command, nodes) in running {
+        let output = command.join().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && errors.contains("incomplete; node 2"), "{errors}");
         let entries: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();

@@ -73,14 +73,8 @@ fn a_low_open_file_limit_is_budgeted_and_logged() {
     sh.args(["dev", "--port", "0", "--shards", "1", "--data"]).arg(data.path());
     let (node, log) = Node::run_listening(sh);
     log.wait_for("leaves room for 448 of max.connections=10000 connections");
-    let mut held = Vec::new();
-    let rejected = eventually("there is no room", || match Connection::open(&node.address) {
-        Ok(connection) => {
-            held.push(connection);
-            None
-        }
-        Err(_) => Some(held.len()),
-    });
+    let mut held: Vec<_> = (0..1_024).map_while(|_| Connection::open(&node.address).ok()).collect();
+    let rejected = held.len();
     assert!((440..=448).contains(&rejected), "{rejected}");
     log.wait_for("the limit of open files leaves room for 448 connections");
     held.truncate(400);

@@ -389,8 +389,15 @@ fn corrupt(codec: Codec, what: impl ToString) -> CodecError {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use proptest::test_runner::RngAlgorithm;
 
     proptest! {
+        // Unoptimized, the default generator takes longer than all codecs together.
+        #![proptest_config(ProptestConfig {
+            rng_algorithm: RngAlgorithm::XorShift,
+            ..ProptestConfig::default()
+        })]
+
         #[test]
         fn compressed_data_round_trips(
             input in prop::collection::vec(any::<u8>(), 1..200_000),
