@@ -1,7 +1,7 @@
 //! The list of generated files, and how each is written and checked.
 //!
-//! tidy checks the sources and the API matrix. The reference pages come from the built binary, so
-//! the broker's tests check them and tidy does not have to build it.
+//! tidy checks the sources. The API matrix and the reference pages come from built code, so tests
+//! check them and tidy has nothing to build.
 
 use super::{guard, messages, schemas};
 use crate::tally::Tally;

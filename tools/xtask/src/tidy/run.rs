@@ -13,7 +13,7 @@ pub struct Args {
     /// Only checks whose name contains this
     #[arg(long)]
     only: Option<String>,
-    /// Regenerate the API matrix of docs/reference/protocol.md instead of comparing it
+    /// Regenerate the API matrix of docs/reference/protocol.md first
     #[arg(long)]
     write: bool,
 }
@@ -25,6 +25,8 @@ type Check = (&'static str, fn(&Tree) -> Result<Findings>);
 
 /// The only check that needs an outside tool.
 const GENERATED: &str = "generated sources are current";
+/// Runs only if `--only` selects it: it needs a build, and a test of `protocol` checks the same.
+const MATRIX: &str = "the API matrix is current";
 
 const CHECKS: &[Check] = &[
     ("crates point down", layers::crates_point_down),
@@ -48,7 +50,7 @@ const CHECKS: &[Check] = &[
     ("documents are in the index", links::pages_are_indexed),
     ("documents show commands that exist", command_lines::commands_exist),
     ("documents name config keys that exist", config_keys::keys_exist),
-    ("the API matrix is current", documents::api_matrix_is_current),
+    (MATRIX, documents::api_matrix_is_current),
     (GENERATED, |_| crate::generate::compare_sources()),
     ("behaviours are tested", behaviours::behaviours_are_tested),
     ("sources are formatted", format::sources_are_formatted),
@@ -61,7 +63,7 @@ pub fn run(args: &Args) -> Result<bool> {
     let tree = Tree::read()?;
     let mut tally = Tally::default();
     for (name, check) in CHECKS {
-        if args.only.as_ref().is_some_and(|only| !name.contains(only.as_str())) {
+        if args.only.as_ref().map_or(*name == MATRIX, |only| !name.contains(only.as_str())) {
             continue;
         }
         if *name == GENERATED && !crate::generate::has_schemas()? {
