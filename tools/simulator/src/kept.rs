@@ -290,14 +290,3 @@ impl RegressionSeed {
         Features::of(self.features)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn regression_seeds_pass() {
-        for kept in super::ALL {
-            let failure = kept.run().map(|verdict| verdict.failure);
-            assert_eq!(failure, Ok(None), "seed {}: {}", kept.seed, kept.found);
-        }
-    }
-}

@@ -23,6 +23,8 @@ mod extent_crashes;
 mod failover;
 #[cfg(simulation)]
 mod faults;
+#[cfg(all(simulation, test))]
+mod gate_seeds;
 #[cfg(simulation)]
 mod group;
 #[cfg(simulation)]
@@ -66,7 +68,7 @@ mod workload;
 
 #[cfg(simulation)]
 fn main() -> std::process::ExitCode {
-    seeds::main()
+    seeds::main(std::env::args_os())
 }
 
 #[cfg(not(simulation))]

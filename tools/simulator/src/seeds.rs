@@ -1,11 +1,13 @@
 //! The command line: selects the seeds, runs them and prints the results.
 
 use crate::cluster::{Feature, Features};
+use crate::kept::RegressionSeed;
 use crate::scenario;
 use crate::shared::Verdict;
 use crate::{cluster, kept, log, mutants, scale};
 use clap::Parser;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -66,8 +68,8 @@ struct Summary {
     marks: BTreeMap<&'static str, u64>,
 }
 
-pub fn main() -> ExitCode {
-    let args = Args::parse();
+pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
+    let args = Args::parse_from(command_line);
     if args.mutants {
         quiet_panics();
         let caught = mutants::hunt_all(
@@ -85,7 +87,7 @@ pub fn main() -> ExitCode {
         return scale::run(args.seed.unwrap_or(args.first), args.size);
     }
     if args.kept {
-        return run_regression_seeds();
+        return run_regression_seeds(kept::ALL.iter());
     }
     if let Some(name) = &args.mutant {
         let Some(mutant) = mutants::ALL.iter().find(|mutant| mutant.id.name() == name) else {
@@ -111,11 +113,10 @@ pub fn main() -> ExitCode {
     if summary.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs the regression seeds.
-fn run_regression_seeds() -> ExitCode {
+pub fn run_regression_seeds(seeds: impl Iterator<Item = &'static RegressionSeed>) -> ExitCode {
     let (mut one, mut several) = (Summary::default(), Summary::default());
     several.cluster = true;
-    for kept in kept::ALL {
+    for kept in seeds {
         let summary = if kept.cluster { &mut several } else { &mut one };
         let failed = summary.failed;
         summary.features = kept.cluster.then(|| kept.features());

@@ -16,7 +16,7 @@ pub fn run(args: &[String]) -> Result<bool> {
     compat.args(["run", "--quiet", "--package", "compat", "--"]);
     if is_debug {
         // With the test targets, dependencies get the features of the tests, whose build is reused.
-        let build = ["build", "--workspace", "--bins", "--tests"];
+        let build = ["build", "--workspace", "--bin=millrace", "--bin=compat", "--tests"];
         step::must(step::cargo().args(build).args(features))?;
         compat = step::command(step::target_dir().join("debug/compat"));
         compat.env(broker::BINARY_VARIABLE, step::target_dir().join("debug/millrace"));

@@ -20,7 +20,6 @@ mod generate;
 mod host;
 mod proto_doc;
 mod sim;
-mod skips;
 mod step;
 mod tally;
 mod test;

@@ -6,8 +6,8 @@
 //! fresh seeds in rounds on every core, until the time or the count is reached; `--minutes` runs
 //! the regression seeds first. Other arguments are forwarded to the simulator unchanged.
 
-use crate::step;
 use crate::tally::Tally;
+use crate::{step, test};
 use anyhow::{Context, Result, bail, ensure};
 use std::process::Command;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,10 +22,12 @@ pub struct Args {
     /// Search at least this many fresh seeds
     #[arg(long, conflicts_with = "minutes")]
     fresh: Option<u64>,
-    /// Run the merge gate's seeds: the regression seeds, then the first single-node and cluster
-    /// seeds
+    /// Run the merge gate's seeds: the regression seeds, and the first single-node and cluster ones
     #[arg(long, conflicts_with_all = ["minutes", "fresh", "mutants"])]
     gate: bool,
+    /// Lint the simulator and the crates that it runs, as they are built for the simulated world
+    #[arg(long, exclusive = true)]
+    clippy: bool,
     /// Hunt the seeded defects: each must be caught
     #[arg(long)]
     mutants: bool,
@@ -38,8 +40,8 @@ pub struct Args {
 pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
 /// Crates with tests that need the simulated world.
 pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "local_store", "simulator"];
-const GATE_SEEDS: u64 = 300;
-const GATE_CLUSTER_SEEDS: u64 = 100;
+/// The simulator's tests that run the gate's seeds.
+const GATE_TESTS: &str = "gate_seeds::";
 const SEEDS_PER_ROUND: u64 = 50;
 /// A subdirectory of the target directory, because different flags need a separate build.
 const FOLDER: &str = "simulation";
@@ -53,21 +55,24 @@ pub fn cargo() -> Command {
 }
 
 pub fn run(args: &Args) -> Result<bool> {
+    if args.gate {
+        let tally = test::run_simulated(GATE_TESTS)?;
+        ensure!(tally != Tally::default(), "the simulator has no tests named {GATE_TESTS}");
+        return report(tally);
+    }
+    let packages = SIMULATED.iter().flat_map(|name| ["--package", name]);
+    if args.clippy {
+        let mut clippy = cargo();
+        clippy.args(["clippy", "--quiet", "--all-targets"]).args(PROFILE).args(packages);
+        return step::succeeds(clippy.args(["--", "-D", "warnings"]));
+    }
     // Selecting these packages and an example gives dependencies the same features as in the tests,
     // so the test build is reused.
     let mut build = cargo();
     build.args(["build", "--bin", "simulator", "--example", "kafka_partition"]).args(PROFILE);
-    step::must(build.args(SIMULATED.iter().flat_map(|name| ["--package", name])))?;
+    step::must(build.args(packages))?;
     let program = step::target_dir().join(FOLDER).join("simulation/simulator");
     match (args.minutes, args.fresh) {
-        (None, None) if args.gate => {
-            let mut tally = Tally::default();
-            tally.run(step::command(&program).arg("--kept"))?;
-            tally.add(search(&program, 1, |begun| begun >= GATE_SEEDS, &[])?);
-            let cluster = ["--cluster".to_owned()];
-            tally.add(search(&program, 1, |begun| begun >= GATE_CLUSTER_SEEDS, &cluster)?);
-            report(tally)
-        }
         (None, None) => {
             let mutants = args.mutants.then_some("--mutants");
             step::succeeds(step::command(&program).args(mutants).args(&args.args))

@@ -2,12 +2,11 @@
 //!
 //! They record themselves in a file; `tools/testkit/src/skip.rs` is the other side.
 
-use crate::step;
 use crate::tally::Tally;
 use anyhow::{Context, Result};
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
+use tempfile::NamedTempFile;
 
 /// testkit's constant. Depending on that crate would build it before every task.
 const FILE_VARIABLE: &str = "MILLRACE_TEST_SKIP_FILE";
@@ -18,40 +17,35 @@ pub struct Skip {
     pub reason: String,
 }
 
-/// Removes its file when it is dropped.
 pub struct Skips {
-    file: PathBuf,
+    file: NamedTempFile,
 }
 
 impl Skips {
     pub fn new() -> Result<Skips> {
-        fs::create_dir_all(step::target_dir())?;
-        let file = step::target_dir().join(format!("skipped-tests-{}", std::process::id()));
-        fs::write(&file, "").with_context(|| format!("cannot create {}", file.display()))?;
-        Ok(Skips { file })
+        Ok(Skips { file: NamedTempFile::new().context("cannot create a temporary file")? })
+    }
+
+    /// Makes the command's tests record their skips here.
+    pub fn attach<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        command.env(FILE_VARIABLE, self.file.path())
     }
 
     /// Runs a libtest command and returns its counts, with skipped tests apart from passed ones.
-    pub fn run(&self, command: &mut Command) -> Result<Tally> {
-        let before = self.list()?.len();
-        let mut tally = Tally::default();
-        command.env(FILE_VARIABLE, &self.file);
+    pub fn run(command: &mut Command) -> Result<Tally> {
+        let (skips, mut tally) = (Skips::new()?, Tally::default());
         // A test records its skip before libtest prints its result.
-        tally.run_rewriting(command, |line| Ok(correct(line, &self.list()?)))?;
-        let skipped = (self.list()?.len() - before) as u64;
-        tally.passed = tally.passed.saturating_sub(skipped);
-        tally.skipped += skipped;
+        tally.run_rewriting(skips.attach(command), |line| Ok(correct(line, &skips.list()?)))?;
+        for skip in skips.list()? {
+            println!("skipped test {}: {}", skip.test, skip.reason);
+            tally.passed = tally.passed.saturating_sub(1);
+            tally.skipped += 1;
+        }
         Ok(tally)
     }
 
     pub fn list(&self) -> Result<Vec<Skip>> {
         Ok(parse(&fs::read_to_string(&self.file)?))
-    }
-}
-
-impl Drop for Skips {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.file);
     }
 }
 
@@ -85,11 +79,7 @@ mod tests {
     fn a_skipped_test_is_not_counted_as_passed() {
         let script = "printf 'a\\tno mounts\\n' >> \"$MILLRACE_TEST_SKIP_FILE\"
             echo 'test result: ok. 3 passed; 0 failed; 0 ignored'";
-        let skips = Skips::new().unwrap();
-        for runs in 1..=2 {
-            let tally = skips.run(step::command("sh").args(["-c", script])).unwrap();
-            assert_eq!(tally, Tally { passed: 2, failed: 0, skipped: 1 });
-            assert_eq!(skips.list().unwrap().len(), runs);
-        }
+        let tally = Skips::run(Command::new("sh").args(["-c", script])).unwrap();
+        assert_eq!(tally, Tally { passed: 2, failed: 0, skipped: 1 });
     }
 }

@@ -1,0 +1,92 @@
+//! Selects the tests and runs them, as any user and with only Rust and a C compiler.
+//!
+//! All tests run, so one failure never hides another. A test that needs more from the host is
+//! listed as skipped. The tests in the simulated world need a second, optimized build (`--cfg
+//! simulation`), so they run only with `--simulated` or when their package is named.
+
+use super::build::Build;
+use super::case::Case;
+use super::queue;
+use super::skips::Skips;
+use crate::tally::Tally;
+use crate::{host, sim};
+use anyhow::{Context, Result};
+use std::cmp::Reverse;
+use std::num::NonZeroUsize;
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// Only these packages (default: all)
+    #[arg(short, long)]
+    package: Vec<String>,
+    /// Cargo features of the real build, such as `glommio`
+    #[arg(long)]
+    features: Option<String>,
+    /// Run the tests in the simulated world instead
+    #[arg(long, conflicts_with_all = ["package", "features"])]
+    simulated: bool,
+    /// Arguments for the test binaries, after `--`
+    #[arg(last = true)]
+    rest: Vec<String>,
+}
+
+pub fn run(args: &Args) -> Result<bool> {
+    host::check()?;
+    let mut tally = Tally::default();
+    if !args.simulated {
+        tally.add(run_build(&Build::real(&args.package, args.features.as_deref()), &args.rest)?);
+    }
+    let is_wanted = |name: &&str| args.simulated || args.package.iter().any(|it| it == name);
+    let simulated: Vec<&str> = sim::SIMULATED.into_iter().filter(is_wanted).collect();
+    if !simulated.is_empty() {
+        tally.add(run_build(&Build::simulated(&simulated), &args.rest)?);
+    }
+    println!("{tally}");
+    Ok(tally.green())
+}
+
+/// Runs the tests in the simulated world whose names contain `filter`.
+pub fn run_simulated(filter: &str) -> Result<Tally> {
+    run_build(&Build::simulated(&sim::SIMULATED), &[filter.to_owned()])
+}
+
+fn run_build(build: &Build, arguments: &[String]) -> Result<Tally> {
+    // Options such as `--nocapture` and `--list` ask for libtest's own way of running and printing.
+    if !arguments.iter().all(|argument| is_filter(argument)) {
+        return Skips::run(build.cargo_test().arg("--").args(arguments));
+    }
+    let Some(mut artifacts) = build.compile()? else {
+        return Ok(Tally { failed: 1, ..Tally::default() });
+    };
+    let mut tally = Tally::default();
+    if artifacts.has_doc_tests {
+        tally.add(Skips::run(build.cargo_test().args(["--doc", "--"]).args(arguments))?);
+    }
+    // The largest binaries have the longest tests, and short ones at the end keep all workers busy.
+    artifacts
+        .binaries
+        .sort_by_cached_key(|it| Reverse(it.path.metadata().map_or(0, |it| it.len())));
+    let mut cases = Vec::new();
+    for binary in &artifacts.binaries {
+        match binary.list(arguments) {
+            Ok(listed) => cases.extend(listed),
+            Err(error) => {
+                println!("FAILED to list the tests of {}: {error:#}", binary.package);
+                tally.failed += 1;
+            }
+        }
+    }
+    tally.add(queue::run(&cases, workers()?, Case::run));
+    Ok(tally)
+}
+
+fn is_filter(argument: &str) -> bool {
+    !argument.starts_with('-') || matches!(argument.split('=').next(), Some("--skip" | "--exact"))
+}
+
+fn workers() -> Result<NonZeroUsize> {
+    match std::env::var("RUST_TEST_THREADS") {
+        Ok(count) => count.parse().context("RUST_TEST_THREADS is not a positive number"),
+        Err(_) => Ok(std::thread::available_parallelism()?),
+    }
+}
