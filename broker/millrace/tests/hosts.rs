@@ -115,8 +115,9 @@ fn an_explicit_backend_is_used_or_the_start_fails() {
     assert!(error.contains("security profile") && error.contains("backend=auto"), "{error}");
 }
 
-#[cfg(feature = "glommio")]
-#[test]
+// Compiled in every build, so that the gate lints it.
+#[cfg_attr(feature = "glommio", test)]
+#[cfg_attr(not(feature = "glommio"), expect(dead_code))]
 fn the_glommio_build_names_the_default_build_when_it_cannot_use_io_uring() {
     let data = tempfile::tempdir().unwrap();
     let denied = denying(IO_URING, EPERM, || rejected(dev(data.path(), &[])));
