@@ -43,13 +43,14 @@ pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "local_store", "simulator"];
 /// The simulator's tests that run the gate's seeds.
 const GATE_TESTS: &str = "gate_seeds::";
 const SEEDS_PER_ROUND: u64 = 50;
+const FLAGS: &str = "--cfg simulation --cfg mutants";
 /// A subdirectory of the target directory, because different flags need a separate build.
 const FOLDER: &str = "simulation";
 
 /// Cargo, building for the simulated world.
 pub fn cargo() -> Command {
     let mut cargo = step::cargo();
-    cargo.env("RUSTFLAGS", "--cfg simulation --cfg mutants");
+    cargo.env("RUSTFLAGS", FLAGS).env("RUSTDOCFLAGS", FLAGS);
     cargo.env("CARGO_TARGET_DIR", step::target_dir().join(FOLDER));
     cargo
 }
