@@ -81,6 +81,10 @@ pub enum Error {
     /// The record was still queued when its transaction was aborted.
     #[error("the transaction was aborted")]
     Aborted,
+    /// The transaction's offsets do not cover what was read for it: one of those partitions has
+    /// left the consumer, or an earlier abort has made the offsets obsolete.
+    #[error("the offsets do not match the transaction's input; read again after its abort")]
+    StaleOffsets,
     /// A fetched batch has a wrong checksum, does not parse, or decompresses beyond the limit.
     #[error("corrupt batch: {problem}")]
     #[non_exhaustive]

@@ -82,7 +82,8 @@ pub enum Event {
     },
     /// The transaction is committed, and the next one may begin.
     TransactionCommitted,
-    /// The transaction is aborted, and the next one may begin.
+    /// The transaction is aborted, and the next one may begin. Its consumer is
+    /// [rewound](crate::Producer::abort_transaction).
     #[non_exhaustive]
     TransactionAborted {
         /// The failure that made a commit impossible, if there was one.

@@ -65,18 +65,30 @@
 //! # Read, process and write exactly once
 //!
 //! ```no_run
-//! use millrace_client::{Client, Error, ProducerRecord, Topic};
+//! use std::time::Duration;
+//! use millrace_client::{Client, Isolation, OffsetReset, Options, ProducerRecord};
 //!
-//! /// Call it again after the event that ends the transaction.
-//! fn copy_fetched(client: &mut Client, to: Topic) -> Result<(), Error> {
-//!     let (mut producer, mut consumer) = client.split();
-//!     producer.begin_transaction()?;
-//!     while let Some(record) = consumer.next_record()? {
-//!         producer.send(ProducerRecord::to(to).value(record.value.unwrap_or_default()))?;
+//! let mut options = Options::new("127.0.0.1:9092");
+//! options.group_id = Some("matcher".into());
+//! options.transactional_id = Some("matcher-1".into());
+//! options.isolation = Isolation::ReadCommitted;
+//! options.offset_reset = OffsetReset::Earliest;
+//! let mut client = Client::new(options)?;
+//! let fills = client.open_topic("fills", Duration::from_secs(10))?;
+//! let orders = client.topic("orders")?;
+//! client.consumer().subscribe(&[orders])?;
+//! loop {
+//!     client.wait(Duration::from_secs(1))?;
+//!     while client.producer().next_delivery().is_some() {}
+//!     while let Some(event) = client.next_event() {
+//!         println!("{event:?}");
 //!     }
-//!     producer.send_offsets(consumer.offsets()?)?;
-//!     producer.commit_transaction()
+//!     let (mut producer, mut consumer) = client.split();
+//!     producer.transact(&mut consumer, 1000, |order, producer| {
+//!         producer.send(ProducerRecord::to(fills).value(order.value.unwrap_or_default())).map(drop)
+//!     })?;
 //! }
+//! # Ok::<(), millrace_client::Error>(())
 //! ```
 
 #![forbid(unsafe_code)]

@@ -5,6 +5,7 @@ mod bad_input;
 mod connection_setup;
 mod consuming;
 mod drivers;
+mod exactly_once;
 mod groups;
 mod logins;
 mod mock;

@@ -100,7 +100,8 @@ impl Buffer {
         cursors: &mut Cursors,
     ) -> Result<Option<ConsumerRecord<'_>>, Error> {
         let Some(partition) = self.find_record(cursors)? else { return Ok(None) };
-        let (Some(reading), Ok(cursor)) = (&mut self.reading, cursors.get(partition)) else {
+        let (Some(reading), Some(cursor)) = (&mut self.reading, cursors.all.get_mut(&partition))
+        else {
             return Ok(None);
         };
         let header = &reading.header;
@@ -119,6 +120,7 @@ impl Buffer {
             return Err(stop(cursors, partition, cause));
         }
         reading.records_left -= 1;
+        cursors.progress.on_record(cursor);
         cursor.position =
             Some(Position { offset: offset + 1, epoch: header.partition_leader_epoch });
         let timestamp_ms = match header.timestamp_type() {

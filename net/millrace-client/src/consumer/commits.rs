@@ -11,64 +11,38 @@ use protocol::wire::Reader;
 
 use super::cursor::Position;
 use super::member::Membership;
+use super::offsets::Stage;
+use super::progress::Progress;
 use crate::context::Context;
-use crate::metadata::{Coordinator, Metadata};
+use crate::metadata::Coordinator;
 use crate::network::Call;
 use crate::wire::{Api, Parsed, WriteFields, decisive_code};
-use crate::{Error, Event, RequestId, TopicPartition};
+use crate::{Error, Event, RequestId, Topic, TopicPartition};
 
 pub(super) type Positions = BTreeMap<TopicPartition, Position>;
 
-/// A consumer's positions and its place in its group, for
-/// [`Producer::send_offsets`](crate::Producer::send_offsets) of this or another client.
-#[derive(Debug, Clone)]
-pub struct GroupOffsets {
-    group_id: String,
-    membership: Membership,
-    offsets: Vec<(String, i32, Position)>,
-}
-
-impl GroupOffsets {
-    pub(super) fn new(
-        group_id: &str,
-        membership: Membership,
-        positions: &Positions,
-        metadata: &Metadata,
-    ) -> GroupOffsets {
-        let named = |(it, position): (&TopicPartition, &Position)| {
-            (metadata.name(it.topic).to_owned(), it.partition, *position)
-        };
-        let offsets = positions.iter().map(named).collect();
-        GroupOffsets { group_id: group_id.to_owned(), membership, offsets }
-    }
-
-    pub(crate) fn group_id(&self) -> &str {
-        &self.group_id
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.offsets.len()
-    }
-
-    /// Writes the fields that OffsetCommit and TxnOffsetCommit end with.
-    pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        out.put_i32(self.membership.epoch);
-        out.text(&self.membership.id);
-        out.nullable_text(None); // group_instance_id
-        let offsets: Vec<_> = self.offsets.iter().collect();
-        out.topics(
-            &offsets,
-            |it| it.0.as_str(),
-            |out, name| out.text(name),
-            |out, (_, partition, position)| {
-                out.put_i32(*partition);
-                out.put_i64(position.offset);
-                out.put_i32(position.epoch);
-                out.text(""); // committed_metadata
-                out.end();
-            },
-        );
-    }
+/// Writes the fields that OffsetCommit and TxnOffsetCommit end with.
+pub(super) fn write_offsets(
+    out: &mut Vec<u8>,
+    membership: &Membership,
+    positions: &Positions,
+    topic: impl FnMut(&mut Vec<u8>, Topic),
+) {
+    out.put_i32(membership.epoch);
+    out.text(&membership.id);
+    out.nullable_text(None); // group_instance_id
+    out.topics(
+        &Vec::from_iter(positions),
+        |it| it.0.topic,
+        topic,
+        |out, (partition, position)| {
+            out.put_i32(partition.partition);
+            out.put_i64(position.offset);
+            out.put_i32(position.epoch);
+            out.text(""); // committed_metadata
+            out.end();
+        },
+    );
 }
 
 struct Commit {
@@ -92,9 +66,10 @@ impl Commits {
         self.current.is_none() && self.next.is_none()
     }
 
-    /// Whether an unfinished commit has an offset of the partition.
-    pub fn include(&self, partition: TopicPartition) -> bool {
-        self.current.iter().chain(&self.next).any(|it| it.positions.contains_key(&partition))
+    /// Whether a commit or a transaction has yet to store an offset of the partition.
+    pub fn include(&self, partition: TopicPartition, progress: &Progress) -> bool {
+        progress.is_at(partition, Stage::Queued)
+            || self.current.iter().chain(&self.next).any(|it| it.positions.contains_key(&partition))
     }
 
     /// Returns the id of the commit that these positions have joined.
@@ -123,10 +98,9 @@ impl Commits {
                     && let Some(connection) = coordinator.connection(cx)
                 {
                     cx.send(connection, Call::Commit, Api::OFFSET_COMMIT, |out, metadata| {
-                        let group_id = coordinator.key();
-                        out.text(group_id);
-                        GroupOffsets::new(group_id, member.clone(), &commit.positions, metadata)
-                            .write(out);
+                        out.text(coordinator.key());
+                        let name = |out: &mut Vec<u8>, topic| out.text(metadata.name(topic));
+                        write_offsets(out, member, &commit.positions, name);
                         out.end();
                     });
                     self.is_pending = true;

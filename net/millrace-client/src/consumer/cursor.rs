@@ -9,6 +9,9 @@ use std::time::Duration;
 use protocol::Uuid;
 use record::BatchHeader;
 
+use super::commits::Positions;
+use super::offsets::Stage;
+use super::progress::{Progress, Uncommitted};
 use crate::network::Serial;
 use crate::{Error, TopicPartition};
 
@@ -64,6 +67,9 @@ pub(super) struct Cursor {
     /// Where reading starts while there is no position.
     start: Start,
     pub position: Option<Position>,
+    pub uncommitted: Option<Uncommitted>,
+    /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
+    pub rewound_to: Option<Position>,
     pub fetching: Fetching,
     pub is_paused: bool,
     /// The group wants the partition back.
@@ -94,6 +100,7 @@ impl Cursor {
 #[derive(Debug, Default)]
 pub(super) struct Cursors {
     pub all: BTreeMap<TopicPartition, Cursor>,
+    pub progress: Progress,
     generation: u64,
 }
 
@@ -114,13 +121,19 @@ impl Cursors {
             Start::Offset(offset) => Some(Position { offset, epoch: -1 }),
             _ => None,
         };
+        self.progress.settle(&mut self.all);
+        let former = self.all.get(&partition);
+        let mut uncommitted = former.and_then(|it| it.uncommitted);
+        let rewound = uncommitted.take_if(|_| start == Start::Committed);
         let cursor = Cursor {
             generation: self.generation,
             start,
             position,
+            uncommitted,
+            rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             is_paused: false,
-            is_revoked: self.all.get(&partition).is_some_and(|former| former.is_revoked),
+            is_revoked: former.is_some_and(|former| former.is_revoked),
             pending: None,
             retry_at: Duration::ZERO,
             served_by: 0,
@@ -129,6 +142,46 @@ impl Cursors {
             held_version: 0,
         };
         self.all.insert(partition, cursor);
+    }
+
+    pub fn remove(&mut self, partition: TopicPartition) {
+        if let Some(mut cursor) = self.all.remove(&partition) {
+            self.progress.abandon(partition, &mut cursor);
+        }
+    }
+
+    /// Removes all partitions, and returns them.
+    pub fn clear(&mut self) -> Vec<TopicPartition> {
+        let partitions = Vec::from_iter(self.all.keys().copied());
+        partitions.iter().for_each(|partition| self.remove(*partition));
+        partitions
+    }
+
+    /// No abort returns to records that the application commits outside of a transaction.
+    pub fn on_commit(&mut self, positions: &Positions) {
+        self.progress.settle(&mut self.all);
+        for (partition, committed) in positions {
+            let Some(cursor) = self.all.get_mut(partition) else { continue };
+            let is_complete = cursor.position.is_none_or(|it| it.offset <= committed.offset);
+            cursor.uncommitted.take_if(|_| is_complete);
+            cursor.uncommitted.iter_mut().for_each(|rest| rest.from = *committed);
+        }
+    }
+
+    /// Returns to the first uncommitted record of each partition. If the outcome of a commit is
+    /// unknown, only the group's coordinator knows which record that is.
+    #[cold]
+    pub fn rewind(&mut self) {
+        self.progress.settle(&mut self.all);
+        for partition in Vec::from_iter(self.all.keys().copied()) {
+            let is_in_doubt = self.progress.is_at(partition, Stage::Committing);
+            let Ok(cursor) = self.get(partition) else { continue };
+            let Some(Uncommitted { from, .. }) = cursor.uncommitted.take() else { continue };
+            (cursor.start, cursor.rewound_to) = (Start::Committed, Some(from));
+            cursor.position = Some(from).filter(|_| !is_in_doubt);
+            _ = self.discard(partition);
+        }
+        self.progress.on_rewound();
     }
 
     /// Discards what is fetched and not read, so that fetching continues at the position.

@@ -6,6 +6,9 @@ use super::receiver::{Group, Receiver};
 use crate::context::Context;
 use crate::{ConsumerRecord, Error, GroupOffsets, RequestId, Start, Topic, TopicPartition};
 
+const NO_GROUP: Error =
+    Error::WrongState { problem: "subscriptions and committed offsets need the option group_id" };
+
 /// A client's consumer, borrowed between two polls. No method does I/O.
 ///
 /// It reads either the partitions that you [assign](Self::assign), or those that its group gives it
@@ -23,6 +26,7 @@ impl Consumer<'_> {
     #[inline]
     pub fn next_record(&mut self) -> Result<Option<ConsumerRecord<'_>>, Error> {
         let receiver = &mut *self.receiver;
+        receiver.follow_aborts();
         receiver.can_fetch |= receiver.awaits_room;
         receiver.buffer.next_record(&mut receiver.cursors)
     }
@@ -49,7 +53,7 @@ impl Consumer<'_> {
     pub fn unassign(&mut self, partition: TopicPartition) -> Result<(), Error> {
         self.check_not_subscribed()?;
         self.receiver.cursors.get(partition)?;
-        self.receiver.cursors.all.remove(&partition);
+        self.receiver.cursors.remove(partition);
         Ok(())
     }
 
@@ -64,8 +68,7 @@ impl Consumer<'_> {
 
     fn group(&mut self) -> Result<&mut Group, Error> {
         self.receiver.has_work = true;
-        let problem = "subscriptions and committed offsets need the option group_id";
-        self.receiver.group.as_mut().ok_or(Error::WrongState { problem })
+        self.receiver.group.as_mut().ok_or(NO_GROUP)
     }
 
     /// Joins the group with these topics, or replaces the topics of a member.
@@ -91,7 +94,7 @@ impl Consumer<'_> {
     pub fn unsubscribe(&mut self) {
         if let Some(group) = self.group().ok().filter(|group| group.member.is_active()) {
             group.member.subscribe(&[]);
-            self.receiver.cursors.all.clear();
+            self.receiver.cursors.clear();
         }
     }
 
@@ -123,6 +126,7 @@ impl Consumer<'_> {
             Start::Committed => self.group().map(drop)?,
             _ => {}
         }
+        self.receiver.follow_aborts();
         self.receiver.cursors.set(partition, start);
         self.receiver.has_work = true;
         Ok(())
@@ -145,7 +149,8 @@ impl Consumer<'_> {
         self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = false)
     }
 
-    fn positions(&self) -> Positions {
+    fn positions(&mut self) -> Positions {
+        self.receiver.follow_aborts();
         let cursors = self.receiver.cursors.all.iter();
         cursors.filter_map(|(partition, cursor)| Some((*partition, cursor.position?))).collect()
     }
@@ -159,7 +164,8 @@ impl Consumer<'_> {
     /// # Errors
     /// [`Error::WrongState`] without a group id; [`Error::BufferFull`] if events are not taken.
     pub fn commit(&mut self) -> Result<RequestId, Error> {
-        self.add_commit(self.positions())
+        let positions = self.positions();
+        self.add_commit(positions)
     }
 
     /// Commits the offset of the next record to read in one partition.
@@ -180,19 +186,29 @@ impl Consumer<'_> {
 
     fn add_commit(&mut self, positions: Positions) -> Result<RequestId, Error> {
         self.cx.events.check_room()?;
+        self.group()?;
+        self.receiver.follow_aborts();
+        self.receiver.cursors.on_commit(&positions);
         Ok(self.group()?.commits.add(positions))
     }
 
     /// The positions of all partitions, for a transaction to commit.
     ///
-    /// If that transaction is aborted, [seek](Self::seek) each partition to [`Start::Committed`].
+    /// They cover every record that has been taken. If the transaction aborts, the consumer returns
+    /// to the first record that no commit covers.
     ///
     /// # Errors
     /// [`Error::WrongState`] without a group id.
     pub fn offsets(&mut self) -> Result<GroupOffsets, Error> {
         let (positions, metadata) = (self.positions(), &self.cx.metadata);
-        let group = self.group()?;
-        Ok(GroupOffsets::new(group.coordinator.key(), group.membership(), &positions, metadata))
+        let Receiver { cursors, group, .. } = &mut *self.receiver;
+        let group = group.as_ref().ok_or(NO_GROUP)?;
+        cursors.progress.settle(&mut cursors.all);
+        Ok(cursors.progress.offsets(
+            (group.coordinator.key(), group.membership()),
+            positions,
+            metadata,
+        ))
     }
 
     /// Whether it has joined its group, if it has subscribed, and has a position and a connection

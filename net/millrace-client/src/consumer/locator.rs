@@ -4,6 +4,7 @@ use bytes::BufMut;
 use protocol::ErrorCode as Code;
 
 use super::buffer::{Buffer, Item};
+use super::commits::Commits;
 use super::cursor::{Cursor, Cursors, Fetching, Pending, Position};
 use super::message::write_isolation;
 use crate::context::Context;
@@ -142,14 +143,15 @@ pub(super) fn fetch_committed(
     cx: &mut Context,
     cursors: &mut Cursors,
     coordinator: &mut Coordinator,
-    is_committing: impl Fn(TopicPartition) -> bool,
+    commits: &Commits,
 ) {
     let mut wanted = Vec::new();
     for (&partition, cursor) in cursors.all.iter().filter(|(_, it)| wants_committed(it)) {
         if cursor.pending.is_some() {
             return coordinator.watch(cx);
         }
-        wanted.extend((!is_committing(partition) && is_due(cx, cursor)).then_some(partition));
+        let is_committing = commits.include(partition, &cursors.progress);
+        wanted.extend((!is_committing && is_due(cx, cursor)).then_some(partition));
     }
     if !wanted.is_empty()
         && let Some(connection) = coordinator.connection(cx)
@@ -206,7 +208,10 @@ pub(super) fn on_committed(
         let Some(cursor) = cursors.take_pending(partition, response.serial) else { continue };
         match code.known() {
             Code::None if position.offset >= 0 => found(partition, cursor, buffer, position),
-            Code::None => fall_back(cx, partition, cursor, buffer, Error::NoCommittedOffset),
+            Code::None => match cursor.rewound_to {
+                Some(position) => found(partition, cursor, buffer, position),
+                None => fall_back(cx, partition, cursor, buffer, Error::NoCommittedOffset),
+            },
             code if coordinator.should_retry(code) => cursor.retry_at = cx.retry_time(),
             _ => buffer.stop(partition, cursor, code.error()),
         }

@@ -11,6 +11,7 @@ use bytes::BufMut;
 use protocol::wire::Reader;
 use protocol::{ErrorCode as Code, Uuid};
 
+use super::commits::Commits;
 use super::cursor::Cursors;
 use crate::context::Context;
 use crate::metadata::{Coordinator, Metadata};
@@ -103,16 +104,15 @@ impl Member {
 
     /// Gives up revoked partitions that the application has had its chance to commit. Their
     /// positions go first, or a steady stream of commits would hold them for ever.
-    pub fn release(
-        &mut self,
-        cursors: &mut Cursors,
-        is_committing: impl Fn(TopicPartition) -> bool,
-    ) {
+    pub fn release(&mut self, cursors: &mut Cursors, commits: &Commits) {
         let count = cursors.all.len();
         cursors.all.retain(|partition, cursor| {
             let is_leaving = cursor.is_revoked && self.unseen_revocations == 0;
-            cursor.position.take_if(|_| is_leaving);
-            !is_leaving || is_committing(*partition)
+            if is_leaving {
+                cursor.position = None;
+                cursors.progress.abandon(*partition, cursor);
+            }
+            !is_leaving || commits.include(*partition, &cursors.progress)
         });
         self.has_news |= cursors.all.len() < count;
     }
@@ -265,7 +265,7 @@ impl Member {
             {
                 self.restart();
                 self.retry_at = cx.retry_time();
-                let partitions: Vec<_> = std::mem::take(&mut cursors.all).into_keys().collect();
+                let partitions = cursors.clear();
                 if !partitions.is_empty() {
                     cx.events.push(Event::Lost { partitions });
                 }

@@ -8,11 +8,14 @@ mod handle;
 mod locator;
 mod member;
 mod message;
+mod offsets;
+mod progress;
 mod receiver;
 mod record;
 
-pub use commits::GroupOffsets;
 pub use cursor::Start;
 pub use handle::Consumer;
+pub use offsets::GroupOffsets;
+pub(crate) use offsets::{Counters, Stage};
 pub(crate) use receiver::Receiver;
 pub use record::ConsumerRecord;

@@ -1,11 +1,14 @@
 //! The consumer's parts, and which of them gets each response.
 
+use std::sync::Arc;
+
 use super::buffer::Buffer;
 use super::commits::Commits;
 use super::cursor::{Cursors, Fetching};
 use super::fetcher::{Fetcher, on_fetch};
 use super::locator;
 use super::member::{Member, Membership};
+use super::offsets::Counters;
 use crate::Options;
 use crate::context::Context;
 use crate::metadata::Coordinator;
@@ -57,6 +60,20 @@ impl Receiver {
         }
     }
 
+    /// For this client's producer. Without a group, transactions do not concern the consumer.
+    pub fn counters(&self) -> Option<Arc<Counters>> {
+        self.group.as_ref().map(|_| self.cursors.progress.counters.clone())
+    }
+
+    /// Rewinds if a transaction has aborted. Precedes every use of the positions.
+    #[inline]
+    pub fn follow_aborts(&mut self) {
+        if self.cursors.progress.take_abort() {
+            self.cursors.rewind();
+            self.has_work = true;
+        }
+    }
+
     pub fn entry_count(&self) -> usize {
         self.buffer.entry_count()
     }
@@ -97,7 +114,8 @@ impl Receiver {
     }
 
     /// While the producer `is_fencing`, its predecessor may still move the committed offsets.
-    pub fn run(&mut self, cx: &mut Context, has_transactional_offsets: bool, is_fencing: bool) {
+    pub fn run(&mut self, cx: &mut Context, is_fencing: bool) {
+        self.follow_aborts();
         self.has_work = false;
         if let Some(group) = &mut self.group {
             if !group.commits.is_idle() {
@@ -105,12 +123,16 @@ impl Receiver {
                 group.commits.run(cx, &mut group.coordinator, &membership);
             }
             let Group { coordinator, member, commits } = group;
-            let is_committing = |partition| has_transactional_offsets || commits.include(partition);
-            member.release(&mut self.cursors, is_committing);
+            member.release(&mut self.cursors, commits);
+            let has_transactional_offsets = self.cursors.progress.has_queued();
+            if has_transactional_offsets {
+                // The producer of another client cannot wake this one.
+                cx.retry_time();
+            }
             let has_commits = has_transactional_offsets || !commits.is_idle();
             member.run(cx, coordinator, &mut self.cursors, has_commits);
             if !is_fencing {
-                locator::fetch_committed(cx, &mut self.cursors, coordinator, is_committing);
+                locator::fetch_committed(cx, &mut self.cursors, coordinator, commits);
             }
         }
         locator::list_offsets(cx, &mut self.cursors);

@@ -3,7 +3,12 @@
 use super::Sender;
 use super::transaction::Transactions;
 use crate::context::Context;
-use crate::{Delivery, Error, GroupOffsets, ProducerRecord, Topic, TopicPartition};
+use crate::{
+    Consumer, ConsumerRecord, Delivery, Error, GroupOffsets, ProducerRecord, Topic, TopicPartition,
+};
+
+const NOT_TRANSACTIONAL: Error =
+    Error::WrongState { problem: "transactions need the option transactional_id" };
 
 /// A client's producer, borrowed between two polls. No method does I/O.
 ///
@@ -28,8 +33,8 @@ impl Producer<'_> {
     /// the error that has made it fail.
     #[inline]
     pub fn send(&mut self, record: ProducerRecord<'_>) -> Result<TopicPartition, Error> {
-        if let Some(transactions) = &self.sender.transactions {
-            transactions.check_open()?;
+        if let Some(transactions) = &mut self.sender.transactions {
+            transactions.admit_record()?;
         }
         let timestamp_ms = record.timestamp_ms.unwrap_or(self.unix_time_ms);
         if timestamp_ms < 0 {
@@ -74,8 +79,51 @@ impl Producer<'_> {
 
     fn transactions(&mut self) -> Result<&mut Transactions, Error> {
         self.sender.has_work = true;
-        let problem = "transactions need the option transactional_id";
-        self.sender.transactions.as_mut().ok_or(Error::WrongState { problem })
+        self.sender.transactions.as_mut().ok_or(NOT_TRANSACTIONAL)
+    }
+
+    /// Processes up to `records_max` fetched records exactly once, and returns their number.
+    ///
+    /// It begins a transaction, passes each record to `process`, which sends the output, and
+    /// [commits](Self::commit_transaction) with the consumer's offsets. After an abort, `process`
+    /// gets the records again. Call it after every poll: it does nothing while no record is fetched
+    /// or the previous transaction is ending. The output must fit into the
+    /// [send buffer](crate::Options::send_buffer_bytes).
+    ///
+    /// # Errors
+    /// An error of `process` or [`Consumer::offsets`] aborts the transaction. After
+    /// [`Error::Stopped`], the earlier records are still committed. Otherwise as
+    /// [`begin_transaction`](Self::begin_transaction).
+    pub fn transact<E: From<Error>>(
+        &mut self,
+        consumer: &mut Consumer<'_>,
+        records_max: usize,
+        mut process: impl FnMut(ConsumerRecord<'_>, &mut Self) -> Result<(), E>,
+    ) -> Result<usize, E> {
+        let transactions = self.sender.transactions.as_ref().ok_or(NOT_TRANSACTIONAL)?;
+        if transactions.is_ending() {
+            return Ok(0);
+        }
+        // No record is taken unless its transaction can begin.
+        transactions.check_idle()?;
+        self.cx.events.check_room()?;
+        let (mut count, mut read, mut processed) = (0, Ok(()), Ok(()));
+        while count < records_max && processed.is_ok() {
+            let next = consumer.next_record().map_err(|error| read = Err(error));
+            let Ok(Some(record)) = next else { break };
+            if count == 0 {
+                self.begin_transaction()?;
+            }
+            count += 1;
+            processed = process(record, self);
+        }
+        if count > 0 {
+            let added = consumer.offsets().and_then(|offsets| self.send_offsets(offsets));
+            let ended = self.transactions()?.end(processed.is_ok() && added.is_ok());
+            processed?;
+            added.and(ended)?;
+        }
+        Ok(read.map(|()| count)?)
     }
 
     /// Opens a transaction. Records may follow at once.
@@ -90,6 +138,10 @@ impl Producer<'_> {
     }
 
     /// Commits a consumer's [offsets](crate::Consumer::offsets) if the transaction commits.
+    ///
+    /// Call it after the last record. If the offsets do not cover all that was read, because the
+    /// group has taken a partition away, the transaction can only abort, with
+    /// [`Error::StaleOffsets`].
     ///
     /// # Errors
     /// As [`send`](Self::send) without an open transaction, and [`Error::BufferFull`].
@@ -111,6 +163,9 @@ impl Producer<'_> {
     }
 
     /// Aborts the transaction; records that are still queued end with [`Error::Aborted`].
+    ///
+    /// Every abort rewinds this client's consumer, if that has a group id, and each consumer whose
+    /// offsets the transaction has. Drop the records that you have taken and not committed.
     ///
     /// # Errors
     /// As [`commit_transaction`](Self::commit_transaction).

@@ -3,6 +3,7 @@
 mod accumulator;
 mod batch;
 mod handle;
+mod inputs;
 mod message;
 mod queue;
 mod record;

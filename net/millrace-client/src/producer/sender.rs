@@ -2,6 +2,8 @@
 //!
 //! Nothing lingers: a batch is sent by the first poll at which its partition's window has room.
 
+use std::sync::Arc;
+
 use bytes::BufMut;
 use protocol::ErrorCode as Code;
 use protocol::wire::{Reader, WriteWire};
@@ -9,9 +11,11 @@ use record::Compressor;
 
 use super::accumulator::Accumulator;
 use super::batch::Attempt;
+use super::inputs::Inputs;
 use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
 use super::queue::{ProducerId, is_too_large};
 use super::transaction::Transactions;
+use crate::consumer::Counters;
 use crate::context::Context;
 use crate::metadata::Inquiry;
 use crate::network::{Call, Lane, Lost, Response, Role, Serial};
@@ -47,10 +51,13 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub fn new(options: &Options, seed: u128) -> Sender {
+    pub fn new(options: &Options, seed: u128, consumer: Option<Arc<Counters>>) -> Sender {
         Sender {
             accumulator: Accumulator::new(options, seed),
-            transactions: options.transactional_id.as_deref().map(Transactions::new),
+            transactions: options
+                .transactional_id
+                .as_deref()
+                .map(|id| Transactions::new(id, Inputs::new(consumer))),
             id: None,
             id_inquiry: Inquiry::default(),
             id_error: None,
@@ -94,11 +101,6 @@ impl Sender {
 
     pub fn finished_count(&self) -> usize {
         self.accumulator.finished_count()
-    }
-
-    /// Whether a transaction has offsets that their group has not stored yet.
-    pub fn has_pending_offsets(&self) -> bool {
-        self.transactions.as_ref().is_some_and(Transactions::has_pending_offsets)
     }
 
     pub fn expire(&mut self, cx: &mut Context) {

@@ -6,13 +6,14 @@
 //! EndTxn itself, in version 1 by an InitProducerId after it. So does a commit after a lost
 //! request, which could otherwise arrive late and end the next transaction (KAFKA-17754).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::BufMut;
 use protocol::ErrorCode as Code;
 use protocol::wire::Reader;
 
+use super::inputs::Inputs;
 use super::message::{read_producer_id, write_init_producer_id, write_producer_id};
 use super::queue::ProducerId;
 use crate::context::Context;
@@ -21,8 +22,6 @@ use crate::network::{Call, Response, Role};
 use crate::options::millis;
 use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code};
 use crate::{Error, Event, GroupOffsets, TopicPartition};
-
-const PENDING_OFFSETS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -61,8 +60,8 @@ pub(super) struct Transactions {
     is_started: bool,
     /// Version 1 only.
     added: BTreeSet<TopicPartition>,
-    offsets: VecDeque<GroupOffsets>,
-    /// These three describe the first of `offsets`.
+    inputs: Inputs,
+    /// These three describe the offsets that are stored next.
     group_coordinator: Coordinator,
     is_group_added: bool,
     offsets_deadline: Option<Duration>,
@@ -71,7 +70,7 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    pub fn new(id: &str) -> Transactions {
+    pub fn new(id: &str, inputs: Inputs) -> Transactions {
         Transactions {
             coordinator: Coordinator::new(Role::Transaction, id),
             producer: None,
@@ -82,7 +81,7 @@ impl Transactions {
             failure: None,
             is_started: false,
             added: BTreeSet::new(),
-            offsets: VecDeque::new(),
+            inputs,
             group_coordinator: Coordinator::new(Role::TransactionGroup, ""),
             is_group_added: false,
             offsets_deadline: None,
@@ -116,8 +115,8 @@ impl Transactions {
         }
     }
 
-    pub fn has_pending_offsets(&self) -> bool {
-        !self.offsets.is_empty() && self.doom().is_none()
+    fn has_pending_offsets(&self) -> bool {
+        self.inputs.front().is_some() && self.doom().is_none()
     }
 
     fn check_phase(&self, phase: Phase) -> Result<(), Error> {
@@ -133,29 +132,48 @@ impl Transactions {
 
     /// Whether the transaction takes records and offsets.
     #[inline]
-    pub fn check_open(&self) -> Result<(), Error> {
+    fn check_open(&self) -> Result<(), Error> {
         self.check_phase(Phase::Open)?;
         self.failure.clone().map_or(Ok(()), Err)
     }
 
+    /// Precedes each record.
+    #[inline]
+    pub fn admit_record(&mut self) -> Result<(), Error> {
+        self.check_open().map(|()| self.inputs.on_output())
+    }
+
+    pub fn check_idle(&self) -> Result<(), Error> {
+        self.check_phase(Phase::Idle)
+    }
+
     pub fn begin(&mut self) -> Result<(), Error> {
-        self.check_phase(Phase::Idle).map(|()| self.phase = Phase::Open)
+        self.check_idle().map(|()| self.phase = Phase::Open)
     }
 
     pub fn end(&mut self, commits: bool) -> Result<(), Error> {
         self.check_phase(Phase::Open)?;
+        match commits {
+            true => self.failure = self.failure.take().or(self.inputs.check_complete().err()),
+            // At once, so that the end of the abort does not undo a seek after this call.
+            false => self.inputs.rewind(),
+        }
         let can_commit = commits && self.failure.is_none();
         self.phase = if can_commit { Phase::Committing } else { Phase::Aborting };
         Ok(())
     }
 
     pub fn add_offsets(&mut self, offsets: GroupOffsets) -> Result<(), Error> {
-        self.check_open()?;
-        if self.offsets.len() == PENDING_OFFSETS_MAX {
+        self.check_phase(Phase::Open)?;
+        if self.inputs.is_full() {
             return Err(Error::BufferFull);
         }
-        self.offsets.extend((offsets.len() > 0).then_some(offsets));
-        Ok(())
+        // A failed transaction takes them too, so that its abort reaches their consumer.
+        let result = self.check_open();
+        if !self.inputs.add(offsets) {
+            self.failure.get_or_insert(Error::StaleOffsets);
+        }
+        result
     }
 
     /// The error for the queued records, if the transaction will not commit.
@@ -192,6 +210,7 @@ impl Transactions {
     fn fail_producer(&mut self, cx: &mut Context, error: Error) {
         if self.phase != Phase::Failed {
             (self.phase, self.failure) = (Phase::Failed, Some(error.clone()));
+            self.inputs.abandon();
             cx.events.push(Event::ProducerFailed { error });
         }
     }
@@ -201,6 +220,10 @@ impl Transactions {
     pub fn run(&mut self, cx: &mut Context, active: &[TopicPartition]) -> Option<ProducerId> {
         if self.phase == Phase::Failed {
             return None;
+        }
+        if self.doom().is_some() && self.inputs.front().is_some() {
+            self.inputs.skip_queued();
+            cx.has_changed = true;
         }
         match &self.pending {
             Some(Step::CommitOffsets(_)) => self.group_coordinator.watch(cx),
@@ -244,7 +267,7 @@ impl Transactions {
             partitions.sort_unstable();
             return Some(Step::AddPartitions(partitions));
         }
-        let offsets = self.offsets.front()?;
+        let offsets = self.inputs.front()?;
         if self.group_coordinator.key() != offsets.group_id() {
             self.group_coordinator = Coordinator::new(Role::TransactionGroup, offsets.group_id());
         }
@@ -278,6 +301,9 @@ impl Transactions {
             (step, Some(producer)) => self.write(out, step, producer, metadata),
         });
         self.is_started |= matches!(step, Step::CommitOffsets(_));
+        if let Step::End { commits: true } = step {
+            self.inputs.on_commit_sent();
+        }
         self.pending = Some(step);
     }
 
@@ -291,7 +317,7 @@ impl Transactions {
             Step::Init => {}
             Step::AddPartitions(partitions) => out.partitions(partitions, metadata),
             Step::AddGroup => out.text(self.group_coordinator.key()),
-            Step::CommitOffsets(_) => self.offsets[0].write(out),
+            Step::CommitOffsets(_) => self.inputs.front().iter().for_each(|it| it.write(out)),
             Step::End { commits } => out.put_u8((*commits).into()),
         }
         out.end();
@@ -333,7 +359,7 @@ impl Transactions {
             }
             Step::AddGroup => (self.is_group_added, self.is_started) = (true, true),
             Step::CommitOffsets(_) => {
-                self.offsets.pop_front();
+                self.inputs.on_stored();
                 (self.is_group_added, self.offsets_deadline) = (false, None);
             }
             Step::End { commits } => {
@@ -358,7 +384,7 @@ impl Transactions {
         self.phase = Phase::Idle;
         (self.is_started, self.is_group_added, self.offsets_deadline) = (false, false, None);
         self.added.clear();
-        self.offsets.clear();
+        self.inputs.on_ended(commits);
         cx.has_changed = true;
     }
 

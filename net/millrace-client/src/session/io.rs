@@ -58,7 +58,7 @@ impl Io<'_> {
             sender.run(cx);
         }
         if has_changed || receiver.has_work {
-            receiver.run(cx, sender.has_pending_offsets(), sender.is_fencing());
+            receiver.run(cx, sender.is_fencing());
         } else if receiver.can_fetch {
             receiver.fetch(cx);
         }

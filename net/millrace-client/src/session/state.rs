@@ -57,7 +57,8 @@ impl Session {
             return Err(Error::invalid("tls", "a session's transport must provide TLS"));
         }
         let network = Network::new(&options, options.validate()?);
-        let (sender, receiver) = (Sender::new(&options, seed), Receiver::new(&options, seed));
+        let receiver = Receiver::new(&options, seed);
+        let sender = Sender::new(&options, seed, receiver.counters());
         let mut refresh = Refresh::default();
         refresh.want_urgently();
         let (clock, metadata, events) = (Clock::default(), Metadata::default(), Events::default());
@@ -116,6 +117,7 @@ impl Session {
     #[inline]
     pub fn split(&mut self, unix_time_ms: i64) -> (Producer<'_>, Consumer<'_>) {
         let Session { cx, sender, receiver, .. } = self;
+        receiver.follow_aborts();
         (Producer { sender, cx, unix_time_ms }, Consumer { receiver, cx })
     }
 
