@@ -82,7 +82,7 @@ pub enum Error {
     #[error("the transaction was aborted")]
     Aborted,
     /// The transaction's offsets do not cover what was read for it: one of those partitions has
-    /// left the consumer, or an earlier abort has made the offsets obsolete.
+    /// left the consumer or was deleted, or an earlier abort has made the offsets obsolete.
     #[error("the offsets do not match the transaction's input; read again after its abort")]
     StaleOffsets,
     /// A fetched batch has a wrong checksum, does not parse, or decompresses beyond the limit.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{Address, Error, TopicPartition};
+use crate::{Address, Error, Topic, TopicPartition};
 
 /// With this many events waiting, nothing is started that would end with another.
 const EVENTS_MAX: usize = 1024;
@@ -26,7 +26,8 @@ impl RequestId {
 /// Something that happened during a poll.
 ///
 /// If events are not taken, `ConnectionFailed` and `GroupFailed` are dropped while 256 wait, and
-/// `PositionReset` while 1,024 wait. No other event is dropped.
+/// `PositionReset`, `TopicUnavailable` and `TopicRecreated` while 1,024 wait.
+/// No other event is dropped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -52,6 +53,21 @@ pub enum Event {
         /// Why the position was not valid.
         cause: Error,
     },
+    /// The brokers have reported for some seconds that a topic is missing or denied. Its queued
+    /// records fail, and its partitions yield nothing. The client keeps asking for it.
+    #[non_exhaustive]
+    TopicUnavailable {
+        /// The topic.
+        topic: Topic,
+        /// The brokers' error.
+        error: Error,
+    },
+    /// A topic was deleted and created again, so its earlier offsets mean nothing.
+    #[non_exhaustive]
+    TopicRecreated {
+        /// The topic.
+        topic: Topic,
+    },
     /// The group gave these partitions to this member. Reading starts at the committed offsets.
     #[non_exhaustive]
     Assigned {
@@ -66,7 +82,8 @@ pub enum Event {
         /// The partitions to give up.
         partitions: Vec<TopicPartition>,
     },
-    /// The group removed this member, so others may already read its partitions. It joins again.
+    /// The group removed this member, or its [session](crate::Options::session_timeout) expired.
+    /// Others may already read its partitions. It joins again.
     #[non_exhaustive]
     Lost {
         /// All partitions that it had.
@@ -115,8 +132,8 @@ impl Events {
     }
 
     pub fn push_notice(&mut self, event: Event) {
-        let is_reset = matches!(event, Event::PositionReset { .. });
-        if self.0.len() < if is_reset { EVENTS_MAX } else { NOTICES_MAX } {
+        let repeats = matches!(event, Event::ConnectionFailed { .. } | Event::GroupFailed { .. });
+        if self.0.len() < if repeats { NOTICES_MAX } else { EVENTS_MAX } {
             self.push(event);
         }
     }

@@ -38,7 +38,8 @@ pub struct Options {
     pub auto_create_topics: bool,
 
     /// A leader or coordinator whose response is this late is suspect: the client asks the other
-    /// brokers for its successor, and keeps waiting for the response. Default: 100 ms.
+    /// brokers for its successor, and keeps waiting for the response. After ten times as long, it
+    /// replaces the connection if the broker responds on another. Default: 100 ms.
     pub suspect_after: Duration,
     /// A connection whose response is this late is closed. Default: 10 s.
     pub request_timeout: Duration,
@@ -67,6 +68,9 @@ pub struct Options {
     pub group_id: Option<String>,
     /// The time to give up revoked partitions before the group removes the member. Default: 5 min.
     pub rebalance_timeout: Duration,
+    /// A member gives up its partitions if no heartbeat succeeds for this long, and for two heartbeat
+    /// intervals. Match it to the brokers' `group.consumer.session.timeout.ms`. Default: 45 s.
+    pub session_timeout: Duration,
     /// Whether records of open and aborted transactions are read. Default: they are.
     pub isolation: Isolation,
     /// Where reading continues without a valid position. Default: at the end.
@@ -147,6 +151,7 @@ impl Options {
             transaction_timeout: Duration::from_secs(60),
             group_id: None,
             rebalance_timeout: Duration::from_secs(300),
+            session_timeout: Duration::from_secs(45),
             isolation: Isolation::ReadUncommitted,
             offset_reset: OffsetReset::Latest,
             fetch_wait: Duration::from_millis(100),
@@ -165,6 +170,7 @@ impl Options {
             ("delivery_timeout", self.delivery_timeout),
             ("transaction_timeout", self.transaction_timeout),
             ("rebalance_timeout", self.rebalance_timeout),
+            ("session_timeout", self.session_timeout),
             ("fetch_wait", self.fetch_wait),
         ] {
             if !(Duration::from_millis(1)..=DURATION_MAX).contains(&duration) {

@@ -56,6 +56,9 @@ pub(crate) fn awaiting_coordinator(cx: &Context, lane: Lane) -> Obstacle {
 
 /// The topic's number of partitions, once that is known.
 pub(crate) fn check_topic(cx: &Context, topic: Topic) -> Result<i32, Obstacle> {
+    if let Some(code) = cx.metadata.error(topic) {
+        return Err(code.error().into());
+    }
     cx.metadata.partition_count(topic).map_err(|error| match error {
         Error::MetadataPending => awaiting_any_broker(cx),
         error => error.into(),

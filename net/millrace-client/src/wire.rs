@@ -29,7 +29,7 @@ impl Api {
     pub const FETCH: Api = Api::new(ApiKey::Fetch, 13, 16);
     pub const LIST_OFFSETS: Api = Api::new(ApiKey::ListOffsets, 6, 9);
     pub const METADATA: Api = Api::new(ApiKey::Metadata, 12, 12);
-    pub const OFFSET_COMMIT: Api = Api::new(ApiKey::OffsetCommit, 8, 9);
+    pub const OFFSET_COMMIT: Api = Api::new(ApiKey::OffsetCommit, 8, 10);
     pub const OFFSET_FETCH: Api = Api::new(ApiKey::OffsetFetch, 8, 8);
     pub const FIND_COORDINATOR: Api = Api::new(ApiKey::FindCoordinator, 3, 3);
     pub const INIT_PRODUCER_ID: Api = Api::new(ApiKey::InitProducerId, 3, 5);
@@ -148,18 +148,28 @@ impl ReadFields for Reader<'_> {
     }
 }
 
+pub(crate) fn is_unknown_topic(code: protocol::ErrorCode) -> bool {
+    use protocol::ErrorCode::{UnknownTopicId, UnknownTopicOrPartition};
+    matches!(code, UnknownTopicOrPartition | UnknownTopicId)
+}
+
 /// Reads the body that OffsetCommit, TxnOffsetCommit and AddPartitionsToTxn respond with. Returns
 /// the code that decides the outcome: an error that is not retriable, else any error, else NONE.
-pub(crate) fn decisive_code(body: &mut Reader<'_>, partitions: usize) -> Parsed<ErrorCode> {
+pub(crate) fn decisive_code(
+    body: &mut Reader<'_>,
+    partitions: usize,
+    has_topic_ids: bool,
+) -> Parsed<ErrorCode> {
     let weight = |code: ErrorCode| match code.known() {
         protocol::ErrorCode::None => 0,
         protocol::ErrorCode::OperationNotAttempted => 1,
-        code if code.is_retriable() => 2,
-        _ => 3,
+        code if is_unknown_topic(code) => 2,
+        code if code.is_retriable() => 3,
+        _ => 4,
     };
     let (mut decisive, mut count) = (ErrorCode(0), 0);
     body.structs(|topic| {
-        topic.string(true)?;
+        if has_topic_ids { topic.uuid().map(drop) } else { topic.string(true).map(drop) }?;
         topic.structs(|partition| {
             partition.i32()?;
             decisive = std::cmp::max_by_key(partition.code()?, decisive, |code| weight(*code));

@@ -30,7 +30,10 @@ fn a_bad_frame_closes_its_connection_costs_no_memory_and_loses_nothing() {
         // Just within the limit, and then silence.
         (b"\x08\0\0\0abc", "timed out"),
     ] {
-        let mut world = World::new(options());
+        let mut options = options();
+        // The timeout comes before the replacement of a silent connection.
+        options.suspect_after = options.request_timeout;
+        let mut world = World::new(options);
         world.fault(ApiKey::Produce, Fault::Replace(bytes.to_vec()));
         let memory = measure(|| {
             world.send(0, 0..3);

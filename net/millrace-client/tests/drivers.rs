@@ -220,3 +220,16 @@ fn a_wait_for_an_unreachable_coordinator_names_the_failure_of_its_connection() {
         assert!(began.elapsed() < TIMEOUT, "no wait has named the failure");
     }
 }
+
+#[test]
+fn opening_a_topic_again_asks_the_broker() {
+    let (options, brokers) = scripted_broker("127.0.0.1");
+    let mut client = Client::new(options).unwrap();
+    let topic = client.open_topic("t", TIMEOUT).unwrap();
+    brokers.lock().unwrap().logs.push(Default::default());
+    client.open_topic("t", TIMEOUT).unwrap();
+    assert_eq!(client.cluster().partition_count(topic), Ok(3));
+    assert_eq!(client.open_topic("t", Duration::ZERO), Ok(topic));
+    brokers.lock().unwrap().topic_error = Some(ErrorCode::TopicAuthorizationFailed);
+    assert!(client.open_topic("t", TIMEOUT).is_err());
+}

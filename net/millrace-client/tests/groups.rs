@@ -24,7 +24,7 @@ fn member() -> World {
     world
 }
 
-fn commit_results(world: &mut World) -> Vec<bool> {
+pub fn commit_results(world: &mut World) -> Vec<bool> {
     let results = world.events().into_iter().filter_map(|event| match event {
         Event::OffsetsCommitted { result, .. } => Some(result.is_ok()),
         _ => None,

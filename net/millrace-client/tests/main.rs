@@ -13,4 +13,6 @@ mod producing;
 mod properties;
 mod readiness;
 mod splitting;
+mod stalls;
+mod topic_changes;
 mod transactions;

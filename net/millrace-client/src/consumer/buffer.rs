@@ -15,10 +15,8 @@ use crate::{ConsumerRecord, Error, Options, TopicPartition};
 pub(super) enum Item {
     /// A batch with this many bytes.
     Batch(usize),
-    /// The position moves without records: past markers and aborted batches.
+    /// The position moves without records: past markers and aborted batches, or after a reset.
     Jump(Position),
-    /// The position was not in the log, and this one has been looked up instead.
-    Reset(Position),
     Stop(Box<Error>),
 }
 
@@ -152,9 +150,6 @@ impl Buffer {
                     continue;
                 }
                 (Some(cursor), Item::Jump(position), _) => cursor.position = Some(*position),
-                (Some(cursor), Item::Reset(position), _) => {
-                    (cursor.position, cursor.former_topic_id) = (Some(*position), None);
-                }
                 (Some(_), Item::Stop(cause), _) => {
                     return Err(stop(cursors, partition, Error::clone(cause)));
                 }

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BufMut;
-use protocol::ErrorCode as Code;
-use protocol::wire::Reader;
+use protocol::{ErrorCode as Code, Uuid};
 
 use super::cursor::Position;
 use super::member::Membership;
@@ -15,11 +14,14 @@ use super::offsets::Stage;
 use super::progress::Progress;
 use crate::context::Context;
 use crate::metadata::Coordinator;
-use crate::network::Call;
-use crate::wire::{Api, Parsed, WriteFields, decisive_code};
+use crate::network::{Call, ConnectionId, Request, Response};
+use crate::wire::{Api, Parsed, WriteFields, decisive_code, is_unknown_topic};
 use crate::{Error, Event, RequestId, Topic, TopicPartition};
 
-pub(super) type Positions = BTreeMap<TopicPartition, Position>;
+const TOPIC_IDS_FROM: i16 = 10;
+
+/// Each with the id of the topic that it belongs to.
+pub(super) type Positions = BTreeMap<TopicPartition, (Uuid, Position)>;
 
 /// Writes the fields that OffsetCommit and TxnOffsetCommit end with.
 pub(super) fn write_offsets(
@@ -35,7 +37,7 @@ pub(super) fn write_offsets(
         &Vec::from_iter(positions),
         |it| it.0.topic,
         topic,
-        |out, (partition, position)| {
+        |out, (partition, (_, position))| {
             out.put_i32(partition.partition);
             out.put_i64(position.offset);
             out.put_i32(position.epoch);
@@ -49,6 +51,33 @@ struct Commit {
     id: RequestId,
     positions: Positions,
     deadline: Option<Duration>,
+    /// Whether offsets were dropped because their topic was created again.
+    is_partial: bool,
+}
+
+impl Commit {
+    fn send(
+        &self,
+        cx: &mut Context,
+        connection: ConnectionId,
+        group_id: &str,
+        member: &Membership,
+    ) {
+        let Context { network, clock, metadata, .. } = cx;
+        let mut api = Api::OFFSET_COMMIT;
+        if self.positions.keys().any(|it| metadata.id(it.topic).is_nil()) {
+            api.max = TOPIC_IDS_FROM - 1;
+        }
+        let request = Request { call: Call::Commit, api, wait: Duration::ZERO };
+        network.send(connection, request, clock, |out, version| {
+            out.text(group_id);
+            write_offsets(out, member, &self.positions, |out, topic| match version {
+                TOPIC_IDS_FROM.. => out.put_slice(metadata.id(topic).as_bytes()),
+                _ => out.text(metadata.name(topic)),
+            });
+            out.end();
+        });
+    }
 }
 
 #[derive(Default)]
@@ -76,8 +105,12 @@ impl Commits {
     pub fn add(&mut self, positions: Positions) -> RequestId {
         self.count += 1;
         let id = RequestId::commit(self.count);
-        let next =
-            self.next.get_or_insert(Commit { id, positions: Positions::new(), deadline: None });
+        let next = self.next.get_or_insert(Commit {
+            id,
+            positions: Positions::new(),
+            deadline: None,
+            is_partial: false,
+        });
         next.positions.extend(positions);
         next.id
     }
@@ -89,6 +122,9 @@ impl Commits {
         while let Some(mut commit) = self.current.take().or_else(|| self.next.take()) {
             let timeout = cx.options.delivery_timeout;
             let deadline = *commit.deadline.get_or_insert_with(|| cx.clock.after(timeout));
+            let count = commit.positions.len();
+            commit.positions.retain(|it, (id, _)| !cx.metadata.is_former(it.topic, *id));
+            commit.is_partial |= commit.positions.len() < count;
             if commit.positions.is_empty() {
                 end(cx, Some(commit), Ok(()));
             } else if cx.clock.has_reached(deadline) {
@@ -97,12 +133,7 @@ impl Commits {
                 if cx.clock.has_reached(self.retry_at)
                     && let Some(connection) = coordinator.connection(cx)
                 {
-                    cx.send(connection, Call::Commit, Api::OFFSET_COMMIT, |out, metadata| {
-                        out.text(coordinator.key());
-                        let name = |out: &mut Vec<u8>, topic| out.text(metadata.name(topic));
-                        write_offsets(out, member, &commit.positions, name);
-                        out.end();
-                    });
+                    commit.send(cx, connection, coordinator.key(), member);
                     self.is_pending = true;
                 }
                 self.current = Some(commit);
@@ -116,15 +147,21 @@ impl Commits {
         &mut self,
         cx: &mut Context,
         coordinator: &mut Coordinator,
-        body: &mut Reader<'_>,
+        response: &mut Response<'_>,
     ) -> Parsed<Code> {
         self.is_pending = false;
         let Some(commit) = &self.current else { return Ok(Code::None) };
-        let code = decisive_code(body, commit.positions.len())?;
+        let has_ids = response.version >= TOPIC_IDS_FROM;
+        let code = decisive_code(&mut response.body, commit.positions.len(), has_ids)?;
         match code.known() {
             Code::None => end(cx, self.current.take(), Ok(())),
             // A heartbeat brings the new epoch, or shows that the partitions are lost.
             Code::StaleMemberEpoch => self.retry_at = cx.retry_time(),
+            // The other topics' offsets are stored, and a retry would hold up their next commit.
+            known if is_unknown_topic(known) => {
+                cx.refresh.want_urgently();
+                end(cx, self.current.take(), Err(code.error()));
+            }
             code if coordinator.should_retry(code) => self.retry_at = cx.retry_time(),
             _ => end(cx, self.current.take(), Err(code.error())),
         }
@@ -143,7 +180,9 @@ impl Commits {
 }
 
 fn end(cx: &mut Context, commit: Option<Commit>, result: Result<(), Error>) {
-    if let Some(Commit { id, .. }) = commit {
+    if let Some(Commit { id, is_partial, .. }) = commit {
+        let result =
+            if is_partial { result.and(Err(Error::broker(Code::UnknownTopicId))) } else { result };
         cx.events.push(Event::OffsetsCommitted { id, result });
     }
 }

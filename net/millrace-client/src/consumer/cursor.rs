@@ -79,10 +79,8 @@ pub(super) struct Cursor {
     pub retry_at: Duration,
     /// The latest fetch that returned records for it, or in which it was first.
     pub served_by: Serial,
-    /// The topic that the fetch position belongs to, once it has been fetched.
-    pub topic_id: Option<Uuid>,
-    /// The deleted topic that `position` belongs to, until reading has reached its successor.
-    pub former_topic_id: Option<Uuid>,
+    /// The topic that all its offsets belong to. Nil until the metadata is known.
+    pub topic_id: Uuid,
     /// The metadata version whose replicas are held.
     pub held_version: u64,
 }
@@ -115,14 +113,16 @@ impl Cursors {
     }
 
     /// Assigns the partition, or moves its cursor.
-    pub fn set(&mut self, partition: TopicPartition, start: Start) {
+    pub fn set(&mut self, partition: TopicPartition, topic_id: Uuid, start: Start) {
         self.generation += 1;
         let position = match start {
             Start::Offset(offset) => Some(Position { offset, epoch: -1 }),
             _ => None,
         };
         self.progress.settle(&mut self.all);
-        let former = self.all.get(&partition);
+        let revoked = self.all.get(&partition).filter(|it| it.is_revoked);
+        let topic_id = revoked.map_or(topic_id, |it| it.topic_id);
+        let former = self.all.get(&partition).filter(|it| it.topic_id == topic_id);
         let mut uncommitted = former.and_then(|it| it.uncommitted);
         let rewound = uncommitted.take_if(|_| start == Start::Committed);
         let cursor = Cursor {
@@ -133,12 +133,11 @@ impl Cursors {
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             is_paused: false,
-            is_revoked: former.is_some_and(|former| former.is_revoked),
+            is_revoked: revoked.is_some(),
             pending: None,
             retry_at: Duration::ZERO,
             served_by: 0,
-            topic_id: None,
-            former_topic_id: None,
+            topic_id,
             held_version: 0,
         };
         self.all.insert(partition, cursor);
@@ -160,7 +159,7 @@ impl Cursors {
     /// No abort returns to records that the application commits outside of a transaction.
     pub fn on_commit(&mut self, positions: &Positions) {
         self.progress.settle(&mut self.all);
-        for (partition, committed) in positions {
+        for (partition, (_, committed)) in positions {
             let Some(cursor) = self.all.get_mut(partition) else { continue };
             let is_complete = cursor.position.is_none_or(|it| it.offset <= committed.offset);
             cursor.uncommitted.take_if(|_| is_complete);
@@ -191,7 +190,6 @@ impl Cursors {
         let cursor = self.get(partition)?;
         cursor.generation = generation;
         cursor.fetching = cursor.position.map_or(Fetching::Locating(cursor.start), Fetching::From);
-        cursor.topic_id = cursor.former_topic_id.take().or(cursor.topic_id);
         cursor.pending = None;
         Ok(cursor)
     }

@@ -1,8 +1,11 @@
 //! Keeps one fetch waiting at every leader, for all of its partitions.
 //!
 //! The next fetch follows a response at once, from the end of what was received. A partition that
-//! joins meanwhile, after a seek or a failover, does not wait: a fetch for all partitions goes out
-//! on a second connection, and the response to the earlier one is ignored.
+//! joins meanwhile, after a seek or a failover, does not wait for it: it is fetched on a second
+//! connection until the first is free. A broker cannot be made to release a fetch, so those on the
+//! second connection are brief, which keeps it available for the next partition.
+
+use std::time::Duration;
 
 use protocol::ErrorCode as Code;
 use record::{FetchedBatch, FetchedBatches};
@@ -15,6 +18,8 @@ use crate::context::Context;
 use crate::network::{Call, Lane, Request, Response};
 use crate::wire::{Api, Parsed, ReadFields};
 use crate::{Error, Event, Isolation, OffsetReset, TopicPartition};
+
+const SECOND_FETCH_WAIT_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct Fetcher {
@@ -34,12 +39,7 @@ impl Fetcher {
                 continue;
             };
             let Some(leader) = cx.leader(partition) else { continue };
-            let topic_id = cx.metadata.id(partition.topic);
-            if let Some(former) = cursor.topic_id.replace(topic_id).filter(|it| *it != topic_id) {
-                // The topic was created again, so the offset means nothing.
-                cursor.former_topic_id.get_or_insert(former);
-                reset(cx, partition, cursor, buffer, Error::broker(Code::InconsistentTopicId));
-            } else if cx.clock.has_reached(cursor.retry_at) {
+            if cx.clock.has_reached(cursor.retry_at) {
                 let is_pending = cursor.pending.is_some_and(|it| it.broker == leader.broker);
                 let served_by = cursor.served_by;
                 self.wanted.push(Wanted { leader, partition, from, is_pending, served_by });
@@ -54,18 +54,25 @@ impl Fetcher {
             if wanted.iter().all(|it| it.is_pending) {
                 continue;
             }
-            let mut lanes = [Lane::Fetch, Lane::SecondFetch].into_iter();
-            let lane = lanes.find(|lane| !cx.network.is_busy(broker, *lane));
-            let Some(connection) = lane.and_then(|lane| cx.leader_connection(broker, lane)) else {
+            let (lane, wait, wanted) = match cx.network.is_busy(broker, Lane::Fetch) {
+                false => (Lane::Fetch, cx.options.fetch_wait, wanted),
+                true if cx.network.is_busy(broker, Lane::SecondFetch) => continue,
+                true => {
+                    wanted.sort_unstable_by_key(|it| (it.is_pending, it.partition));
+                    let joining = wanted.partition_point(|it| !it.is_pending);
+                    let wait = cx.options.fetch_wait.min(SECOND_FETCH_WAIT_MAX);
+                    (Lane::SecondFetch, wait, &mut wanted[..joining])
+                }
+            };
+            let Some(connection) = cx.leader_connection(broker, lane) else {
                 continue;
             };
             // The first partition may fill the response, so the one that has waited longest leads.
             let first = (0..wanted.len()).min_by_key(|at| wanted[*at].served_by);
             wanted.rotate_left(first.unwrap_or(0));
-            let request =
-                Request { call: Call::Fetch, api: Api::FETCH, wait: cx.options.fetch_wait };
+            let request = Request { call: Call::Fetch, api: Api::FETCH, wait };
             let serial = cx.network.send(connection, request, &mut cx.clock, |out, version| {
-                write_fetch(out, version, wanted, &cx.options, &cx.metadata);
+                write_fetch(out, version, wait, wanted, &cx.options, &cx.metadata);
             });
             cursors.set_pending(wanted.iter().map(|it| it.partition), Pending { serial, broker });
         }

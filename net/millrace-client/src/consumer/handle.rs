@@ -4,6 +4,7 @@ use super::commits::Positions;
 use super::cursor::Position;
 use super::receiver::{Group, Receiver};
 use crate::context::Context;
+use crate::metadata::Metadata;
 use crate::{ConsumerRecord, Error, GroupOffsets, RequestId, Start, Topic, TopicPartition};
 
 const NO_GROUP: Error =
@@ -127,7 +128,7 @@ impl Consumer<'_> {
             _ => {}
         }
         self.receiver.follow_aborts();
-        self.receiver.cursors.set(partition, start);
+        self.receiver.cursors.set(partition, self.cx.metadata.id(partition.topic), start);
         self.receiver.has_work = true;
         Ok(())
     }
@@ -149,10 +150,20 @@ impl Consumer<'_> {
         self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = false)
     }
 
-    fn positions(&mut self) -> Positions {
+    /// A topic that `is_failing` would fail every commit, so it counts only while records that were
+    /// taken from it are uncommitted.
+    fn positions(&mut self, is_failing: fn(&Metadata, Topic) -> bool) -> Positions {
         self.receiver.follow_aborts();
-        let cursors = self.receiver.cursors.all.iter();
-        cursors.filter_map(|(partition, cursor)| Some((*partition, cursor.position?))).collect()
+        let (cursors, metadata) = (&mut self.receiver.cursors, &self.cx.metadata);
+        cursors.progress.settle(&mut cursors.all);
+        let counted = cursors.all.iter().filter(|(it, cursor)| {
+            cursor.uncommitted.is_some()
+                || !(metadata.is_former(it.topic, cursor.topic_id)
+                    || is_failing(metadata, it.topic))
+        });
+        counted
+            .filter_map(|(it, cursor)| Some((*it, (cursor.topic_id, cursor.position?))))
+            .collect()
     }
 
     /// Commits the positions of all partitions, and so every record that has been taken.
@@ -164,7 +175,7 @@ impl Consumer<'_> {
     /// # Errors
     /// [`Error::WrongState`] without a group id; [`Error::BufferFull`] if events are not taken.
     pub fn commit(&mut self) -> Result<RequestId, Error> {
-        let positions = self.positions();
+        let positions = self.positions(Metadata::is_unavailable);
         self.add_commit(positions)
     }
 
@@ -177,11 +188,11 @@ impl Consumer<'_> {
         partition: TopicPartition,
         offset: i64,
     ) -> Result<RequestId, Error> {
-        self.receiver.cursors.get(partition)?;
+        let topic_id = self.receiver.cursors.get(partition)?.topic_id;
         if offset < 0 {
             return Err(Error::invalid("offset", "it is negative"));
         }
-        self.add_commit([(partition, Position { offset, epoch: -1 })].into())
+        self.add_commit([(partition, (topic_id, Position { offset, epoch: -1 }))].into())
     }
 
     fn add_commit(&mut self, positions: Positions) -> Result<RequestId, Error> {
@@ -200,10 +211,10 @@ impl Consumer<'_> {
     /// # Errors
     /// [`Error::WrongState`] without a group id.
     pub fn offsets(&mut self) -> Result<GroupOffsets, Error> {
-        let (positions, metadata) = (self.positions(), &self.cx.metadata);
+        let positions = self.positions(|metadata, topic| metadata.error(topic).is_some());
+        let metadata = &self.cx.metadata;
         let Receiver { cursors, group, .. } = &mut *self.receiver;
         let group = group.as_ref().ok_or(NO_GROUP)?;
-        cursors.progress.settle(&mut cursors.all);
         Ok(cursors.progress.offsets(
             (group.coordinator.key(), group.membership()),
             positions,

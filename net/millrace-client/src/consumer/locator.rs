@@ -25,10 +25,17 @@ fn fall_back(
     cause: Error,
 ) {
     cursor.pending = None;
+    match reset_start(cx) {
+        Some(start) => cursor.fetching = Fetching::Locating(start),
+        None => buffer.stop(partition, cursor, cause),
+    }
+}
+
+pub(super) fn reset_start(cx: &Context) -> Option<Start> {
     match cx.options.offset_reset {
-        OffsetReset::Earliest => cursor.fetching = Fetching::Locating(Start::Earliest),
-        OffsetReset::Latest => cursor.fetching = Fetching::Locating(Start::Latest),
-        OffsetReset::Fail => buffer.stop(partition, cursor, cause),
+        OffsetReset::Earliest => Some(Start::Earliest),
+        OffsetReset::Latest => Some(Start::Latest),
+        OffsetReset::Fail => None,
     }
 }
 
@@ -51,7 +58,7 @@ pub(super) fn reset(
 fn found(partition: TopicPartition, cursor: &mut Cursor, buffer: &mut Buffer, position: Position) {
     cursor.fetching = Fetching::From(position);
     match cursor.position {
-        Some(_) => buffer.push(partition, cursor, Item::Reset(position)),
+        Some(_) => buffer.push(partition, cursor, Item::Jump(position)),
         None => cursor.position = Some(position),
     }
 }

@@ -55,6 +55,10 @@ pub(super) struct Member {
     doubts_epoch: bool,
     /// Why the coordinator has rejected the latest heartbeat.
     pub rejection: Option<Error>,
+    /// When the latest heartbeat was sent.
+    sent_at: Duration,
+    /// From this time the coordinator may have removed the member.
+    expires_at: Option<Duration>,
     heartbeat_at: Duration,
     retry_at: Duration,
 }
@@ -71,6 +75,8 @@ impl Member {
             has_news: false,
             doubts_epoch: false,
             rejection: None,
+            sent_at: Duration::ZERO,
+            expires_at: None,
             heartbeat_at: Duration::ZERO,
             retry_at: Duration::ZERO,
         }
@@ -158,7 +164,7 @@ impl Member {
                 self.write_heartbeat(out, epoch, timeout_ms, cursors, metadata);
             });
             (self.pending, self.has_joined, self.has_news) = (Some(epoch), true, false);
-            self.doubts_epoch = false;
+            (self.doubts_epoch, self.sent_at) = (false, cx.clock.now());
         }
     }
 
@@ -183,12 +189,11 @@ impl Member {
         self.topics.iter().for_each(|topic| out.text(metadata.name(*topic)));
         out.nullable_text(None); // subscribed_topic_regex
         out.nullable_text(None); // server_assignor
-        let owned: Vec<TopicPartition> = cursors.all.keys().copied().collect();
         out.topics(
-            &owned,
-            |it| it.topic,
-            |out, topic| out.put_slice(metadata.id(topic).as_bytes()),
-            |out, it| out.put_i32(it.partition),
+            &Vec::from_iter(&cursors.all),
+            |(_, cursor)| cursor.topic_id,
+            |out, id| out.put_slice(id.as_bytes()),
+            |out, (it, _)| out.put_i32(it.partition),
         );
         out.end();
     }
@@ -210,17 +215,13 @@ impl Member {
         let revoked: Vec<_> =
             cursors.all.keys().copied().filter(|it| !target.contains(it)).collect();
         if !revoked.is_empty() {
-            for partition in &revoked {
-                if let Ok(cursor) = cursors.discard(*partition) {
-                    cursor.is_revoked = true;
-                }
-            }
-            self.unseen_revocations += 1;
-            return cx.events.push(Event::Revoked { partitions: revoked });
+            return self.revoke(cx, cursors, revoked);
         }
         let added: Vec<_> = target.into_iter().filter(|it| !cursors.all.contains_key(it)).collect();
         if !added.is_empty() {
-            added.iter().for_each(|partition| cursors.set(*partition, Start::Committed));
+            added
+                .iter()
+                .for_each(|it| cursors.set(*it, cx.metadata.id(it.topic), Start::Committed));
             cx.events.push(Event::Assigned { partitions: added });
             self.has_news = true;
         }
@@ -228,6 +229,37 @@ impl Member {
             true => self.target = None,
             false => cx.refresh.want(),
         }
+    }
+
+    pub fn revoke(
+        &mut self,
+        cx: &mut Context,
+        cursors: &mut Cursors,
+        partitions: Vec<TopicPartition>,
+    ) {
+        for partition in &partitions {
+            if let Ok(cursor) = cursors.discard(*partition) {
+                cursor.is_revoked = true;
+            }
+        }
+        self.unseen_revocations += 1;
+        cx.events.push(Event::Revoked { partitions });
+    }
+
+    /// Ends a membership that no heartbeat has renewed in time, and returns whether it did.
+    pub fn expire(
+        &mut self,
+        cx: &mut Context,
+        coordinator: &Coordinator,
+        cursors: &mut Cursors,
+    ) -> bool {
+        let has_expired = self.expires_at.is_some_and(|at| cx.clock.has_reached(at));
+        if has_expired {
+            // A late response must not bring back the old epoch.
+            coordinator.disconnect(cx);
+            self.on_removed(cx, cursors);
+        }
+        has_expired
     }
 
     /// Returns the error if the group has removed the member.
@@ -256,6 +288,8 @@ impl Member {
                 (self.membership.epoch, self.rejection) = (epoch, None);
                 let interval = Duration::from_millis(interval_ms.max(0) as u64);
                 self.heartbeat_at = cx.clock.after(interval.max(cx.options.retry_backoff));
+                let session = cx.options.session_timeout.max(2 * interval);
+                self.expires_at = Some(self.sent_at.saturating_add(session));
                 if assignment.is_some() && !self.topics.is_empty() {
                     self.target = assignment;
                 }
@@ -263,12 +297,7 @@ impl Member {
             Code::FencedMemberEpoch | Code::UnknownMemberId | Code::GroupIdNotFound
                 if self.membership.epoch != JOIN_EPOCH =>
             {
-                self.restart();
-                self.retry_at = cx.retry_time();
-                let partitions = cursors.clear();
-                if !partitions.is_empty() {
-                    cx.events.push(Event::Lost { partitions });
-                }
+                self.on_removed(cx, cursors);
                 return Ok(Some(code.with_message(message)));
             }
             _ => self.on_rejected(cx, code.with_message(message)),
@@ -276,9 +305,18 @@ impl Member {
         Ok(None)
     }
 
+    fn on_removed(&mut self, cx: &mut Context, cursors: &mut Cursors) {
+        self.restart();
+        self.retry_at = cx.retry_time();
+        let partitions = cursors.clear();
+        if !partitions.is_empty() {
+            cx.events.push(Event::Lost { partitions });
+        }
+    }
+
     fn restart(&mut self) {
         (self.membership.epoch, self.has_joined, self.has_news) = (JOIN_EPOCH, false, true);
-        self.target = None;
+        (self.target, self.expires_at) = (None, None);
     }
 
     pub fn on_rejected(&mut self, cx: &mut Context, error: Error) {

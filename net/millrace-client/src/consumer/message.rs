@@ -1,5 +1,7 @@
 //! Fetch requests and responses, versions 13 to 16, without fetch sessions.
 
+use std::time::Duration;
+
 use bytes::BufMut;
 use protocol::Uuid;
 use protocol::wire::Reader;
@@ -56,6 +58,7 @@ pub(super) fn write_isolation(out: &mut Vec<u8>, isolation: Isolation) {
 pub(super) fn write_fetch(
     out: &mut Vec<u8>,
     version: i16,
+    wait: Duration,
     wanted: &[Wanted],
     options: &Options,
     metadata: &Metadata,
@@ -63,7 +66,7 @@ pub(super) fn write_fetch(
     if version <= REPLICA_ID_UNTIL {
         out.put_i32(-1);
     }
-    out.put_i32(millis(options.fetch_wait));
+    out.put_i32(millis(wait));
     out.put_i32(1); // min_bytes
     out.put_i32(options.fetch_bytes_max as i32);
     write_isolation(out, options.isolation);

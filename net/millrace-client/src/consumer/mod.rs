@@ -12,6 +12,7 @@ mod offsets;
 mod progress;
 mod receiver;
 mod record;
+mod recreation;
 
 pub use cursor::Start;
 pub use handle::Consumer;

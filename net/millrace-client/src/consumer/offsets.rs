@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64};
 
+use protocol::Uuid;
+
 use super::commits::{Positions, write_offsets};
 use super::member::Membership;
 use crate::metadata::Metadata;
@@ -113,6 +115,15 @@ impl GroupOffsets {
 
     pub(super) fn positions(&self) -> &Positions {
         &self.0.positions
+    }
+
+    pub(crate) fn topic_names(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.0.names.values().map(String::as_str)
+    }
+
+    /// Whether each position belongs to one of these topics.
+    pub(crate) fn belong_to(&self, topic_ids: &[Uuid]) -> bool {
+        self.positions().values().all(|(id, _)| id.is_nil() || topic_ids.contains(id))
     }
 
     /// The number of the last record that was taken before these offsets.

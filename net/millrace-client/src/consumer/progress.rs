@@ -73,7 +73,7 @@ impl Progress {
             if !offsets.is_at(Stage::Committed) {
                 return !is_final || offsets.is_at(Stage::Committing);
             }
-            for (partition, position) in offsets.positions() {
+            for (partition, (_, position)) in offsets.positions() {
                 let Some(Cursor { uncommitted, .. }) = cursors.get_mut(partition) else { continue };
                 uncommitted.take_if(|it| it.last <= offsets.last_record());
                 if let Some(rest) =

@@ -6,15 +6,15 @@ use super::buffer::Buffer;
 use super::commits::Commits;
 use super::cursor::{Cursors, Fetching};
 use super::fetcher::{Fetcher, on_fetch};
-use super::locator;
 use super::member::{Member, Membership};
 use super::offsets::Counters;
-use crate::Options;
+use super::{locator, recreation};
 use crate::context::Context;
 use crate::metadata::Coordinator;
 use crate::network::{Call, Lane, Lost, Response, Role};
 use crate::readiness::{Obstacle, Readiness, awaiting_coordinator, check_leader};
 use crate::wire::Parsed;
+use crate::{Error, Options};
 
 /// The parts that need a group id.
 pub(super) struct Group {
@@ -117,7 +117,11 @@ impl Receiver {
     pub fn run(&mut self, cx: &mut Context, is_fencing: bool) {
         self.follow_aborts();
         self.has_work = false;
+        self.follow_topics(cx);
         if let Some(group) = &mut self.group {
+            if group.member.expire(cx, &group.coordinator, &mut self.cursors) {
+                group.commits.fail_all(cx, &Error::TimedOut);
+            }
             if !group.commits.is_idle() {
                 let membership = group.membership();
                 group.commits.run(cx, &mut group.coordinator, &membership);
@@ -139,6 +143,18 @@ impl Receiver {
         self.fetch(cx);
     }
 
+    fn follow_topics(&mut self, cx: &mut Context) {
+        let Receiver { cursors, buffer, group, .. } = self;
+        let outdated = recreation::find_outdated(cx, cursors);
+        match group.as_mut().filter(|it| it.member.is_active() && !outdated.is_empty()) {
+            // The group may give the partitions of the new topic to other members.
+            Some(group) => group.member.revoke(cx, cursors, outdated),
+            None => {
+                outdated.into_iter().for_each(|it| recreation::restart(cx, it, cursors, buffer))
+            }
+        }
+    }
+
     pub fn fetch(&mut self, cx: &mut Context) {
         self.can_fetch = false;
         self.fetcher.run(cx, &mut self.cursors, &mut self.buffer);
@@ -157,7 +173,7 @@ impl Receiver {
                 locator::on_committed(cx, cursors, buffer, &mut group.coordinator, response)?;
             }
             (Call::Commit, Some(Group { coordinator, member, commits })) => {
-                let code = commits.on_response(cx, coordinator, &mut response.body)?;
+                let code = commits.on_response(cx, coordinator, response)?;
                 if code.is_error() {
                     member.hurry();
                 }

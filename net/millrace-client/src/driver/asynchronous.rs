@@ -79,8 +79,9 @@ impl AsyncClient {
     /// # Errors
     /// The same.
     pub async fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
-        let topic = self.client.topic(name)?;
-        self.wait_for(|session| session.check_topic(topic), timeout).await.map(|()| topic)
+        let topic = self.client.session.begin_opening(name)?;
+        let waited = self.wait_for(|session| session.check_topic(topic), timeout).await;
+        self.client.session.end_opening(topic, waited)
     }
 
     /// As [`Client::wait_until_ready`].

@@ -106,15 +106,17 @@ impl Client {
         self.session.topic(name)
     }
 
-    /// Like [`topic`](Self::topic), and polls until the topic's partitions are known.
+    /// Like [`topic`](Self::topic), and polls until a broker has listed the topic's partitions.
+    /// Every call asks again. If none responds in time, partitions that are known already suffice.
     ///
     /// # Errors
     /// At once if the topic is not authorized, or after [`Error::Authentication`] or
     /// [`Error::Protocol`] when no other address is left to try. After the timeout, the best
     /// explanation: the broker's error, the connection's, or [`Error::TimedOut`].
     pub fn open_topic(&mut self, name: &str, timeout: Duration) -> Result<Topic, Error> {
-        let topic = self.topic(name)?;
-        self.wait_for(|session| session.check_topic(topic), timeout).map(|()| topic)
+        let topic = self.session.begin_opening(name)?;
+        let waited = self.wait_for(|session| session.check_topic(topic), timeout);
+        self.session.end_opening(topic, waited)
     }
 
     /// Polls until the [producer](Producer::is_ready) and the [consumer](Consumer::is_ready) are

@@ -91,6 +91,13 @@ impl Coordinator {
         }
     }
 
+    /// Gives up the pending requests.
+    pub fn disconnect(&self, cx: &mut Context) {
+        for broker in Vec::from_iter(cx.network.address_ids()) {
+            cx.network.abandon(broker, self.lane());
+        }
+    }
+
     /// Notes a response's code, and returns whether the request should be retried.
     pub fn should_retry(&mut self, code: Code) -> bool {
         if matches!(code, Code::NotCoordinator | Code::CoordinatorNotAvailable) {

@@ -74,3 +74,9 @@ pub(super) fn read_topics<'a>(body: &mut Reader<'a>) -> Parsed<Vec<TopicEntry<'a
     })?;
     Ok(topics)
 }
+
+/// Reads from after the throttle time, and returns each topic's id, which is nil if it is missing.
+pub(crate) fn read_topic_ids(body: &mut Reader<'_>) -> Parsed<Vec<Uuid>> {
+    read_cluster(body, |_, _| {})?;
+    Ok(read_topics(body)?.iter().map(|topic| topic.id).collect())
+}

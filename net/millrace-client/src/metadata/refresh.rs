@@ -6,11 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::wire::Reader;
-
 use super::message::{read_cluster, read_topics, write_request};
 use crate::context::Context;
-use crate::network::Call;
+use crate::network::{Call, Response, Serial};
 use crate::wire::{Api, Parsed};
 
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -25,6 +23,8 @@ pub(crate) struct Refresh {
     urgent_at: Duration,
     sent_at: Option<Duration>,
     received_at: Option<Duration>,
+    /// The application waits for the response to a request with at least this serial.
+    awaited: Option<Serial>,
 }
 
 impl Refresh {
@@ -38,10 +38,20 @@ impl Refresh {
         (self.is_wanted, self.is_urgent) = (true, true);
     }
 
-    /// For a leader that has been silent since `since`.
+    /// For a leader that has been silent, or a topic that has been disputed, since `since`.
     pub fn suspect(&mut self, since: Duration) {
         self.is_wanted = true;
         self.urgent_at = self.urgent_at.max(since);
+    }
+
+    /// For a caller that needs the response to a request that is sent from now on.
+    pub fn demand(&mut self, next_serial: Serial) {
+        self.awaited = Some(next_serial);
+        self.want_urgently();
+    }
+
+    pub fn is_awaited(&self) -> bool {
+        self.awaited.is_some()
     }
 
     pub fn is_wanted(&self) -> bool {
@@ -55,6 +65,7 @@ pub(crate) fn request_metadata(cx: &mut Context) {
         refresh.urgent_at = now;
     }
     refresh.is_wanted |= cx.metadata.has_unresolved_topics()
+        || refresh.is_awaited()
         || refresh.received_at.is_none_or(|at| cx.clock.has_reached(at.saturating_add(AGE_MAX)));
     if !refresh.is_wanted {
         return;
@@ -75,18 +86,19 @@ pub(crate) fn request_metadata(cx: &mut Context) {
     }
 }
 
-pub(crate) fn on_metadata(cx: &mut Context, body: &mut Reader<'_>) -> Parsed {
+pub(crate) fn on_metadata(cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+    let body = &mut response.body;
     let mut brokers = Vec::new();
     read_cluster(body, |id, address| brokers.push((id, address)))?;
     for entry in read_topics(body)? {
-        match cx.metadata.by_name(entry.name) {
-            Some(topic) if entry.code.known().is_error() => {
-                cx.metadata.set_error(topic, entry.code)
-            }
-            Some(topic) => cx.metadata.update(topic, entry.id, entry.partitions, cx.clock.now()),
-            None => {}
+        if let Some(event) = cx.metadata.update(entry, cx.clock.now()) {
+            cx.events.push_notice(event);
         }
     }
+    if let Some(since) = cx.metadata.disputed_since() {
+        cx.refresh.suspect(since);
+    }
+    cx.refresh.awaited.take_if(|serial| *serial <= response.serial);
     // A stale broker may omit a leader, and one that is starting lists no brokers at all.
     let kept: BTreeSet<i32> = brokers.iter().map(|it| it.0).chain(cx.metadata.leaders()).collect();
     let known = cx.network.brokers().map(|(id, _)| id);

@@ -1,7 +1,8 @@
 //! The topics that the application has named, with their partitions and leaders.
 //!
-//! Any broker may be stale, so while a topic keeps its id, a partition's leader epoch never falls
-//! and no partition disappears.
+//! Any broker may be stale, so one response cannot take anything back: not a leader epoch, a
+//! partition, a topic or a new topic id. Such a contradiction is put to each broker in turn, and
+//! replaces the cache if no response agrees with the cache for [`DISPUTE_TIME_MIN`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,12 +10,15 @@ use std::time::Duration;
 use protocol::wire::{Reader, WireError};
 use protocol::{ErrorCode as Code, Uuid};
 
-use crate::{Error, ErrorCode};
+use super::message::TopicEntry;
+use crate::{Error, ErrorCode, Event};
 
 /// Kafka's limit.
 const NAME_BYTES_MAX: usize = 249;
-/// How long a topic's former id counts as stale. Ids have no order, so it may be the current one.
-const FORMER_ID_AGE_MAX: Duration = Duration::from_secs(10);
+/// Longer than brokers usually lag behind the controller.
+const DISPUTE_TIME_MIN: Duration = Duration::from_secs(3);
+/// Keeps a client that is seldom polled from believing one stale broker.
+const DISPUTE_RESPONSES_MIN: u32 = 5;
 
 /// A topic that a client has been told about. It means nothing to another client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,15 +66,25 @@ pub(super) struct Partition {
     pub replicas: Vec<i32>,
 }
 
+/// Consecutive responses that contradict the cache.
+#[derive(Debug)]
+struct Dispute {
+    since: Duration,
+    responses: u32,
+}
+
 #[derive(Debug, Default)]
 struct TopicState {
     name: String,
     id: Uuid,
-    /// The id before the topic was deleted and created again, and when it was replaced.
-    former_id: Option<(Uuid, Duration)>,
-    /// Empty until the first successful response.
+    /// The id before the topic was deleted and created again. Ids have no order.
+    former_id: Option<Uuid>,
+    /// Empty until the first successful response, and while the topic is unavailable.
     partitions: Vec<Partition>,
+    /// Of the latest response.
     error: Option<ErrorCode>,
+    dispute: Option<Dispute>,
+    is_unavailable: bool,
 }
 
 #[derive(Debug, Default)]
@@ -129,7 +143,27 @@ impl Metadata {
     }
 
     pub fn has_unresolved_topics(&self) -> bool {
-        self.topics.iter().any(|topic| topic.partitions.is_empty())
+        self.topics.iter().any(|topic| topic.partitions.is_empty() || topic.dispute.is_some())
+    }
+
+    /// The topic's error in the latest response, which may be from a stale broker.
+    pub fn error(&self, topic: Topic) -> Option<ErrorCode> {
+        self.topics[topic.index()].error
+    }
+
+    /// Whether the brokers agree that the topic is missing or denied.
+    pub fn is_unavailable(&self, topic: Topic) -> bool {
+        self.topics[topic.index()].is_unavailable
+    }
+
+    /// Whether `id` belongs to an earlier topic of this name. The nil id belongs to any.
+    pub fn is_former(&self, topic: Topic, id: Uuid) -> bool {
+        !id.is_nil() && id != self.id(topic)
+    }
+
+    /// When the latest of the open disputes began.
+    pub(super) fn disputed_since(&self) -> Option<Duration> {
+        self.topics.iter().filter_map(|topic| Some(topic.dispute.as_ref()?.since)).max()
     }
 
     /// At least 1. Errors: `Invalid`, `MetadataPending`, `Broker`.
@@ -141,6 +175,13 @@ impl Metadata {
             TopicState { error: Some(code), .. } => Err(code.error()),
             TopicState { error: None, .. } => Err(Error::MetadataPending),
         }
+    }
+
+    /// The error for a partition that was known and is gone.
+    pub fn absence(&self, partition: TopicPartition) -> Option<Error> {
+        let unknown = Error::broker(Code::UnknownTopicOrPartition);
+        let error = self.error(partition.topic).map_or(unknown, ErrorCode::error);
+        self.partition(partition).is_none().then_some(error)
     }
 
     fn partition(&self, partition: TopicPartition) -> Option<&Partition> {
@@ -174,41 +215,75 @@ impl Metadata {
         self.topics.iter_mut().for_each(|topic| topic.error = None);
     }
 
-    pub(super) fn set_error(&mut self, topic: Topic, code: ErrorCode) {
-        // The usual response while a topic is being created.
-        let is_transient = code.known() == Code::LeaderNotAvailable;
-        self.topics[topic.index()].error = Some(code).filter(|_| !is_transient);
+    /// Applies one topic of a response, and returns the event for the application, if any.
+    pub(super) fn update(&mut self, entry: TopicEntry<'_>, now: Duration) -> Option<Event> {
+        let topic = self.by_name(entry.name)?;
+        let state = &mut self.topics[topic.index()];
+        // LEADER_NOT_AVAILABLE is the usual response while a topic is being created.
+        let is_error = !matches!(entry.code.known(), Code::None | Code::LeaderNotAvailable);
+        state.error = is_error.then_some(entry.code);
+        if is_error {
+            if state.is_unavailable || !state.loses_dispute(now) {
+                return None;
+            }
+            state.is_unavailable = true;
+            return Some(Event::TopicUnavailable { topic, error: entry.code.error() });
+        }
+        if entry.code.known().is_error() || entry.partitions.is_empty() {
+            return None;
+        }
+        if !state.is_contradicted_by(&entry) {
+            state.dispute = None;
+        } else if !state.loses_dispute(now) && state.id != entry.id {
+            return None;
+        }
+        let former = std::mem::replace(&mut state.id, entry.id);
+        let is_recreated = former != entry.id && !former.is_nil();
+        if is_recreated {
+            state.former_id = Some(former);
+            state.partitions.clear();
+            self.by_id.remove(&former);
+        }
+        self.by_id.insert(entry.id, topic);
+        state.merge(entry.partitions);
+        is_recreated.then_some(Event::TopicRecreated { topic })
+    }
+}
+
+impl TopicState {
+    fn is_contradicted_by(&self, entry: &TopicEntry<'_>) -> bool {
+        if entry.id != self.id {
+            return self.former_id == Some(entry.id);
+        }
+        let mut leaders =
+            self.partitions.iter().zip(&entry.partitions).map(|(a, b)| (a.leader, b.leader));
+        entry.partitions.len() < self.partitions.len()
+            || leaders.any(|(known, new)| new.broker >= 0 && new.epoch < known.epoch)
     }
 
-    pub(super) fn update(
-        &mut self,
-        topic: Topic,
-        id: Uuid,
-        partitions: Vec<Partition>,
-        now: Duration,
-    ) {
-        let state = &mut self.topics[topic.index()];
-        let is_stale =
-            |(former, replaced_at)| former == id && now - replaced_at < FORMER_ID_AGE_MAX;
-        if state.former_id.is_some_and(is_stale) || partitions.is_empty() {
-            return;
+    /// Counts a contradiction. If that decides the dispute, the partitions are forgotten.
+    fn loses_dispute(&mut self, now: Duration) -> bool {
+        let dispute = self.dispute.get_or_insert(Dispute { since: now, responses: 0 });
+        dispute.responses += 1;
+        let is_lost =
+            dispute.responses >= DISPUTE_RESPONSES_MIN && now - dispute.since >= DISPUTE_TIME_MIN;
+        if is_lost {
+            self.dispute = None;
+            self.partitions.clear();
         }
-        if state.id != id || state.partitions.is_empty() {
-            self.by_id.remove(&state.id);
-            self.by_id.insert(id, topic);
-            state.former_id = Some((state.id, now)).filter(|_| !state.partitions.is_empty());
-            state.id = id;
-            state.partitions.clear();
-        }
-        state.error = None;
+        is_lost
+    }
+
+    fn merge(&mut self, partitions: Vec<Partition>) {
+        self.is_unavailable = false;
         let mut partitions = partitions.into_iter();
-        for (known, new) in state.partitions.iter_mut().zip(&mut partitions) {
+        for (known, new) in self.partitions.iter_mut().zip(&mut partitions) {
             // A broker that has merely lost sight of the leader does not stop its clients.
             let has_leader = new.leader.broker >= 0;
             if (new.leader.epoch, has_leader) >= (known.leader.epoch, true) {
                 *known = new;
             }
         }
-        state.partitions.extend(partitions);
+        self.partitions.extend(partitions);
     }
 }

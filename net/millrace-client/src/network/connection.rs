@@ -16,6 +16,12 @@ use crate::wire::{Fault, Parsed};
 /// A larger output buffer is freed once it is written.
 const OUTPUT_BYTES_KEPT: usize = 8 << 20;
 
+/// A connection is replaced after a silence of this many times `suspect_after`.
+const REPLACEMENT_FACTOR: u32 = 10;
+/// A connection that lasted as long starts the doubling of that silence again.
+const REPLACEMENT_MEMORY: Duration = Duration::from_secs(60);
+const DOUBLINGS_MAX: u32 = 10;
+
 pub(super) enum State {
     Closed {
         retry_at: Duration,
@@ -45,6 +51,8 @@ pub(super) struct Connection {
     pub is_held: bool,
     /// Failures in a row, for the backoff.
     pub failures: u32,
+    /// Predecessors in a row that were replaced for their silence.
+    pub replacements: u32,
     /// Why it last closed.
     pub error: Option<crate::Error>,
     /// When its first handshake ended.
@@ -68,6 +76,7 @@ impl Connection {
             state: State::Closed { retry_at: Duration::ZERO },
             is_held: false,
             failures: 0,
+            replacements: 0,
             error: None,
             ready_since: None,
             heard_at: Duration::ZERO,
@@ -87,6 +96,20 @@ impl Connection {
     /// The time from which the broker's silence counts, if it owes a response.
     pub fn silent_since(&self) -> Option<Duration> {
         Some(self.pending.front()?.due_at.max(self.heard_at).max(self.muted_until))
+    }
+
+    pub fn recent_replacements(&self, now: Duration) -> u32 {
+        let is_old = self.ready_since.is_some_and(|since| now - since >= REPLACEMENT_MEMORY);
+        if is_old { 0 } else { self.replacements.min(DOUBLINGS_MAX) }
+    }
+
+    /// When its silence suggests that the path to the broker is dead. The time doubles with each
+    /// replacement, so that a slow broker gets to respond. The application's own requests may take
+    /// long, and cannot be sent again.
+    pub fn replace_at(&self, suspect_after: Duration, now: Duration) -> Option<Duration> {
+        self.ready_since.filter(|_| self.lane != Lane::Raw)?;
+        let silence = suspect_after * (REPLACEMENT_FACTOR << self.recent_replacements(now));
+        Some(self.silent_since()?.saturating_add(silence))
     }
 
     /// Whether a partition waits for this connection. A first handshake does not count: it may be

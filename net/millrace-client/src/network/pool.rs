@@ -316,6 +316,8 @@ impl Network {
                 }
                 if clock.has_reached(since.saturating_add(self.request_timeout)) {
                     self.fail(connection.id, Error::TimedOut, clock);
+                } else {
+                    self.replace_if_dead(index, since, clock);
                 }
             } else if connection.is_held {
                 self.open_if_due(index, clock);
@@ -323,6 +325,26 @@ impl Network {
             self.renew_if_due(index, clock);
         }
         suspect_since
+    }
+
+    /// Replaces a connection that has been silent `since`, if the broker has responded on its metadata
+    /// connection well after that. The metadata connection itself has only lookups to lose.
+    fn replace_if_dead(&mut self, index: usize, since: Duration, clock: &mut Clock) {
+        let connection @ &Connection { broker, lane, .. } = &self.connections[index];
+        let replace_at = connection.replace_at(self.suspect_after, clock.now());
+        if !replace_at.is_some_and(|at| clock.has_reached(at)) {
+            return;
+        }
+        let heard_at = self.find(broker, Lane::Metadata).map(|it| it.heard_at);
+        if lane == Lane::Metadata || heard_at > Some(since.saturating_add(self.suspect_after)) {
+            let replacements = connection.recent_replacements(clock.now()) + 1;
+            self.close(index, &Error::TimedOut);
+            self.connections[index].replacements = replacements;
+            self.open_if_due(index, clock);
+        } else {
+            self.ready(broker, Lane::Metadata, clock);
+            clock.after(self.suspect_after);
+        }
     }
 
     fn renew_if_due(&mut self, index: usize, clock: &mut Clock) {

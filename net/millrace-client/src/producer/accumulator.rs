@@ -54,6 +54,8 @@ pub(super) struct Accumulator {
     /// The topics that are produced to, each with the metadata version whose replicas are held.
     pub topics: Vec<(Topic, u64)>,
     pub pool: BatchPool,
+    /// Whether a record has named a partition that the metadata lacks.
+    pub doubts_metadata: bool,
     batch_bytes_max: usize,
     record_bytes_max: usize,
     /// Keeps producers that start together from choosing the same partitions.
@@ -70,6 +72,7 @@ impl Accumulator {
             active: Vec::new(),
             topics: Vec::new(),
             pool: BatchPool::new(options),
+            doubts_metadata: false,
             batch_bytes_max: options.batch_bytes_max,
             record_bytes_max: options.record_bytes_max,
             first_sticky: i32::from(seed as u16),
@@ -100,6 +103,7 @@ impl Accumulator {
         let mut partition = record.topic.partition(match (record.partition, record.key) {
             (Some(partition), _) if (0..count).contains(&partition) => partition,
             (Some(partition), _) => {
+                self.doubts_metadata |= partition >= count;
                 let problem = format_args!("{partition} is not below the topic's count of {count}");
                 return Err(Error::invalid("partition", problem));
             }

@@ -110,6 +110,9 @@ impl Sender {
 
     pub fn run(&mut self, cx: &mut Context) {
         self.has_work = false;
+        if std::mem::take(&mut self.accumulator.doubts_metadata) {
+            cx.refresh.want();
+        }
         self.hold_replicas(cx);
         self.settle(cx);
         let id = match &mut self.transactions {
@@ -137,6 +140,11 @@ impl Sender {
             queue.set_deadlines(cx.options.delivery_timeout, &mut cx.clock);
             if let Some(leader) = cx.metadata.leader(*partition) {
                 queue.follow(leader.broker);
+            } else if let Some(error) = cx.metadata.absence(*partition)
+                && !queue.is_in_flight()
+            {
+                // Its batches would fill the send buffer that all topics share.
+                queue.fail_all(&error);
             }
             queue.split(pool);
             if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {

@@ -17,10 +17,10 @@ use super::inputs::Inputs;
 use super::message::{read_producer_id, write_init_producer_id, write_producer_id};
 use super::queue::ProducerId;
 use crate::context::Context;
-use crate::metadata::{Coordinator, Metadata};
+use crate::metadata::{Coordinator, Metadata, read_topic_ids, write_request};
 use crate::network::{Call, Response, Role};
 use crate::options::millis;
-use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code};
+use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code, is_unknown_topic};
 use crate::{Error, Event, GroupOffsets, TopicPartition};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,9 @@ enum Step {
     AddGroup,
     /// With the number of partitions.
     CommitOffsets(usize),
+    /// TxnOffsetCommit names topics without their ids, so this follows it. If a topic is deleted
+    /// later, the group's coordinator drops the offsets itself.
+    CheckTopics,
     End {
         commits: bool,
     },
@@ -61,9 +64,10 @@ pub(super) struct Transactions {
     /// Version 1 only.
     added: BTreeSet<TopicPartition>,
     inputs: Inputs,
-    /// These three describe the offsets that are stored next.
+    /// These four describe the offsets that are stored next.
     group_coordinator: Coordinator,
     is_group_added: bool,
+    are_offsets_stored: bool,
     offsets_deadline: Option<Duration>,
     pending: Option<Step>,
     retry_at: Duration,
@@ -84,6 +88,7 @@ impl Transactions {
             inputs,
             group_coordinator: Coordinator::new(Role::TransactionGroup, ""),
             is_group_added: false,
+            are_offsets_stored: false,
             offsets_deadline: None,
             pending: None,
             retry_at: Duration::ZERO,
@@ -226,7 +231,7 @@ impl Transactions {
             cx.has_changed = true;
         }
         match &self.pending {
-            Some(Step::CommitOffsets(_)) => self.group_coordinator.watch(cx),
+            Some(Step::CommitOffsets(_) | Step::CheckTopics) => self.group_coordinator.watch(cx),
             Some(_) => self.coordinator.watch(cx),
             None => {
                 if let Some(step) = self.next_step(cx, active)
@@ -272,6 +277,7 @@ impl Transactions {
             self.group_coordinator = Coordinator::new(Role::TransactionGroup, offsets.group_id());
         }
         match self.is_v2 || self.is_group_added {
+            true if self.are_offsets_stored => Some(Step::CheckTopics),
             true => Some(Step::CommitOffsets(offsets.len())),
             false => Some(Step::AddGroup),
         }
@@ -279,7 +285,7 @@ impl Transactions {
 
     fn coordinator_of(&mut self, step: &Step) -> &mut Coordinator {
         match step {
-            Step::CommitOffsets(_) => &mut self.group_coordinator,
+            Step::CommitOffsets(_) | Step::CheckTopics => &mut self.group_coordinator,
             _ => &mut self.coordinator,
         }
     }
@@ -291,6 +297,7 @@ impl Transactions {
             Step::AddPartitions(_) => Api::ADD_PARTITIONS,
             Step::AddGroup => Api::ADD_OFFSETS,
             Step::CommitOffsets(_) => Api::TXN_OFFSET_COMMIT.in_transaction_version(self.is_v2),
+            Step::CheckTopics => Api::METADATA,
             Step::End { .. } => Api::END_TXN.in_transaction_version(self.is_v2),
         };
         let timeout_ms = millis(cx.options.transaction_timeout);
@@ -298,6 +305,11 @@ impl Transactions {
             (Step::Init, current) | (_, current @ None) => {
                 write_init_producer_id(out, Some(self.id()), timeout_ms, current);
             }
+            (Step::CheckTopics, _) => self
+                .inputs
+                .front()
+                .iter()
+                .for_each(|it| write_request(out, it.topic_names(), false)),
             (step, Some(producer)) => self.write(out, step, producer, metadata),
         });
         self.is_started |= matches!(step, Step::CommitOffsets(_));
@@ -314,7 +326,7 @@ impl Transactions {
         }
         write_producer_id(out, producer);
         match step {
-            Step::Init => {}
+            Step::Init | Step::CheckTopics => {}
             Step::AddPartitions(partitions) => out.partitions(partitions, metadata),
             Step::AddGroup => out.text(self.group_coordinator.key()),
             Step::CommitOffsets(_) => self.inputs.front().iter().for_each(|it| it.write(out)),
@@ -326,12 +338,21 @@ impl Transactions {
     pub fn on_response(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
         let Some(step) = self.pending.take() else { return Ok(()) };
         let code = match &step {
-            Step::AddPartitions(partitions) => decisive_code(&mut response.body, partitions.len())?,
-            Step::CommitOffsets(partitions) => decisive_code(&mut response.body, *partitions)?,
+            Step::AddPartitions(partitions) => {
+                decisive_code(&mut response.body, partitions.len(), false)?
+            }
+            Step::CommitOffsets(partitions) => {
+                decisive_code(&mut response.body, *partitions, false)?
+            }
+            Step::CheckTopics => return self.on_success(cx, step, response),
             Step::Init | Step::AddGroup | Step::End { .. } => response.body.code()?,
         };
         match (code.known(), step) {
             (Code::None, step) => self.on_success(cx, step, response)?,
+            (known, Step::CommitOffsets(_)) if is_unknown_topic(known) => {
+                cx.refresh.want_urgently();
+                self.on_failure(cx, code.error());
+            }
             (code, step) if self.coordinator_of(&step).should_retry(code) => {
                 self.retry_at = cx.retry_time();
             }
@@ -358,9 +379,15 @@ impl Transactions {
                 self.is_started = true;
             }
             Step::AddGroup => (self.is_group_added, self.is_started) = (true, true),
-            Step::CommitOffsets(_) => {
+            Step::CommitOffsets(_) => self.are_offsets_stored = true,
+            Step::CheckTopics => {
+                let topic_ids = read_topic_ids(&mut response.body)?;
+                if self.inputs.front().is_some_and(|it| !it.belong_to(&topic_ids)) {
+                    cx.refresh.want_urgently();
+                    self.on_failure(cx, Error::StaleOffsets);
+                }
                 self.inputs.on_stored();
-                (self.is_group_added, self.offsets_deadline) = (false, None);
+                self.await_next_offsets();
             }
             Step::End { commits } => {
                 if response.version == Api::END_TXN.max {
@@ -370,6 +397,11 @@ impl Transactions {
             }
         }
         Ok(())
+    }
+
+    fn await_next_offsets(&mut self) {
+        (self.is_group_added, self.are_offsets_stored) = (false, false);
+        self.offsets_deadline = None;
     }
 
     fn finish(&mut self, cx: &mut Context, commits: bool) {
@@ -382,7 +414,8 @@ impl Transactions {
         });
         self.needs_epoch |= !self.is_v2 && (!commits || self.has_lost_request);
         self.phase = Phase::Idle;
-        (self.is_started, self.is_group_added, self.offsets_deadline) = (false, false, None);
+        self.is_started = false;
+        self.await_next_offsets();
         self.added.clear();
         self.inputs.on_ended(commits);
         cx.has_changed = true;

@@ -170,7 +170,7 @@ impl Io<'_> {
         }
         match response.call {
             Call::Handshake => cx.network.on_handshake(response, &mut cx.clock),
-            Call::Metadata => on_metadata(cx, &mut response.body),
+            Call::Metadata => on_metadata(cx, response),
             Call::Produce => sender.on_produce(cx, response),
             Call::ProducerId => sender.on_producer_id(cx, &mut response.body),
             Call::Transaction => sender.on_transaction(cx, response),

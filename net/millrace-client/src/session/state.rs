@@ -9,7 +9,7 @@ use crate::event::Events;
 use crate::metadata::{Metadata, Refresh};
 use crate::network::Network;
 use crate::producer::Sender;
-use crate::readiness::{Readiness, check_topic};
+use crate::readiness::{Obstacle, Readiness, check_topic};
 use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Topic};
 
 /// The whole client except for its sockets, its clock and TLS.
@@ -152,8 +152,29 @@ impl Session {
         self.receiver.forget_errors();
     }
 
+    /// Names a topic, and asks for its metadata even if that is cached.
+    pub(crate) fn begin_opening(&mut self, name: &str) -> Result<Topic, Error> {
+        let topic = self.topic(name)?;
+        self.cx.refresh.demand(self.cx.network.next_serial());
+        self.cx.has_changed = true;
+        Ok(topic)
+    }
+
     pub(crate) fn check_topic(&self, topic: Topic) -> Readiness {
-        check_topic(&self.cx, topic).map(drop)
+        check_topic(&self.cx, topic)?;
+        if self.cx.refresh.is_awaited() { Err(Obstacle::PENDING) } else { Ok(()) }
+    }
+
+    /// The cache serves if no broker has responded in time.
+    pub(crate) fn end_opening(
+        &self,
+        topic: Topic,
+        waited: Result<(), Error>,
+    ) -> Result<Topic, Error> {
+        match waited {
+            Err(Error::TimedOut) if check_topic(&self.cx, topic).is_ok() => Ok(topic),
+            waited => waited.map(|()| topic),
+        }
     }
 
     /// Checks the producer and the consumer, and prefers an obstacle that is final.

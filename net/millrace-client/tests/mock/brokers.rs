@@ -1,5 +1,7 @@
 //! Three brokers with one topic, `t`, of two partitions. Broker N leads partition N at first.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use protocol::api::{request_header_version, response_header_version};
 use protocol::messages::*;
@@ -24,6 +26,8 @@ pub struct Brokers {
     pub logs: Vec<Log>,
     pub coordinators: Coordinators,
     pub throttle_ms: i32,
+    /// Whether OffsetCommit 10 is served, which names topics by id.
+    pub commits_by_id: bool,
     /// The error for the next request of this API, in [`Self::respond_at_once`].
     pub rejection: Option<(ApiKey, ErrorCode)>,
     /// The OAuth tokens that are accepted, if the brokers use SASL.
@@ -69,6 +73,13 @@ impl Call {
         }
     }
 
+    /// How long a broker may hold the request.
+    pub fn wait(&self) -> Duration {
+        let wait_ms =
+            if self.api == ApiKey::Fetch { Reader::new(&self.body).i32().unwrap() } else { 0 };
+        Duration::from_millis(wait_ms as u64)
+    }
+
     pub fn serve<T: ApiRequest>(&self, serve: impl FnOnce(T) -> T::Response) -> Option<BytesMut> {
         self.serve_later(|request| Some(serve(request)))
     }
@@ -107,6 +118,7 @@ impl Brokers {
             logs: vec![log(0), log(1)],
             coordinators: Coordinators::default(),
             throttle_ms: 0,
+            commits_by_id: true,
             rejection: None,
             tokens: None,
             logins: Vec::new(),
@@ -175,7 +187,11 @@ impl Brokers {
             api_versions_response::ApiVersion::default()
                 .with_api_key(range.api as i16)
                 .with_min_version(range.min)
-                .with_max_version(range.max)
+                .with_max_version(if range.api == ApiKey::OffsetCommit && !self.commits_by_id {
+                    9
+                } else {
+                    range.max
+                })
         });
         let feature = api_versions_response::FinalizedFeatureKey::default()
             .with_name(text("transaction.version"))

@@ -126,7 +126,10 @@ impl Coordinators {
                 response.with_producer_epoch(self.producer_epoch)
             }),
             ApiKey::ConsumerGroupHeartbeat => call.serve(|it| self.heartbeat(it, error, topic_id)),
-            ApiKey::OffsetCommit => call.serve(|request| self.commit(request, error)),
+            ApiKey::OffsetCommit => call.serve(|request: OffsetCommitRequest| {
+                let is_unknown = call.version >= 10 && request.topics[0].topic_id != topic_id;
+                self.commit(request, error.or(is_unknown.then_some(ErrorCode::UnknownTopicId)))
+            }),
             ApiKey::OffsetFetch => call.serve(|request| self.committed(request, error)),
             api => panic!("{api:?} is not served"),
         }

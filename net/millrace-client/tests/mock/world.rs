@@ -20,7 +20,6 @@ use super::brokers::{Brokers, Call};
 
 /// More turns without time passing are a busy loop.
 const TURNS_MAX: usize = 10_000;
-const FETCH_WAIT: Duration = Duration::from_millis(100);
 
 /// What happens to one request.
 #[derive(Debug, Clone)]
@@ -45,6 +44,8 @@ struct Link {
     requests: VecDeque<(Duration, Bytes)>,
     responses: Vec<u8>,
     is_closed: bool,
+    /// Its requests vanish.
+    is_forgotten: bool,
 }
 
 pub struct World {
@@ -56,6 +57,8 @@ pub struct World {
     pub faults: Vec<(ApiKey, Fault)>,
     /// These brokers receive requests, and serve them only once they are removed from here.
     pub silent: BTreeSet<i32>,
+    /// A request of this API silences its connection for good.
+    pub blocked: Option<ApiKey>,
     /// The broker and API of each request so far.
     pub requests: Vec<(i32, ApiKey)>,
     pub connects: Vec<Address>,
@@ -89,6 +92,7 @@ impl World {
             brokers: Brokers::new(),
             faults: Vec::new(),
             silent: BTreeSet::new(),
+            blocked: None,
             requests: Vec::new(),
             connects: Vec::new(),
             read_bytes_max: usize::MAX,
@@ -108,7 +112,7 @@ impl World {
             }
             let waiting = self.links.values().filter_map(|link| link.requests.front());
             let due = waiting
-                .flat_map(|(at, _)| [*at, *at + FETCH_WAIT])
+                .flat_map(|(at, frame)| [*at, *at + Call::parse(0, frame).wait()])
                 .filter(|due| *due > self.now)
                 .min();
             self.now = self.session.io(self.now).deadline().min(due.unwrap_or(end)).min(end);
@@ -165,7 +169,10 @@ impl World {
                     let frame = output.split_to(length);
                     let api = ApiKey::try_from(Reader::new(&frame).i16().unwrap()).unwrap();
                     self.requests.push((link.broker, api));
-                    link.requests.push_back((self.now + self.latency, frame));
+                    link.is_forgotten |= self.blocked == Some(api);
+                    if !link.is_forgotten {
+                        link.requests.push_back((self.now + self.latency, frame));
+                    }
                 }
             }
             Action::Close(id) => drop(self.links.remove(&id).unwrap()),
@@ -181,7 +188,7 @@ impl World {
                 }
                 let mut call = Call::parse(link.broker, frame);
                 call.is_on_socket = link.is_socket;
-                call.is_due = self.now >= *at + FETCH_WAIT;
+                call.is_due = self.now >= *at + call.wait();
                 let fault = self.faults.iter().position(|(api, _)| *api == call.api);
                 let fault = fault.map(|position| self.faults.remove(position).1);
                 call.is_due |= fault.is_some();
@@ -220,6 +227,11 @@ impl World {
     /// Breaks all connections to a broker.
     pub fn disconnect(&mut self, broker: i32) {
         self.links.values_mut().for_each(|link| link.is_closed |= link.broker == broker);
+    }
+
+    /// Silences all open connections, as a firewall does that has lost its state.
+    pub fn forget_connections(&mut self) {
+        self.links.values_mut().for_each(|link| link.is_forgotten = true);
     }
 
     pub fn fault(&mut self, api: ApiKey, fault: Fault) {
