@@ -47,6 +47,9 @@ pub struct Options {
     pub retry_backoff: Duration,
     /// A larger response closes its connection. Default: 128 MiB.
     pub response_bytes_max: usize,
+    /// Keeps a poll short: it reads about this much, and sends about this much of a backlog. Raise
+    /// it if you poll seldom. Default: 64 KiB.
+    pub poll_bytes_max: usize,
 
     /// The producer stops retrying a record after this time. Default: 30 s.
     pub delivery_timeout: Duration,
@@ -142,6 +145,7 @@ impl Options {
             request_timeout: Duration::from_secs(10),
             retry_backoff: Duration::from_millis(20),
             response_bytes_max: 128 << 20,
+            poll_bytes_max: 64 << 10,
             delivery_timeout: Duration::from_secs(30),
             send_buffer_bytes: 32 << 20,
             batch_bytes_max: 256 << 10,
@@ -179,6 +183,7 @@ impl Options {
         }
         for (name, bytes) in [
             ("response_bytes_max", self.response_bytes_max),
+            ("poll_bytes_max", self.poll_bytes_max),
             ("send_buffer_bytes", self.send_buffer_bytes),
             ("batch_bytes_max", self.batch_bytes_max),
             ("record_bytes_max", self.record_bytes_max),

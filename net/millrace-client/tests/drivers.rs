@@ -74,16 +74,19 @@ fn has_read(client: &mut Client, value: &[u8]) -> bool {
 }
 
 fn assert_round_trip(options: Options) {
+    let poll_bytes_max = options.poll_bytes_max;
     let mut client = Client::new(options).unwrap();
     let topic = client.open_topic("t", TIMEOUT).unwrap();
     let value = send_large(&mut client, topic);
     client.flush(TIMEOUT).unwrap();
     client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
-    let began = Instant::now();
+    let (began, mut polls) = (Instant::now(), 0);
     while !has_read(&mut client, &value) {
         assert!(began.elapsed() < TIMEOUT);
-        client.poll().unwrap();
+        client.wait(TIMEOUT).unwrap();
+        polls += 1;
     }
+    assert!(polls >= LARGE_BYTES / poll_bytes_max, "only {polls} polls have read it all");
 }
 
 #[test]

@@ -1,22 +1,24 @@
 //! What is fetched and not yet read, in the order of arrival, for all partitions.
 //!
-//! Batches are copied here from their connection, so that the next fetch can leave at once. They
-//! lie back to back in `bytes[head..]`, in the order of their entries.
+//! A batch is verified and decompressed when its first record is wanted, not during a poll.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use record::records::parse_record;
-use record::{BatchHeader, BatchView, Codec, Decompressor, TimestampType};
+use record::{
+    AbortFilter, BatchHeader, Codec, Decompressor, FetchedBatch, FetchedBatches, TimestampType,
+};
 
 use super::cursor::{Cursor, Cursors, Fetching, Position};
+use super::frames::{Frames, Span};
 use crate::{ConsumerRecord, Error, Options, TopicPartition};
 
 pub(super) enum Item {
-    /// A batch with this many bytes.
-    Batch(usize),
-    /// The position moves without records: past markers and aborted batches, or after a reset.
-    Jump(Position),
+    /// Complete batches. Those that have been read are cut from the span.
+    Batches(Span, AbortFilter),
+    /// The position was not in the log, and this one has been looked up instead.
+    Reset(Position),
     Stop(Box<Error>),
 }
 
@@ -26,7 +28,7 @@ struct Entry {
     item: Item,
 }
 
-/// The first entry's batch, while it is being read.
+/// The first entry's first batch, while it is being read.
 struct Reading {
     header: BatchHeader,
     is_compressed: bool,
@@ -37,8 +39,7 @@ struct Reading {
 
 pub(super) struct Buffer {
     entries: VecDeque<Entry>,
-    bytes: Vec<u8>,
-    head: usize,
+    pub frames: Frames,
     bytes_max: usize,
     reading: Option<Reading>,
     decompressor: Decompressor,
@@ -49,8 +50,7 @@ impl Buffer {
     pub fn new(options: &Options) -> Buffer {
         Buffer {
             entries: VecDeque::new(),
-            bytes: Vec::new(),
-            head: 0,
+            frames: Frames::default(),
             bytes_max: options.receive_buffer_bytes,
             reading: None,
             decompressor: Decompressor::new(options.decompressed_bytes_max),
@@ -63,20 +63,11 @@ impl Buffer {
     }
 
     pub fn is_full(&self) -> bool {
-        self.bytes.len() - self.head + self.entries.len() * size_of::<Entry>() >= self.bytes_max
+        self.frames.held_bytes() + self.entries.len() * size_of::<Entry>() >= self.bytes_max
     }
 
     pub fn push(&mut self, partition: TopicPartition, cursor: &Cursor, item: Item) {
         self.entries.push_back(Entry { partition, generation: cursor.generation, item });
-    }
-
-    pub fn push_batch(&mut self, partition: TopicPartition, cursor: &Cursor, batch: &[u8]) {
-        if self.head >= self.bytes.len() - self.head {
-            self.bytes.drain(..self.head);
-            self.head = 0;
-        }
-        self.bytes.extend_from_slice(batch);
-        self.push(partition, cursor, Item::Batch(batch.len()));
     }
 
     /// Stops fetching. The application gets the error after the records before it.
@@ -86,8 +77,8 @@ impl Buffer {
     }
 
     fn pop(&mut self) {
-        if let Some(Entry { item: Item::Batch(bytes), .. }) = self.entries.pop_front() {
-            self.head += bytes;
+        if let Some(Entry { item: Item::Batches(span, _), .. }) = self.entries.pop_front() {
+            self.frames.release(span);
         }
         self.reading = None;
     }
@@ -103,9 +94,11 @@ impl Buffer {
             return Ok(None);
         };
         let header = &reading.header;
-        let records = match reading.is_compressed {
-            true => &self.decompressed[..],
-            false => &self.bytes[self.head + record::layout::RECORDS..self.head + header.size],
+        let records = match self.entries.front() {
+            Some(Entry { item: Item::Batches(span, _), .. }) if !reading.is_compressed => {
+                &self.frames.get(span)[record::layout::RECORDS..header.size]
+            }
+            _ => &self.decompressed[..],
         };
         let record = match parse_record(records, &mut reading.at) {
             Ok(record) => record,
@@ -132,24 +125,32 @@ impl Buffer {
     /// Works off entries until the first is a batch with a record to read.
     #[inline]
     fn find_record(&mut self, cursors: &mut Cursors) -> Result<Option<TopicPartition>, Error> {
-        while let Some(&Entry { partition, generation, ref item }) = self.entries.front() {
+        while let Some(&mut Entry { partition, generation, ref mut item }) =
+            self.entries.front_mut()
+        {
             let cursor = cursors.all.get_mut(&partition).filter(|it| it.generation == generation);
             match (cursor, item, &self.reading) {
                 (None, ..) => {}
-                (Some(_), Item::Batch(_), Some(Reading { records_left: 1.., .. })) => {
+                (Some(_), Item::Batches(..), Some(Reading { records_left: 1.., .. })) => {
                     return Ok(Some(partition));
                 }
-                (Some(cursor), Item::Batch(_), Some(Reading { header, .. })) => {
-                    cursor.position = Some(Position::after(header));
+                (Some(cursor), Item::Batches(span, _), Some(Reading { header, .. })) => {
+                    if cursor.position.is_none_or(|it| it.offset < header.next_offset()) {
+                        cursor.position = Some(Position::after(header));
+                    }
+                    span.range.start += header.size;
+                    self.reading = None;
+                    continue;
                 }
-                (Some(cursor), Item::Batch(_), None) => {
+                (Some(cursor), Item::Batches(..), None) => {
                     match self.open(cursor.position.map_or(0, |position| position.offset)) {
-                        Ok(reading) => self.reading = Some(reading),
+                        Ok(None) => self.pop(),
+                        Ok(reading) => self.reading = reading,
                         Err(cause) => return Err(stop(cursors, partition, cause)),
                     }
                     continue;
                 }
-                (Some(cursor), Item::Jump(position), _) => cursor.position = Some(*position),
+                (Some(cursor), Item::Reset(position), _) => cursor.position = Some(*position),
                 (Some(_), Item::Stop(cause), _) => {
                     return Err(stop(cursors, partition, Error::clone(cause)));
                 }
@@ -159,10 +160,19 @@ impl Buffer {
         Ok(None)
     }
 
-    /// Decompresses the first batch, and skips its records before `offset`.
-    fn open(&mut self, offset: i64) -> Result<Reading, Error> {
-        let batch = BatchView::parse(&self.bytes[self.head..]).map_err(Error::corrupt)?;
+    /// Verifies and decompresses the first entry's next batch, and skips its records before `offset`.
+    fn open(&mut self, offset: i64) -> Result<Option<Reading>, Error> {
+        let Some(Entry { item: Item::Batches(span, filter), .. }) = self.entries.front_mut() else {
+            return Ok(None);
+        };
+        let Some(fetched) = FetchedBatches::new(self.frames.get(span), 0, []).next() else {
+            return Ok(None);
+        };
+        let FetchedBatch { batch, has_records } = fetched.map_err(Error::corrupt)?;
         let (header, mut records) = (batch.header, batch.records_bytes());
+        if !filter.is_visible(&batch) || !has_records || header.next_offset() <= offset {
+            return Ok(Some(Reading { header, is_compressed: false, at: 0, records_left: 0 }));
+        }
         let codec = header.attributes.codec().map_err(Error::corrupt)?;
         if codec != Codec::None {
             let plain = self.decompressor.decompress(codec, records).map_err(Error::corrupt)?;
@@ -179,7 +189,7 @@ impl Buffer {
             }
             (at, records_left) = (next, records_left - 1);
         }
-        Ok(Reading { header, is_compressed: codec != Codec::None, at, records_left })
+        Ok(Some(Reading { header, is_compressed: codec != Codec::None, at, records_left }))
     }
 }
 

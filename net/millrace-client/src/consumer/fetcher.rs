@@ -8,10 +8,11 @@
 use std::time::Duration;
 
 use protocol::ErrorCode as Code;
-use record::{FetchedBatch, FetchedBatches};
+use record::AbortFilter;
 
-use super::buffer::{Buffer, Item};
-use super::cursor::{Cursor, Cursors, Fetching, Pending, Position};
+use super::arrivals::Arrivals;
+use super::buffer::Buffer;
+use super::cursor::{Cursors, Fetching, Pending, Position};
 use super::locator::reset;
 use super::message::{Fetched, Wanted, read_fetched, write_fetch};
 use crate::context::Context;
@@ -83,6 +84,7 @@ pub(super) fn on_fetch(
     cx: &mut Context,
     cursors: &mut Cursors,
     buffer: &mut Buffer,
+    arrivals: &mut Arrivals,
     response: &mut Response<'_>,
 ) -> Parsed {
     let (code, _session_id) = (response.body.code()?, response.body.i32()?);
@@ -99,7 +101,7 @@ pub(super) fn on_fetch(
             cursor.served_by = response.serial;
         }
         is_first = false;
-        on_partition(cx, partition, cursors, buffer, &fetched)
+        on_partition(cx, partition, cursors, buffer, arrivals, &fetched)
     })?;
     // A throttled fetch has no partitions; its connection is muted instead.
     let retry_at = if code.known().is_error() { cx.retry_time() } else { cx.clock.now() };
@@ -112,16 +114,21 @@ fn on_partition(
     partition: TopicPartition,
     cursors: &mut Cursors,
     buffer: &mut Buffer,
+    arrivals: &mut Arrivals,
     fetched: &Fetched<'_>,
 ) -> Parsed {
     let Ok(cursor) = cursors.get(partition) else { return Ok(()) };
     match (fetched.code.known(), fetched.diverges_at) {
+        (Code::None, None) if fetched.records.is_empty() => {}
         (Code::None, None) => {
             let is_filtered = cx.options.isolation == Isolation::ReadCommitted;
             let aborted = if is_filtered { fetched.aborted()? } else { Vec::new() };
-            if let Err(error) = take_batches(partition, cursor, buffer, fetched.records, aborted) {
-                buffer.stop(partition, cursor, error);
-            }
+            arrivals.announce(
+                partition,
+                cursor,
+                fetched.records.clone(),
+                AbortFilter::new(aborted),
+            );
         }
         (Code::None, Some(end_offset)) => on_truncated(cx, partition, cursors, buffer, end_offset),
         (Code::OffsetOutOfRange, _) => reset(cx, partition, cursor, buffer, fetched.code.error()),
@@ -131,27 +138,6 @@ fn on_partition(
             cursor.retry_at = cx.redirect(partition, fetched.leader);
         }
         _ => buffer.stop(partition, cursor, fetched.code.error()),
-    }
-    Ok(())
-}
-
-/// Verifies the batches, and moves those with records to read into the buffer.
-fn take_batches(
-    partition: TopicPartition,
-    cursor: &mut Cursor,
-    buffer: &mut Buffer,
-    records: &[u8],
-    aborted: Vec<(i64, i64)>,
-) -> Result<(), Error> {
-    let Fetching::From(from) = cursor.fetching else { return Ok(()) };
-    for fetched in FetchedBatches::new(records, from.offset, aborted) {
-        let FetchedBatch { batch, has_records } = fetched.map_err(Error::corrupt)?;
-        let header = &batch.header;
-        match has_records {
-            true => buffer.push_batch(partition, cursor, batch.bytes()),
-            false => buffer.push(partition, cursor, Item::Jump(Position::after(header))),
-        }
-        cursor.fetching = Fetching::From(Position::after(header));
     }
     Ok(())
 }

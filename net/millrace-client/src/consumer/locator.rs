@@ -58,7 +58,7 @@ pub(super) fn reset(
 fn found(partition: TopicPartition, cursor: &mut Cursor, buffer: &mut Buffer, position: Position) {
     cursor.fetching = Fetching::From(position);
     match cursor.position {
-        Some(_) => buffer.push(partition, cursor, Item::Jump(position)),
+        Some(_) => buffer.push(partition, cursor, Item::Reset(position)),
         None => cursor.position = Some(position),
     }
 }

@@ -1,5 +1,6 @@
 //! Fetch requests and responses, versions 13 to 16, without fetch sessions.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -33,7 +34,8 @@ pub(super) struct Fetched<'a> {
     pub code: ErrorCode,
     /// Positioned at the array of aborted transactions.
     aborted: Reader<'a>,
-    pub records: &'a [u8],
+    /// Where its batches are in the response's frame.
+    pub records: Range<usize>,
     /// Where the leader's log ends for the epoch that was last read, if that is before the offset.
     pub diverges_at: Option<i64>,
     pub leader: Option<Leader>,
@@ -101,7 +103,8 @@ pub(super) fn read_fetched<'a>(
             let aborted = body.clone();
             body.structs(|transaction| Ok(transaction.take(2 * 8).map(drop)?))?;
             let _preferred_read_replica = body.i32()?;
-            let records = body.nullable_bytes(true)?.unwrap_or_default();
+            let bytes = body.nullable_bytes(true)?.unwrap_or_default().len();
+            let records = body.position() - bytes..body.position();
             let (mut diverges_at, mut leader) = (None, None);
             body.tagged_fields(|tag, field| {
                 match tag {

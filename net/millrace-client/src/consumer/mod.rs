@@ -1,9 +1,11 @@
 //! The consumer: assigned partitions, fetching, and membership in a group (KIP-848).
 
+mod arrivals;
 mod buffer;
 mod commits;
 mod cursor;
 mod fetcher;
+mod frames;
 mod handle;
 mod locator;
 mod member;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::arrivals::Arrivals;
 use super::buffer::Buffer;
 use super::commits::Commits;
 use super::cursor::{Cursors, Fetching};
@@ -11,7 +12,7 @@ use super::offsets::Counters;
 use super::{locator, recreation};
 use crate::context::Context;
 use crate::metadata::Coordinator;
-use crate::network::{Call, Lane, Lost, Response, Role};
+use crate::network::{Call, Input, Lane, Lost, Response, Role};
 use crate::readiness::{Obstacle, Readiness, awaiting_coordinator, check_leader};
 use crate::wire::Parsed;
 use crate::{Error, Options};
@@ -34,6 +35,7 @@ pub(crate) struct Receiver {
     pub(super) buffer: Buffer,
     pub(super) group: Option<Group>,
     fetcher: Fetcher,
+    arrivals: Arrivals,
     /// Whether [`Self::run`] has something new to look at.
     pub has_work: bool,
     /// Whether [`Self::fetch`] has.
@@ -54,6 +56,7 @@ impl Receiver {
             buffer: Buffer::new(options),
             group,
             fetcher: Fetcher::default(),
+            arrivals: Arrivals::new(options),
             has_work: false,
             can_fetch: false,
             awaits_room: false,
@@ -156,7 +159,10 @@ impl Receiver {
     }
 
     pub fn fetch(&mut self, cx: &mut Context) {
-        self.can_fetch = false;
+        self.can_fetch = !self.arrivals.walk(&mut self.cursors, &mut self.buffer);
+        if self.can_fetch {
+            return;
+        }
         self.fetcher.run(cx, &mut self.cursors, &mut self.buffer);
         self.awaits_room = self.buffer.is_full();
     }
@@ -166,7 +172,7 @@ impl Receiver {
         match (response.call, &mut self.group) {
             (Call::Fetch, _) => {
                 self.can_fetch = true;
-                on_fetch(cx, cursors, buffer, response)?;
+                on_fetch(cx, cursors, buffer, &mut self.arrivals, response)?;
             }
             (Call::ListOffsets, _) => locator::on_list_offsets(cx, cursors, buffer, response)?,
             (Call::OffsetFetch, Some(group)) => {
@@ -196,6 +202,12 @@ impl Receiver {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Follows each fetch response, whose frame is the last that was removed from `input`.
+    pub fn keep_batches(&mut self, input: &mut Input) {
+        self.arrivals.keep(input, &mut self.buffer);
+        self.arrivals.walk(&mut self.cursors, &mut self.buffer);
     }
 
     pub fn on_lost(&mut self, cx: &mut Context, lost: &Lost) {

@@ -1,12 +1,12 @@
 //! Opens a socket without blocking.
 //!
-//! The system's resolver can only block, so a host name is looked up on a thread of its own, again
-//! for each connection. Its addresses are tried in turn.
+//! The system's resolver can only block, so a host name is looked up on a thread of its own. The
+//! connections that need it meanwhile share that lookup. Its addresses are tried in turn.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
 
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token, Waker};
@@ -20,32 +20,53 @@ const INTERESTS: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 type Lookup = Arc<OnceLock<io::Result<Vec<SocketAddr>>>>;
 
+struct Running {
+    target: (String, u16),
+    lookup: Lookup,
+    thread: JoinHandle<()>,
+}
+
 pub(super) struct Resolver {
-    waker: Waker,
-    running: AtomicUsize,
+    waker: Arc<Waker>,
+    running: Vec<Running>,
 }
 
 impl Resolver {
     /// Each result causes an event with `token`.
-    pub fn new(registry: &Registry, token: Token) -> io::Result<Arc<Resolver>> {
-        Ok(Arc::new(Resolver { waker: Waker::new(registry, token)?, running: AtomicUsize::new(0) }))
+    pub fn new(registry: &Registry, token: Token) -> io::Result<Resolver> {
+        Ok(Resolver { waker: Arc::new(Waker::new(registry, token)?), running: Vec::new() })
     }
 
-    fn look_up(self: &Arc<Self>, host: String, port: u16) -> io::Result<Lookup> {
-        if self.running.load(Ordering::Relaxed) >= LOOKUPS_MAX {
+    /// A lookup's thread inherits the caller's CPU and priority, so a pinned real-time thread that
+    /// spins would never let it run. A thread that was started in advance would inherit them too, if
+    /// the client is created after the pinning.
+    #[inline]
+    pub fn yield_to_lookups(&mut self) {
+        if !self.running.is_empty() {
+            std::thread::yield_now();
+            self.running.retain(|it| !it.thread.is_finished());
+        }
+    }
+
+    fn look_up(&mut self, host: String, port: u16) -> io::Result<Lookup> {
+        let target = (host, port);
+        if let Some(same) =
+            self.running.iter().find(|it| it.target == target && it.lookup.get().is_none())
+        {
+            return Ok(same.lookup.clone());
+        }
+        if self.running.len() >= LOOKUPS_MAX {
             return Err(io::Error::other("too many host names are being resolved"));
         }
         let lookup = Lookup::default();
-        let (resolver, result) = (self.clone(), lookup.clone());
-        self.running.fetch_add(1, Ordering::Relaxed);
-        let spawned =
+        let (waker, wanted, result) = (self.waker.clone(), target.clone(), lookup.clone());
+        let thread =
             std::thread::Builder::new().name("millrace-resolve".into()).spawn(move || {
-                result.get_or_init(|| (host, port).to_socket_addrs().map(Iterator::collect));
-                resolver.running.fetch_sub(1, Ordering::Relaxed);
+                result.get_or_init(|| wanted.to_socket_addrs().map(Iterator::collect));
                 // If this fails, the connection times out and is opened again.
-                let _ = resolver.waker.wake();
-            });
-        spawned.inspect_err(|_| _ = self.running.fetch_sub(1, Ordering::Relaxed))?;
+                let _ = waker.wake();
+            })?;
+        self.running.push(Running { target, lookup: lookup.clone(), thread });
         Ok(lookup)
     }
 }
@@ -61,7 +82,7 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    pub fn new(address: Address, attempt: usize, resolver: &Arc<Resolver>) -> io::Result<Dialer> {
+    pub fn new(address: Address, attempt: usize, resolver: &mut Resolver) -> io::Result<Dialer> {
         let (mut lookup, mut untried) = (None, Vec::new());
         if let Address::Tcp { host, port } = &address {
             match host.parse::<IpAddr>() {

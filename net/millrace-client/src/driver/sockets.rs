@@ -1,11 +1,10 @@
 //! Performs a session's actions on sockets, and passes it what they receive.
 //!
-//! Readiness is edge-triggered, so a socket is read until it is drained, and written until it is
-//! full or the output is empty. An idle poll is one system call, and usually none if all connections
-//! use shared memory.
+//! Readiness is edge-triggered, so a socket counts as readable until it is drained, and is written
+//! until it is full or the output is empty. Each poll reads from all readable sockets, which share
+//! its budget. An idle poll is one system call, and usually none if all connections use shared memory.
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token};
@@ -15,6 +14,8 @@ use super::stream::{Socket, Stream};
 use crate::{Action, Address, ConnectionId, Io};
 
 const RESOLVER: Token = Token(usize::MAX);
+/// A smaller share of the budget would not be worth its system call.
+const READ_BYTES_MIN: usize = 4 << 10;
 const EVENTS_MAX: usize = 256;
 /// With shared memory, the poller has only closed connections to report to a client that is awake.
 const POLLER_INTERVAL: Duration = Duration::from_millis(1);
@@ -27,14 +28,22 @@ enum State {
 struct Slot {
     id: ConnectionId,
     state: State,
+    /// Whether the stream may have bytes that the poller will not report again.
+    is_readable: bool,
+    is_closing: bool,
 }
 
 /// Why a slot is served.
 #[derive(Clone, Copy)]
 enum Cause {
     Output,
-    Memory,
-    Readable { is_closing: bool },
+    /// The poller has reported input, which is read afterwards.
+    Reported {
+        is_closing: bool,
+    },
+    Input {
+        bytes_max: usize,
+    },
 }
 
 /// The sockets by [`ConnectionId::index`].
@@ -49,7 +58,8 @@ pub(super) struct Sockets {
     pub poll: Poll,
     events: Events,
     slots: Slots,
-    resolver: Arc<Resolver>,
+    resolver: Resolver,
+    poll_bytes_max: usize,
     /// How often each slot has been dialed since it last received something.
     attempts: Vec<usize>,
     /// When the poller was last asked.
@@ -66,7 +76,16 @@ impl Sockets {
         let slots = Slots::new(options);
         let events = Events::with_capacity(EVENTS_MAX);
         let (attempts, polled) = (Vec::new(), Instant::now());
-        Ok(Sockets { poll, events, slots, resolver, attempts, polled, is_asleep: false })
+        Ok(Sockets {
+            poll,
+            events,
+            slots,
+            resolver,
+            poll_bytes_max: options.poll_bytes_max,
+            attempts,
+            polled,
+            is_asleep: false,
+        })
     }
 
     #[inline]
@@ -84,8 +103,15 @@ impl Sockets {
         let (index, count) = (id.index(), self.attempts.len().max(id.index() + 1));
         self.slots.all.resize_with(count, || None);
         self.attempts.resize(count, 0);
-        match Dialer::new(address, self.attempts[index], &self.resolver) {
-            Ok(dialer) => self.slots.all[index] = Some(Slot { id, state: State::Dialing(dialer) }),
+        match Dialer::new(address, self.attempts[index], &mut self.resolver) {
+            Ok(dialer) => {
+                self.slots.all[index] = Some(Slot {
+                    id,
+                    state: State::Dialing(dialer),
+                    is_readable: false,
+                    is_closing: false,
+                })
+            }
             Err(error) => io.failed(id, &error),
         }
         self.attempts[index] += 1;
@@ -94,12 +120,14 @@ impl Sockets {
     /// Must precede every sleep on the poller. Returns whether the caller may sleep.
     pub fn prepare_sleep(&mut self) -> bool {
         self.is_asleep = true;
-        self.slots.streams().flatten().all(Stream::prepare_sleep)
+        !self.slots.all.iter().flatten().any(|slot| slot.is_readable)
+            && self.slots.streams().flatten().all(Stream::prepare_sleep)
     }
 
     /// Waits for readiness, and returns whether there may be more than was collected.
     #[inline]
     pub fn wait(&mut self, timeout: Duration) -> io::Result<bool> {
+        self.resolver.yield_to_lookups();
         let uses_memory = |it: Option<&Stream>| it.and_then(Stream::is_memory_ready).is_some();
         if !self.is_asleep && self.slots.streams().all(uses_memory) {
             let now = Instant::now();
@@ -122,16 +150,10 @@ impl Sockets {
     /// Serves the shared memory that is ready, and the sockets that [`Self::wait`] found ready.
     #[inline]
     pub fn serve_ready(&mut self, io: &mut Io<'_>) {
-        for index in 0..self.slots.all.len() {
-            let stream = self.slots.all[index].as_ref().and_then(Slot::stream);
-            if stream.and_then(Stream::is_memory_ready) == Some(true) {
-                self.slots.serve(io, &self.poll, index, Cause::Memory);
-            }
-        }
         for event in &self.events {
             let is_closing = event.is_read_closed() || event.is_error();
             let is_readable = event.is_readable() || is_closing;
-            let cause = if is_readable { Cause::Readable { is_closing } } else { Cause::Output };
+            let cause = if is_readable { Cause::Reported { is_closing } } else { Cause::Output };
             match event.token() {
                 RESOLVER => (0..self.slots.all.len())
                     .for_each(|index| self.slots.serve(io, &self.poll, index, Cause::Output)),
@@ -141,6 +163,18 @@ impl Sockets {
                         self.attempts[index] = 0;
                     }
                 }
+            }
+        }
+        let mut readable_count = 0;
+        for slot in self.slots.all.iter_mut().flatten() {
+            slot.is_readable |= slot.stream().and_then(Stream::is_memory_ready) == Some(true);
+            readable_count += usize::from(slot.is_readable);
+        }
+        let Some(share) = self.poll_bytes_max.checked_div(readable_count) else { return };
+        let cause = Cause::Input { bytes_max: share.max(READ_BYTES_MIN) };
+        for index in 0..self.slots.all.len() {
+            if self.slots.all[index].as_ref().is_some_and(|slot| slot.is_readable) {
+                self.slots.serve(io, &self.poll, index, cause);
             }
         }
     }
@@ -177,10 +211,13 @@ impl Slots {
             State::Open(stream) => {
                 match cause {
                     Cause::Output => {}
-                    Cause::Memory => receive(stream, io, slot.id, false)?,
-                    Cause::Readable { is_closing } => {
-                        stream.on_readable(is_closing)?;
-                        receive(stream, io, slot.id, is_closing)?;
+                    Cause::Reported { is_closing } => {
+                        slot.is_readable = true;
+                        slot.is_closing |= is_closing;
+                        return stream.on_readable(is_closing);
+                    }
+                    Cause::Input { bytes_max } => {
+                        slot.is_readable = receive(stream, io, slot.id, slot.is_closing, bytes_max)?
                     }
                 }
                 transmit(stream, io, slot.id)
@@ -224,18 +261,21 @@ impl Slots {
     }
 }
 
+/// Returns whether the budget has ended before the input.
 fn receive(
     stream: &mut Stream,
     io: &mut Io<'_>,
     id: ConnectionId,
     is_closing: bool,
-) -> io::Result<()> {
-    loop {
+    mut bytes_left: usize,
+) -> io::Result<bool> {
+    while bytes_left > 0 {
         let space = io.input(id);
-        if space.is_empty() {
-            return Ok(());
+        let bytes_max = space.len().min(bytes_left);
+        if bytes_max == 0 {
+            return Ok(false);
         }
-        match stream.read(space) {
+        match stream.read(&mut space[..bytes_max]) {
             Ok((0, _)) => {
                 return Err(io::Error::new(
                     ErrorKind::UnexpectedEof,
@@ -244,15 +284,17 @@ fn receive(
             }
             Ok((bytes, is_drained)) => {
                 io.received(id, bytes);
+                bytes_left -= bytes;
                 if is_drained && !is_closing {
-                    return Ok(());
+                    return Ok(false);
                 }
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
+    Ok(true)
 }
 
 fn transmit(stream: &mut Stream, io: &mut Io<'_>, id: ConnectionId) -> io::Result<()> {

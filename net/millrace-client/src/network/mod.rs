@@ -6,6 +6,7 @@ mod input;
 mod pool;
 mod request;
 
+pub(crate) use input::Input;
 pub(crate) use pool::{Lost, Network};
 pub use request::{Action, ConnectionId};
 pub(crate) use request::{Call, Lane, Request, Response, Role, Serial};

@@ -54,6 +54,8 @@ pub(super) struct Accumulator {
     /// The topics that are produced to, each with the metadata version whose replicas are held.
     pub topics: Vec<(Topic, u64)>,
     pub pool: BatchPool,
+    /// The size of the records since the sender last ran.
+    pub new_bytes: usize,
     /// Whether a record has named a partition that the metadata lacks.
     pub doubts_metadata: bool,
     batch_bytes_max: usize,
@@ -72,6 +74,7 @@ impl Accumulator {
             active: Vec::new(),
             topics: Vec::new(),
             pool: BatchPool::new(options),
+            new_bytes: 0,
             doubts_metadata: false,
             batch_bytes_max: options.batch_bytes_max,
             record_bytes_max: options.record_bytes_max,
@@ -124,6 +127,7 @@ impl Accumulator {
         self.pool.reserve(BATCH_OVERHEAD_BYTES + bytes + TOKEN_BYTES)?;
         let mut batch = self.pool.take();
         push(&mut batch, record, timestamp_ms);
+        self.new_bytes += batch.builder.size();
         let queue = self.queues.of(partition);
         if queue.batches.is_empty() {
             self.active.push(partition);
@@ -146,6 +150,7 @@ impl Accumulator {
         }
         self.pool.reserve(bytes + TOKEN_BYTES)?;
         push(batch, record, timestamp_ms);
+        self.new_bytes += bytes;
         Ok(true)
     }
 

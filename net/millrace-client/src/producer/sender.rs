@@ -1,6 +1,7 @@
 //! Turns batches into Produce requests, and responses into outcomes.
 //!
 //! Nothing lingers: a batch is sent by the first poll at which its partition's window has room.
+//! Only a backlog is rationed: a run sends as much as was queued since the last, plus its budget.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use super::transaction::Transactions;
 use crate::consumer::Counters;
 use crate::context::Context;
 use crate::metadata::Inquiry;
-use crate::network::{Call, Lane, Lost, Response, Role, Serial};
+use crate::network::{Call, ConnectionId, Lane, Lost, Response, Role, Serial};
 use crate::options::millis;
 use crate::readiness::{Readiness, awaiting_coordinator, check_leader, check_topic};
 use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
@@ -31,6 +32,7 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Sendable {
     broker: i32,
+    connection: ConnectionId,
     partition: TopicPartition,
     position: usize,
     bytes: usize,
@@ -119,7 +121,12 @@ impl Sender {
             Some(transactions) => transactions.run(cx, &self.accumulator.active),
             None => self.request_id(cx),
         };
-        while id.is_some_and(|id| self.find_sendable(cx, id)) && self.send(cx) {}
+        let mut budget =
+            cx.options.poll_bytes_max + std::mem::take(&mut self.accumulator.new_bytes);
+        while budget > 0 && id.is_some_and(|id| self.find_sendable(cx, id, &mut budget)) {
+            self.send(cx);
+        }
+        self.has_work = budget == 0;
     }
 
     fn hold_replicas(&mut self, cx: &mut Context) {
@@ -180,34 +187,48 @@ impl Sender {
         self.id
     }
 
-    /// Finds the next batch of each partition, and returns whether there is any.
-    fn find_sendable(&mut self, cx: &mut Context, id: ProducerId) -> bool {
+    /// Finds the next batch of each partition within the budget, and returns whether there is any.
+    fn find_sendable(&mut self, cx: &mut Context, id: ProducerId, budget: &mut usize) -> bool {
         self.sendable.clear();
         for &partition in &self.accumulator.active {
             let queue = self.accumulator.queues.of(partition);
             queue.use_id(id, self.transactions.is_some());
-            if let Some(position) = queue.sendable(&mut cx.clock)
+            if *budget > 0
+                && let Some(position) = queue.sendable(&mut cx.clock)
                 && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
                 && let Some(leader) = cx.leader(partition)
+                && let Some(connection) = cx.leader_connection(leader.broker, Lane::Produce)
             {
                 let bytes = queue.batches[position].builder.size();
-                self.sendable.push(Sendable { broker: leader.broker, partition, position, bytes });
+                *budget = budget.saturating_sub(bytes);
+                self.sendable.push(Sendable {
+                    broker: leader.broker,
+                    connection,
+                    partition,
+                    position,
+                    bytes,
+                });
             }
+        }
+        if *budget == 0 {
+            // The partitions that were left out lead the next run.
+            let served = self.sendable.iter().map(|it| it.partition);
+            let mut unseen = served.clone().peekable();
+            self.accumulator.active.retain(|it| unseen.next_if_eq(it).is_none());
+            self.accumulator.active.extend(served);
         }
         self.sendable.sort_unstable();
         !self.sendable.is_empty()
     }
 
-    /// Sends what was found, and returns whether any connection took it. A connection that has room
-    /// for one request takes all of a round, so that no partition starves the later ones.
-    fn send(&mut self, cx: &mut Context) -> bool {
+    /// Sends what was found. A connection that has room for one request takes all of a round, so
+    /// that no partition starves the later ones.
+    fn send(&mut self, cx: &mut Context) {
         let is_v2 = self.transactions.as_ref().is_none_or(Transactions::is_v2);
         let api = Api::PRODUCE.in_transaction_version(is_v2);
         let timeout_ms = millis(cx.options.request_timeout);
-        let mut has_sent = false;
         for mut rest in self.sendable.chunk_by(|a, b| a.broker == b.broker) {
-            let broker = rest[0].broker;
-            let Some(connection) = cx.leader_connection(broker, Lane::Produce) else { continue };
+            let Sendable { broker, connection, .. } = rest[0];
             while !rest.is_empty() {
                 let batches;
                 (batches, rest) = rest.split_at(fitting_count(rest));
@@ -231,12 +252,10 @@ impl Sender {
                     out.end();
                 });
             }
-            has_sent = true;
         }
-        if let (true, Some(transactions)) = (has_sent, &mut self.transactions) {
+        if let Some(transactions) = &mut self.transactions {
             transactions.on_produce_sent();
         }
-        has_sent
     }
 
     pub fn on_produce(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {

@@ -134,15 +134,20 @@ impl Io<'_> {
         input.fill(bytes);
         loop {
             let cx = &mut self.0.cx;
-            match cx.network.next_response(connection, &mut input, cx.clock.now()) {
-                Ok(None) => break,
-                Ok(Some(mut response)) => match self.dispatch(&mut response) {
-                    Ok(()) => self.0.cx.network.on_response(connection, &mut self.0.cx.clock),
-                    Err(Fault(error)) => {
-                        self.0.cx.network.lose(&response, error.clone());
-                        return self.fail(connection, error);
-                    }
-                },
+            let mut response =
+                match cx.network.next_response(connection, &mut input, cx.clock.now()) {
+                    Ok(None) => break,
+                    Ok(Some(response)) => response,
+                    Err(Fault(error)) => return self.fail(connection, error),
+                };
+            let result = self
+                .dispatch(&mut response)
+                .inspect_err(|Fault(error)| self.0.cx.network.lose(&response, error.clone()));
+            if response.call == Call::Fetch {
+                self.0.receiver.keep_batches(&mut input);
+            }
+            match result {
+                Ok(()) => self.0.cx.network.on_response(connection, &mut self.0.cx.clock),
                 Err(Fault(error)) => return self.fail(connection, error),
             }
         }

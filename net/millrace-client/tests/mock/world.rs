@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Returns whether anything happened.
-    fn turn(&mut self) -> bool {
+    pub fn turn(&mut self) -> bool {
         let mut io = self.session.io(self.now);
         let mut is_active = io.deadline() <= self.now;
         if is_active {
