@@ -7,7 +7,8 @@ use crate::session_driver::SessionDriver;
 use crate::shared::{RETRY_PAUSE, payload};
 use checker::{OpId, OpKind, Outcome};
 use millrace_client::{
-    Consumer, Error, Event, Isolation, OffsetReset, Options, Producer, ProducerRecord, Start, Topic,
+    Consumer, ConsumerRecord, Error, Event, Isolation, OffsetReset, Options, Producer,
+    ProducerRecord, Start, Topic,
 };
 use protocol::ErrorCode;
 use runtime::time::{Instant, wall_clock_ms};
@@ -49,6 +50,8 @@ pub fn draw_options(cluster: &Cluster) -> Options {
     options.send_buffer_bytes = any([4_096 + 4 * value_bytes, 1 << 20, 32 << 20]) as usize;
     options.fetch_bytes_max = any([4 * value_bytes, 100_000, 4 << 20]) as usize;
     options.receive_buffer_bytes = any([1, 100_000, 16 << 20]) as usize;
+    options.poll_bytes_max = any([1_024, 64 << 10, 1 << 20]) as usize;
+    options.session_timeout = Duration::from_millis(any([6_000, 10_000, 45_000]));
     options.offset_reset = OffsetReset::Earliest;
     if cluster.has(Feature::Transactions) || cluster.below(2) == 0 {
         options.isolation = Isolation::ReadCommitted;
@@ -88,6 +91,44 @@ pub fn record_poll(cluster: &Cluster, process: u32, record: &Consumed) {
     let (op, partition) = (cluster.begin(process, OpKind::Poll), cluster.partition_id(&record.at));
     cluster.history.borrow_mut().read(op, partition, record.offset, record.value);
     cluster.end(op, Outcome::Ok);
+}
+
+/// See [`PollingClient::send`].
+fn send_value(
+    cluster: &Cluster,
+    producer: &mut Producer<'_>,
+    topic: Topic,
+    at: &TopicPartition,
+    padding: usize,
+) -> Option<u64> {
+    let (value, padding) = (cluster.value(), vec![0; padding]);
+    let bytes = payload(value, cluster.plan.value_bytes);
+    let key = TopicKind::of(&at.0).key(value).map(u64::to_be_bytes);
+    let header = [(&b"padding"[..], Some(&padding[..]))];
+    let record = ProducerRecord::to(topic).partition(at.1).value(&bytes);
+    let record = record.token(value).headers(if padding.is_empty() { &[] } else { &header });
+    let record = key.as_ref().map_or(record, |key| record.key(key));
+    match producer.send(record) {
+        Ok(_) => return Some(value),
+        Err(Error::BufferFull) => cluster.mark("a polling client's send buffer was full"),
+        Err(Error::RecordTooLarge { .. }) if !padding.is_empty() => {}
+        Err(Error::MetadataPending) => {}
+        // A node may not know a new topic yet.
+        Err(error) if code_of(&error) == Some(ErrorCode::UnknownTopicOrPartition) => {}
+        Err(error) => {
+            cluster.violation(format!("polling client: a send to {at:?} failed: {error}"))
+        }
+    }
+    None
+}
+
+/// A record's partition and offset, and its value unless its bytes are wrong.
+type Decoded = (Handle, i64, Option<u64>);
+
+fn decode(record: &ConsumerRecord<'_>, value_bytes: u64) -> Decoded {
+    let bytes = record.value.unwrap_or_default();
+    let value = bytes.first_chunk().map(|number| u64::from_be_bytes(*number));
+    (record.partition, record.offset, value.filter(|value| payload(*value, value_bytes) == bytes))
 }
 
 impl PollingClient {
@@ -135,39 +176,42 @@ impl PollingClient {
     /// Sends a new value, which is also its token, with a header of `padding` bytes unless that is
     /// 0. Returns the value if the session has accepted it.
     pub fn send(&mut self, at: &TopicPartition, padding: usize) -> Option<u64> {
-        let (value, padding) = (self.cluster.value(), vec![0; padding]);
-        let bytes = payload(value, self.cluster.plan.value_bytes);
-        let key = TopicKind::of(&at.0).key(value).map(u64::to_be_bytes);
-        let header = [(&b"padding"[..], Some(&padding[..]))];
-        let record = ProducerRecord::to(self.topic(&at.0)).partition(at.1).value(&bytes);
-        let record = record.token(value).headers(if padding.is_empty() { &[] } else { &header });
-        let record = key.as_ref().map_or(record, |key| record.key(key));
-        match self.producer().send(record) {
-            Ok(_) => return Some(value),
-            Err(Error::BufferFull) => self.cluster.mark("a polling client's send buffer was full"),
-            Err(Error::RecordTooLarge { .. }) if !padding.is_empty() => {}
-            Err(Error::MetadataPending) => {}
-            // A node may not know a new topic yet.
-            Err(error) if code_of(&error) == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => self.fail(format!("a send to {at:?} failed: {error}")),
+        let (cluster, topic) = (self.cluster.clone(), self.topic(&at.0));
+        send_value(&cluster, &mut self.producer(), topic, at, padding)
+    }
+
+    /// Runs [`Producer::transact`], the documented way to process records exactly once, with one new
+    /// value to `output` for each record. Returns the records and the accepted values.
+    pub fn transact(
+        &mut self,
+        records_max: usize,
+        output: &TopicPartition,
+    ) -> (Vec<Consumed>, Vec<u64>) {
+        let (topic, mut taken, mut values) = (self.topic(&output.0), Vec::new(), Vec::new());
+        let (mut producer, mut consumer) = self.driver.session.split(wall_clock_ms());
+        let result = producer.transact(&mut consumer, records_max, |record, producer| {
+            taken.push(decode(&record, self.cluster.plan.value_bytes));
+            values.extend(send_value(&self.cluster, producer, topic, output, 0));
+            Ok::<(), Error>(())
+        });
+        if let Err(error) = result {
+            self.on_read_error(&error);
         }
-        None
+        (taken.into_iter().filter_map(|it| self.check(it)).collect(), values)
     }
 
     pub fn next_record(&mut self) -> Option<Consumed> {
         let value_bytes = self.cluster.plan.value_bytes;
-        let (handle, offset, value) = loop {
+        let decoded = loop {
             match self.consumer().next_record() {
-                Ok(record) => {
-                    let record = record?;
-                    let bytes = record.value.unwrap_or_default();
-                    let value = bytes.first_chunk().map(|number| u64::from_be_bytes(*number));
-                    let value = value.filter(|value| payload(*value, value_bytes) == bytes);
-                    break (record.partition, record.offset, value);
-                }
+                Ok(record) => break decode(&record?, value_bytes),
                 Err(error) => self.on_read_error(&error),
             }
         };
+        self.check(decoded)
+    }
+
+    fn check(&self, (handle, offset, value): Decoded) -> Option<Consumed> {
         let at = self.name(handle);
         if value.is_none() {
             self.fail(format!("the record of {at:?} at {offset} has wrong bytes"));
@@ -204,6 +248,9 @@ impl PollingClient {
                 {
                     self.cluster.mark("a polling consumer resumed at the log start offset");
                 }
+                // The nodes that the client reaches may lag behind the topic's creation.
+                Event::TopicUnavailable { error, .. }
+                    if code_of(&error) == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 notice @ (Event::ConnectionFailed { .. }
                 | Event::PositionReset { .. }
                 | Event::GroupFailed { .. }) => self.fail(format!("{notice:?}")),

@@ -2,8 +2,9 @@
 //!
 //! One has an assigned partition, so only its transactional id fences its predecessors. Two share a
 //! group. Instances abort, stall, die, and start while their predecessor still runs.
+//! They neither seek nor react to rebalances: the client alone must keep them correct.
 
-use super::client::{PollingClient, code_of, draw_options, record_send, within_ms};
+use super::client::{Consumed, PollingClient, code_of, draw_options, record_send, within_ms};
 use super::workload::wait_until_quiet;
 use crate::cluster::ledger::RecordId;
 use crate::cluster::{Cluster, Feature, TopicPartition, transactions};
@@ -107,20 +108,18 @@ impl Instance {
         let cluster = self.client.cluster.clone();
         let pause_ms_max = if cluster.below(2) == 0 { 10 } else { 1_000 };
         self.poll_until(within_ms(&cluster, pause_ms_max)).await?;
-        self.process_input();
-        match cluster.below(12) {
-            0 => self.poll_until(within_ms(&cluster, PAUSE_MS_MAX)).await?,
-            1..4 => self.poll_until(within_ms(&cluster, 20)).await?,
-            _ => {}
-        }
-        let ended = match cluster.below(4) {
-            0 => self.client.producer().abort_transaction(),
-            _ => {
-                self.open.iter_mut().for_each(|open| open.is_committing = true);
-                self.client.producer().commit_transaction()
+        if cluster.below(2) == 0 {
+            let (records_max, at) = (1 + cluster.below(8), transactions::any_partition(&cluster));
+            let (records, values) = self.client.transact(records_max as usize, &at);
+            if !records.is_empty() {
+                let outputs = values.into_iter().map(|value| (at.clone(), value)).collect();
+                self.open =
+                    Some(Transaction { is_committing: true, ..self.record(records, outputs) });
             }
-        };
-        ended.expect("the transaction is open");
+        }
+        if self.open.is_none() {
+            self.transact_in_steps().await?;
+        }
         let dies_at = (cluster.below(15) == 0).then(|| within_ms(&cluster, 20));
         while self.open.is_some() {
             if dies_at.is_some_and(|time| Instant::now() >= time) {
@@ -131,16 +130,54 @@ impl Instance {
         Ok(())
     }
 
-    /// Begins a transaction with some fetched records, some output, and the offsets.
-    fn process_input(&mut self) {
+    /// A transaction that spans polls, and gets its offsets before or after them.
+    async fn transact_in_steps(&mut self) -> Result<(), Stopped> {
         let cluster = self.client.cluster.clone();
         self.client.producer().begin_transaction().expect("the last transaction has ended");
+        let records = (0..=cluster.below(8)).map_while(|_| self.client.next_record()).collect();
+        let outputs = (0..=cluster.below(4)).filter_map(|_| {
+            let at = transactions::any_partition(&cluster);
+            self.client.send(&at, 0).map(|value| (at, value))
+        });
+        let outputs = outputs.collect();
+        self.open = Some(self.record(records, outputs));
+        let sends_offsets_early = cluster.below(2) == 0;
+        if sends_offsets_early {
+            self.send_offsets();
+        }
+        match cluster.below(12) {
+            0 => self.poll_until(within_ms(&cluster, PAUSE_MS_MAX)).await?,
+            1..4 => self.poll_until(within_ms(&cluster, 20)).await?,
+            _ => {}
+        }
+        let ended = match cluster.below(4) {
+            0 => self.client.producer().abort_transaction(),
+            _ => {
+                if !sends_offsets_early {
+                    self.send_offsets();
+                }
+                self.open.iter_mut().for_each(|open| open.is_committing = true);
+                self.client.producer().commit_transaction()
+            }
+        };
+        ended.expect("the transaction is open");
+        Ok(())
+    }
+
+    fn send_offsets(&mut self) {
+        let offsets = self.client.consumer().offsets().expect("it has a group");
+        // It repeats the error of a failed record, after which a commit aborts.
+        _ = self.client.producer().send_offsets(offsets);
+    }
+
+    /// Adds a transaction to the history.
+    fn record(&self, records: Vec<Consumed>, outputs: Vec<(TopicPartition, u64)>) -> Transaction {
+        let cluster = &self.client.cluster;
         let op = cluster.begin(self.process, OpKind::Transaction);
         // An abort moves the position back, as a rebalance would.
         cluster.history.borrow_mut().polled_as(op, Assignment::Subscribed, false);
         let mut inputs = BTreeMap::new();
-        for _ in 0..=cluster.below(8) {
-            let Some(record) = self.client.next_record() else { break };
+        for record in records {
             let partition = cluster.partition_id(&record.at);
             cluster.history.borrow_mut().read(op, partition, record.offset, record.value);
             inputs.insert(partition, record.offset + 1);
@@ -152,17 +189,8 @@ impl Instance {
                 .observe(op, Observation::Committed { group, generation: -1, partition, offset });
             cluster.mark("a polling processor had input");
         }
-        let mut sent_count = 0;
-        for _ in 0..=cluster.below(4) {
-            let at = transactions::any_partition(&cluster);
-            if let Some(value) = self.client.send(&at, 0) {
-                record_send(&cluster, op, &at, value);
-                sent_count += 1;
-            }
-        }
-        let offsets = self.client.consumer().offsets().expect("it has a group");
-        self.client.producer().send_offsets(offsets).expect("the transaction is open");
-        self.open = Some(Transaction { op, sent_count, written: Vec::new(), is_committing: false });
+        outputs.iter().for_each(|(at, value)| record_send(cluster, op, at, *value));
+        Transaction { op, sent_count: outputs.len(), written: Vec::new(), is_committing: false }
     }
 
     async fn poll_until(&mut self, limit: Instant) -> Result<(), Stopped> {
@@ -182,7 +210,6 @@ impl Instance {
                 Event::TransactionCommitted => self.on_committed(),
                 Event::TransactionAborted { .. } => self.on_aborted(),
                 Event::ProducerFailed { error, .. } => return Err(self.on_failed(&error)),
-                // The offsets were sent with the input, so the group fences a late commit.
                 Event::Assigned { .. } | Event::Revoked { .. } | Event::Lost { .. } => {}
                 event => self.client.fail(format!("a processor got {event:?}")),
             }
@@ -230,10 +257,6 @@ impl Instance {
             false => "a polling processor aborted",
         });
         self.client.cluster.end(open.op, Outcome::Fail);
-        let mut consumer = self.client.consumer();
-        for handle in Vec::from_iter(consumer.assignment()) {
-            consumer.seek(handle, Start::Committed).expect("it is assigned");
-        }
     }
 
     /// Only a timeout or a newer producer may end a producer.
