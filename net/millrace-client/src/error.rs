@@ -81,6 +81,9 @@ pub enum Error {
     /// The record was still queued when its transaction was aborted.
     #[error("the transaction was aborted")]
     Aborted,
+    /// The partition has [stopped](crate::Options::stop_on_failure).
+    #[error("an earlier record of the partition has failed; resume the partition to send more")]
+    EarlierRecordFailed,
     /// The transaction's offsets do not cover what was read for it: one of those partitions has
     /// left the consumer or was deleted, or an earlier abort has made the offsets obsolete.
     #[error("the offsets do not match the transaction's input; read again after its abort")]

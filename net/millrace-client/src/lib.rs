@@ -110,20 +110,22 @@ mod readiness;
 mod session;
 #[doc(hidden)]
 pub mod setup;
+mod statistics;
 mod wire;
 
 pub use address::Address;
 pub use consumer::{Consumer, ConsumerRecord, GroupOffsets, Start};
 #[cfg(feature = "tokio")]
 pub use driver::AsyncClient;
-pub use driver::Client;
 #[cfg(feature = "tls")]
 pub use driver::Tls;
+pub use driver::{Client, Transport, Waker};
 pub use error::{Error, ErrorCode};
 pub use event::{Event, RequestId};
 pub use login::Sasl;
 pub use metadata::{Cluster, Topic, TopicPartition};
 pub use network::{Action, ConnectionId};
 pub use options::{Compression, Isolation, OffsetReset, Options};
-pub use producer::{Delivery, Outcome, Producer, ProducerRecord};
+pub use producer::{Delivery, Outcome, Partitioner, Producer, ProducerRecord};
 pub use session::{Io, Session};
+pub use statistics::Statistics;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Address, Error, Sasl};
+use crate::{Address, Error, Partitioner, Sasl};
 
 /// The longest time that the protocol's 32 bits of milliseconds can express.
 const DURATION_MAX: Duration = Duration::from_millis(i32::MAX as u64);
@@ -62,6 +62,11 @@ pub struct Options {
     pub record_bytes_max: usize,
     /// The codec of produced batches. Default: none.
     pub compression: Compression,
+    /// How keys map to partitions. Default: as in Kafka's Java client.
+    pub partitioner: Partitioner,
+    /// Whether a failed record fails all later records of its partition, until
+    /// [`Producer::resume`](crate::Producer::resume), so that the log has no gap. Default: no.
+    pub stop_on_failure: bool,
     /// Makes the producer transactional, and fences earlier producers with this id. Default: none.
     pub transactional_id: Option<String>,
     /// The broker aborts a transaction that is open for longer. Default: 60 s.
@@ -69,10 +74,14 @@ pub struct Options {
 
     /// The group for subscriptions and committed offsets. Default: none.
     pub group_id: Option<String>,
+    /// Makes the member static: after it unsubscribes, its partitions wait one session timeout for
+    /// a client with the same id. Default: none.
+    pub group_instance_id: Option<String>,
     /// The time to give up revoked partitions before the group removes the member. Default: 5 min.
     pub rebalance_timeout: Duration,
-    /// A member gives up its partitions if no heartbeat succeeds for this long, and for two heartbeat
-    /// intervals. Match it to the brokers' `group.consumer.session.timeout.ms`. Default: 45 s.
+    /// A member gives up its partitions if no heartbeat succeeds for this long, and for two
+    /// heartbeat intervals. Match it to the brokers' `group.consumer.session.timeout.ms`. Default:
+    /// 45 s.
     pub session_timeout: Duration,
     /// Whether records of open and aborted transactions are read. Default: they are.
     pub isolation: Isolation,
@@ -151,9 +160,12 @@ impl Options {
             batch_bytes_max: 256 << 10,
             record_bytes_max: 1 << 20,
             compression: Compression::None,
+            partitioner: Partitioner::Murmur2,
+            stop_on_failure: false,
             transactional_id: None,
             transaction_timeout: Duration::from_secs(60),
             group_id: None,
+            group_instance_id: None,
             rebalance_timeout: Duration::from_secs(300),
             session_timeout: Duration::from_secs(45),
             isolation: Isolation::ReadUncommitted,
@@ -202,6 +214,7 @@ impl Options {
             ("client_id", Some(&self.client_id)),
             ("transactional_id", self.transactional_id.as_ref()),
             ("group_id", self.group_id.as_ref()),
+            ("group_instance_id", self.group_instance_id.as_ref()),
         ] {
             if id.is_some_and(|id| !(1..=protocol::wire::STRING_BYTES_MAX).contains(&id.len())) {
                 return Err(Error::invalid(name, "must have 1 to 32,767 bytes"));

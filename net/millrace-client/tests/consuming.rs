@@ -254,3 +254,24 @@ fn a_pause_does_not_bring_back_the_offset_of_a_deleted_topic() {
         assert_eq!(world.read(), Vec::from_iter(expected));
     }
 }
+
+#[test]
+fn the_lag_counts_the_unread_offsets_that_the_isolation_allows() {
+    for (isolation, lag) in [(Isolation::ReadUncommitted, 3), (Isolation::ReadCommitted, 2)] {
+        let mut options = crate::exactly_once::transactional(options());
+        options.isolation = isolation;
+        let mut world = reader(options);
+        let partition = world.topic.partition(0);
+        assert_eq!(world.session.consumer().lag(partition), None);
+        append(&mut world, 0, 0..3);
+        crate::exactly_once::begin(&mut world);
+        world.send(0, 3..4);
+        world.run_ms(500);
+        world.next_number().unwrap();
+        let consumer = world.session.consumer();
+        assert_eq!(
+            (consumer.high_watermark(partition), consumer.lag(partition)),
+            (Some(4), Some(lag))
+        );
+    }
+}

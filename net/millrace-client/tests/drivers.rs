@@ -4,11 +4,14 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use millrace_client::{AsyncClient, Client, Error, Options, ProducerRecord, Start, Topic};
+use millrace_client::{
+    AsyncClient, Client, Error, Options, ProducerRecord, Start, Topic, Transport,
+};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::mock::Brokers;
@@ -73,7 +76,7 @@ fn has_read(client: &mut Client, value: &[u8]) -> bool {
     consumer.next_record().unwrap().inspect(|it| assert!(it.value == Some(value))).is_some()
 }
 
-fn assert_round_trip(options: Options) {
+fn assert_round_trip(options: Options, transport: Transport) {
     let poll_bytes_max = options.poll_bytes_max;
     let mut client = Client::new(options).unwrap();
     let topic = client.open_topic("t", TIMEOUT).unwrap();
@@ -87,17 +90,21 @@ fn assert_round_trip(options: Options) {
         polls += 1;
     }
     assert!(polls >= LARGE_BYTES / poll_bytes_max, "only {polls} polls have read it all");
+    assert_eq!(client.transports().last().unwrap().1, transport);
+    let statistics = client.statistics();
+    assert!(statistics.bytes_sent.min(statistics.bytes_received) > LARGE_BYTES as u64);
+    assert_eq!(statistics.records_read, 1);
 }
 
 #[test]
 fn a_large_record_makes_the_round_trip_by_address_by_name_and_by_socket() {
-    assert_round_trip(tcp_broker("127.0.0.1"));
-    assert_round_trip(tcp_broker("localhost"));
+    assert_round_trip(tcp_broker("127.0.0.1"), Transport::Tcp);
+    assert_round_trip(tcp_broker("localhost"), Transport::Tcp);
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("broker.sock").display().to_string();
     let listener = UnixListener::bind(&path).unwrap();
     serve((&path, 0), move || listener.accept().unwrap().0);
-    assert_round_trip(large(Options::new(format!("unix:{path}"))));
+    assert_round_trip(large(Options::new(format!("unix:{path}"))), Transport::UnixSocket);
 }
 
 #[test]
@@ -235,4 +242,28 @@ fn opening_a_topic_again_asks_the_broker() {
     assert_eq!(client.open_topic("t", Duration::ZERO), Ok(topic));
     brokers.lock().unwrap().topic_error = Some(ErrorCode::TopicAuthorizationFailed);
     assert!(client.open_topic("t", TIMEOUT).is_err());
+}
+
+#[test]
+fn another_thread_makes_the_descriptor_readable_and_ends_the_wait() {
+    within_timeout(|| {
+        // It never responds, and no timer ends within the test.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut options = Options::new(listener.local_addr().unwrap().to_string());
+        [options.suspect_after, options.request_timeout, options.retry_backoff] = [9 * TIMEOUT; 3];
+        let mut client = Client::new(options).unwrap();
+        while client.statistics().bytes_sent == 0 || client.prepare_wait() < TIMEOUT {
+            client.poll().unwrap();
+        }
+        let waker = client.waker();
+        std::thread::spawn(move || waker.wake());
+        tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap().block_on(
+            async {
+                #[allow(deprecated, reason = "the client outlives it")]
+                let watched = tokio::io::unix::AsyncFd::new(client.as_fd()).unwrap();
+                watched.readable().await.unwrap().retain_ready();
+            },
+        );
+        client.wait(Duration::MAX).unwrap();
+    });
 }

@@ -1,4 +1,5 @@
-//! A transaction commits the positions of the records that were read for it, or they are read again.
+//! A transaction commits the positions of the records that were read for it, or they are read
+//! again.
 
 use millrace_client::{Error, Event, OffsetReset, Options, ProducerRecord, Start};
 use protocol::{ApiKey, ErrorCode};

@@ -203,3 +203,15 @@ fn the_last_commit_of_a_leaving_member_is_retried_with_a_new_epoch() {
     assert_eq!(commit_results(&mut world), [true]);
     assert_eq!(world.brokers.coordinators.owned, None);
 }
+
+#[test]
+fn a_static_member_names_its_instance_and_leaves_without_a_rebalance() {
+    let mut options = in_group();
+    options.group_instance_id = Some("a".into());
+    let mut world = crate::exactly_once::member(options);
+    world.session.consumer().commit().unwrap();
+    world.session.consumer().unsubscribe();
+    world.run_ms(0);
+    assert_eq!(world.brokers.coordinators.instances, [0, 1, 1, -2].map(|it| ("a".into(), it)));
+    assert!(world.session.consumer().is_idle());
+}

@@ -1,6 +1,6 @@
 //! The idempotent producer: batching, retries, failover and outcomes.
 
-use millrace_client::{Error, Options, Outcome, ProducerRecord};
+use millrace_client::{Error, Options, Outcome, Partitioner, ProducerRecord};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::mock::{Fault, World, options};
@@ -239,4 +239,41 @@ fn a_send_names_what_is_wrong_with_its_topic_or_partition() {
     let foreign = World::new(options()).session.producer(0).send(ProducerRecord::to(missing));
     assert!(matches!(foreign, Err(Error::Invalid { name: "topic", .. })));
     assert!(world.session.topic("a b").is_err());
+}
+
+#[test]
+fn keys_can_choose_partitions_as_in_librdkafka() {
+    let mut options = options();
+    options.partitioner = Partitioner::Crc32;
+    let mut world = World::unconnected(options);
+    world.brokers.logs.resize_with(97, Default::default);
+    world.run_ms(1);
+    for (key, number) in [("ACME", 43), ("123456789", 17), ("EURUSD", 49), ("a", 80)] {
+        let (key, expected) = (key.as_bytes(), Ok(world.topic.partition(number)));
+        assert_eq!(world.session.cluster().partition_of_key(world.topic, key), expected);
+        assert_eq!(
+            world.session.producer(0).send(ProducerRecord::to(world.topic).key(key)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_partition_can_stop_at_its_first_failed_record_until_it_is_resumed() {
+    let mut options = options();
+    options.stop_on_failure = true;
+    let mut world = warm(options);
+    world.latency = std::time::Duration::from_millis(1);
+    world.fault(ApiKey::Produce, Fault::Reject(ErrorCode::InvalidRecord));
+    world.send(0, 1..8);
+    world.run_ms(500);
+    assert_eq!(outcomes(&mut world), "N".repeat(7));
+    assert_eq!(world.try_send(0, 8), Err(Error::EarlierRecordFailed));
+    world.send(1, 0..1);
+    world.session.producer(0).resume(world.topic.partition(0)).unwrap();
+    world.send(0, 1..3);
+    world.run_ms(500);
+    assert_eq!(world.brokers.logs[0].numbers(), [0, 1, 2]);
+    let statistics = world.session.statistics();
+    assert_eq!((statistics.records_written, statistics.records_failed), (4, 7));
 }

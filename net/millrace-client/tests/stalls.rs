@@ -40,6 +40,11 @@ fn each_replacement_of_a_connection_gets_twice_the_time() {
     world.send(0, 1..2);
     world.run_ms(7500);
     assert_eq!(world.count(ApiKey::Produce), 4);
+    let statistics = world.session.statistics();
+    assert_eq!(
+        (statistics.connections_replaced, statistics.connects),
+        (3, world.connects.len() as u64)
+    );
 }
 
 #[test]

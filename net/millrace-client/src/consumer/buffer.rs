@@ -160,7 +160,8 @@ impl Buffer {
         Ok(None)
     }
 
-    /// Verifies and decompresses the first entry's next batch, and skips its records before `offset`.
+    /// Verifies and decompresses the first entry's next batch, and skips its records before
+    /// `offset`.
     fn open(&mut self, offset: i64) -> Result<Option<Reading>, Error> {
         let Some(Entry { item: Item::Batches(span, filter), .. }) = self.entries.front_mut() else {
             return Ok(None);

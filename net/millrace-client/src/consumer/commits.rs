@@ -32,7 +32,7 @@ pub(super) fn write_offsets(
 ) {
     out.put_i32(membership.epoch);
     out.text(&membership.id);
-    out.nullable_text(None); // group_instance_id
+    out.nullable_text(membership.instance_id.as_deref());
     out.topics(
         &Vec::from_iter(positions),
         |it| it.0.topic,

@@ -54,6 +54,13 @@ pub(super) enum Fetching {
     Stopped,
 }
 
+/// Where a partition ends for each isolation level.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ends {
+    pub high_watermark: i64,
+    pub last_stable_offset: i64,
+}
+
 /// A request that includes the partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pending {
@@ -71,6 +78,8 @@ pub(super) struct Cursor {
     /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
     pub rewound_to: Option<Position>,
     pub fetching: Fetching,
+    /// Of the latest successful fetch.
+    pub ends: Option<Ends>,
     pub is_paused: bool,
     /// The group wants the partition back.
     pub is_revoked: bool,
@@ -132,6 +141,7 @@ impl Cursors {
             uncommitted,
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
+            ends: former.and_then(|it| it.ends),
             is_paused: false,
             is_revoked: revoked.is_some(),
             pending: None,

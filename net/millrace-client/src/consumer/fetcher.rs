@@ -118,6 +118,9 @@ fn on_partition(
     fetched: &Fetched<'_>,
 ) -> Parsed {
     let Ok(cursor) = cursors.get(partition) else { return Ok(()) };
+    if !fetched.code.known().is_error() && fetched.ends.high_watermark >= 0 {
+        cursor.ends = Some(fetched.ends);
+    }
     match (fetched.code.known(), fetched.diverges_at) {
         (Code::None, None) if fetched.records.is_empty() => {}
         (Code::None, None) => {

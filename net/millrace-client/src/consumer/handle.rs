@@ -5,7 +5,9 @@ use super::cursor::Position;
 use super::receiver::{Group, Receiver};
 use crate::context::Context;
 use crate::metadata::Metadata;
-use crate::{ConsumerRecord, Error, GroupOffsets, RequestId, Start, Topic, TopicPartition};
+use crate::{
+    ConsumerRecord, Error, GroupOffsets, Isolation, RequestId, Start, Topic, TopicPartition,
+};
 
 const NO_GROUP: Error =
     Error::WrongState { problem: "subscriptions and committed offsets need the option group_id" };
@@ -107,6 +109,22 @@ impl Consumer<'_> {
     /// The offset of the next record to read, once it is known.
     pub fn position(&self, partition: TopicPartition) -> Option<i64> {
         Some(self.receiver.cursors.all.get(&partition)?.position?.offset)
+    }
+
+    /// The offset after the partition's last replicated record, as of the latest fetch.
+    pub fn high_watermark(&self, partition: TopicPartition) -> Option<i64> {
+        Some(self.receiver.cursors.all.get(&partition)?.ends?.high_watermark)
+    }
+
+    /// The distance from the position to the [high watermark](Self::high_watermark), or with
+    /// [`Isolation::ReadCommitted`] to the first open transaction.
+    pub fn lag(&self, partition: TopicPartition) -> Option<i64> {
+        let ends = self.receiver.cursors.all.get(&partition)?.ends?;
+        let end = match self.cx.options.isolation {
+            Isolation::ReadUncommitted => ends.high_watermark,
+            Isolation::ReadCommitted => ends.last_stable_offset,
+        };
+        Some(end.saturating_sub(self.position(partition)?).max(0))
     }
 
     /// Discards the partition's fetched records and continues at `start`, even if it was paused.

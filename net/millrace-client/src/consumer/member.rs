@@ -22,6 +22,8 @@ use crate::{Error, Event, Start, Topic, TopicPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
+/// Sent instead by a static member, which keeps its assignment.
+const STATIC_LEAVE_EPOCH: i32 = -2;
 /// The pause after a rejection.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -30,11 +32,12 @@ const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 pub(super) struct Membership {
     pub id: String,
     pub epoch: i32,
+    pub instance_id: Option<String>,
 }
 
 impl Membership {
     /// Of a consumer with assigned partitions.
-    pub const NONE: Membership = Membership { id: String::new(), epoch: -1 };
+    pub const NONE: Membership = Membership { id: String::new(), epoch: -1, instance_id: None };
 }
 
 pub(super) struct Member {
@@ -64,9 +67,13 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn new(seed: u128) -> Member {
+    pub fn new(seed: u128, instance_id: Option<String>) -> Member {
         Member {
-            membership: Membership { id: Uuid::from_u128(seed).to_string(), epoch: JOIN_EPOCH },
+            membership: Membership {
+                id: Uuid::from_u128(seed).to_string(),
+                epoch: JOIN_EPOCH,
+                instance_id,
+            },
             topics: Vec::new(),
             has_joined: false,
             target: None,
@@ -177,8 +184,10 @@ impl Member {
         metadata: &Metadata,
     ) {
         out.text(&self.membership.id);
-        out.put_i32(epoch);
-        out.nullable_text(None); // instance_id
+        let instance_id = self.membership.instance_id.as_deref();
+        let keeps_assignment = epoch == LEAVE_EPOCH && instance_id.is_some();
+        out.put_i32(if keeps_assignment { STATIC_LEAVE_EPOCH } else { epoch });
+        out.nullable_text(instance_id);
         out.nullable_text(None); // rack_id
         out.put_i32(timeout_ms);
         match self.topics.len() {
@@ -294,7 +303,10 @@ impl Member {
                     self.target = assignment;
                 }
             }
-            Code::FencedMemberEpoch | Code::UnknownMemberId | Code::GroupIdNotFound
+            Code::FencedMemberEpoch
+            | Code::FencedInstanceId
+            | Code::UnknownMemberId
+            | Code::GroupIdNotFound
                 if self.membership.epoch != JOIN_EPOCH =>
             {
                 self.on_removed(cx, cursors);

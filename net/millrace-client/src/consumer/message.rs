@@ -7,7 +7,7 @@ use bytes::BufMut;
 use protocol::Uuid;
 use protocol::wire::Reader;
 
-use super::cursor::Position;
+use super::cursor::{Ends, Position};
 use crate::metadata::{Leader, Metadata};
 use crate::network::Serial;
 use crate::options::millis;
@@ -32,6 +32,7 @@ pub(super) struct Fetched<'a> {
     pub topic_id: Uuid,
     pub partition: i32,
     pub code: ErrorCode,
+    pub ends: Ends,
     /// Positioned at the array of aborted transactions.
     aborted: Reader<'a>,
     /// Where its batches are in the response's frame.
@@ -99,7 +100,8 @@ pub(super) fn read_fetched<'a>(
         let topic_id = body.uuid()?;
         for _ in 0..body.array_len(true)? {
             let (partition, code) = (body.i32()?, body.code()?);
-            let _high_stable_and_start_offsets = body.take(3 * 8)?;
+            let ends = Ends { high_watermark: body.i64()?, last_stable_offset: body.i64()? };
+            let _log_start_offset = body.i64()?;
             let aborted = body.clone();
             body.structs(|transaction| Ok(transaction.take(2 * 8).map(drop)?))?;
             let _preferred_read_replica = body.i32()?;
@@ -118,7 +120,16 @@ pub(super) fn read_fetched<'a>(
                 }
                 Ok(true)
             })?;
-            fetched(Fetched { topic_id, partition, code, aborted, records, diverges_at, leader })?;
+            fetched(Fetched {
+                topic_id,
+                partition,
+                code,
+                ends,
+                aborted,
+                records,
+                diverges_at,
+                leader,
+            })?;
         }
         Ok(())
     })

@@ -1,7 +1,7 @@
 //! Tracks the records that the application has taken and not committed.
 //!
-//! Each such record is covered by the next offsets that commit, or read again after an abort. If its
-//! partition leaves before a transaction has its offset, no offsets are valid until an abort.
+//! Each such record is covered by the next offsets that commit, or read again after an abort. If
+//! its partition leaves before a transaction has its offset, no offsets are valid until an abort.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

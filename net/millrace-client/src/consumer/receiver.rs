@@ -48,7 +48,7 @@ impl Receiver {
     pub fn new(options: &Options, seed: u128) -> Receiver {
         let group = options.group_id.as_deref().map(|id| Group {
             coordinator: Coordinator::new(Role::Group, id),
-            member: Member::new(seed),
+            member: Member::new(seed, options.group_instance_id.clone()),
             commits: Commits::default(),
         });
         Receiver {
@@ -75,6 +75,10 @@ impl Receiver {
             self.cursors.rewind();
             self.has_work = true;
         }
+    }
+
+    pub fn read_count(&self) -> u64 {
+        self.cursors.progress.counters.records()
     }
 
     pub fn entry_count(&self) -> usize {

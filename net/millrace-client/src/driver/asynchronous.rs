@@ -63,7 +63,7 @@ impl AsyncClient {
     }
 
     async fn wait_within(&mut self, timeout: Duration) -> Result<(), Error> {
-        let sleep = self.client.transmit_before_sleep().min(timeout);
+        let sleep = self.client.prepare_wait().min(timeout);
         if !self.has_more
             && !sleep.is_zero()
             && let Ok(ready) = tokio::time::timeout(sleep, self.readiness.readable()).await

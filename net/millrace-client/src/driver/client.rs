@@ -1,11 +1,15 @@
 //! The client that an application polls.
 
 use std::hash::{BuildHasher, RandomState};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::sockets::Sockets;
 use crate::readiness::Readiness;
-use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Session, Topic};
+use crate::{
+    Address, Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Session,
+    Statistics, Topic, Transport, Waker,
+};
 
 /// A producer and a consumer on non-blocking TCP or Unix sockets, driven by the caller's thread.
 ///
@@ -25,6 +29,13 @@ pub struct Client {
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Client").field(&self.session).finish()
+    }
+}
+
+/// The descriptor for [`Client::prepare_wait`].
+impl AsFd for Client {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.sockets.poll.registry().as_fd()
     }
 }
 
@@ -63,7 +74,7 @@ impl Client {
     /// # Errors
     /// As [`poll`](Self::poll).
     pub fn wait(&mut self, timeout: Duration) -> Result<(), Error> {
-        let sleep = self.transmit_before_sleep();
+        let sleep = self.prepare_wait();
         self.receive(sleep.min(timeout)).map(drop)
     }
 
@@ -74,8 +85,11 @@ impl Client {
         self.sockets.perform_actions(&mut io);
     }
 
-    /// Returns how long the caller may sleep.
-    pub(super) fn transmit_before_sleep(&mut self) -> Duration {
+    /// For your own event loop: sends what is queued, and returns how long you may wait for the
+    /// client's [descriptor](AsFd) to become readable. Then [`poll`](Self::poll).
+    ///
+    /// Call it right before each wait, and watch the descriptor level-triggered.
+    pub fn prepare_wait(&mut self) -> Duration {
         let count = self.session.output_count();
         self.transmit();
         let now = self.started.elapsed();
@@ -194,6 +208,21 @@ impl Client {
     /// What the client knows about the cluster.
     pub fn cluster(&self) -> Cluster<'_> {
         self.session.cluster()
+    }
+
+    /// The client's counters.
+    pub fn statistics(&self) -> Statistics {
+        self.session.statistics()
+    }
+
+    /// The broker's address and the transport of each open connection.
+    pub fn transports(&self) -> impl Iterator<Item = (&Address, Transport)> {
+        self.sockets.transports()
+    }
+
+    /// A handle with which another thread ends a [`wait`](Self::wait).
+    pub fn waker(&self) -> Waker {
+        self.sockets.waker.clone()
     }
 
     /// The producer. This reads the wall clock, for records without a timestamp.

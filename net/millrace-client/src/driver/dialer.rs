@@ -9,10 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use mio::net::{TcpStream, UnixStream};
-use mio::{Interest, Registry, Token, Waker};
+use mio::{Interest, Registry, Token};
 
 use super::stream::Socket;
-use crate::Address;
+use crate::{Address, Waker};
 
 /// Bounds the threads of one client while the resolver hangs.
 const LOOKUPS_MAX: usize = 64;
@@ -27,19 +27,19 @@ struct Running {
 }
 
 pub(super) struct Resolver {
-    waker: Arc<Waker>,
+    waker: Waker,
     running: Vec<Running>,
 }
 
 impl Resolver {
-    /// Each result causes an event with `token`.
-    pub fn new(registry: &Registry, token: Token) -> io::Result<Resolver> {
-        Ok(Resolver { waker: Arc::new(Waker::new(registry, token)?), running: Vec::new() })
+    /// Each result causes a wake-up.
+    pub fn new(waker: Waker) -> Resolver {
+        Resolver { waker, running: Vec::new() }
     }
 
     /// A lookup's thread inherits the caller's CPU and priority, so a pinned real-time thread that
-    /// spins would never let it run. A thread that was started in advance would inherit them too, if
-    /// the client is created after the pinning.
+    /// spins would never let it run. A thread that was started in advance would inherit them too,
+    /// if the client is created after the pinning.
     #[inline]
     pub fn yield_to_lookups(&mut self) {
         if !self.running.is_empty() {

@@ -13,9 +13,12 @@ mod encryption;
 mod shared;
 mod sockets;
 mod stream;
+mod waker;
 
 #[cfg(feature = "tokio")]
 pub use asynchronous::AsyncClient;
 pub use client::Client;
 #[cfg(feature = "tls")]
 pub use encryption::Tls;
+pub use stream::Transport;
+pub use waker::Waker;

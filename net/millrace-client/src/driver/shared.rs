@@ -6,6 +6,8 @@ use std::os::fd::AsFd;
 use mio::net::UnixStream;
 use shared_memory::{Channel, Interest, Negotiation, Offer, drain_wake_ups};
 
+use crate::Transport;
+
 enum Path {
     Offered(Offer),
     Memory(Channel),
@@ -25,6 +27,14 @@ impl LocalStream {
     pub fn new(socket: UnixStream) -> io::Result<LocalStream> {
         let path = Path::Offered(Offer::send(socket.as_fd())?);
         Ok(LocalStream { socket, path, is_closed: false, lacks_room: false })
+    }
+
+    pub fn transport(&self) -> Option<Transport> {
+        match self.path {
+            Path::Offered(_) => None,
+            Path::Memory(_) => Some(Transport::SharedMemory),
+            Path::Socket => Some(Transport::UnixSocket),
+        }
     }
 
     /// The memory and what the client waits for in it, once the broker has accepted the offer.

@@ -2,7 +2,8 @@
 //!
 //! Readiness is edge-triggered, so a socket counts as readable until it is drained, and is written
 //! until it is full or the output is empty. Each poll reads from all readable sockets, which share
-//! its budget. An idle poll is one system call, and usually none if all connections use shared memory.
+//! its budget. An idle poll is one system call, and usually none if all connections use shared
+//! memory.
 
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
@@ -11,9 +12,10 @@ use mio::{Events, Poll, Token};
 
 use super::dialer::{Dialer, Resolver};
 use super::stream::{Socket, Stream};
-use crate::{Action, Address, ConnectionId, Io};
+use super::waker::Waker;
+use crate::{Action, Address, ConnectionId, Io, Transport};
 
-const RESOLVER: Token = Token(usize::MAX);
+const WAKER: Token = Token(usize::MAX);
 /// A smaller share of the budget would not be worth its system call.
 const READ_BYTES_MIN: usize = 4 << 10;
 const EVENTS_MAX: usize = 256;
@@ -27,6 +29,7 @@ enum State {
 
 struct Slot {
     id: ConnectionId,
+    address: Address,
     state: State,
     /// Whether the stream may have bytes that the poller will not report again.
     is_readable: bool,
@@ -56,6 +59,7 @@ struct Slots {
 
 pub(super) struct Sockets {
     pub poll: Poll,
+    pub waker: Waker,
     events: Events,
     slots: Slots,
     resolver: Resolver,
@@ -72,12 +76,14 @@ impl Sockets {
     /// Takes the TLS settings out of the options.
     pub fn new(options: &mut crate::Options) -> io::Result<Sockets> {
         let poll = Poll::new()?;
-        let resolver = Resolver::new(poll.registry(), RESOLVER)?;
+        let waker = Waker(mio::Waker::new(poll.registry(), WAKER)?.into());
+        let resolver = Resolver::new(waker.clone());
         let slots = Slots::new(options);
         let events = Events::with_capacity(EVENTS_MAX);
         let (attempts, polled) = (Vec::new(), Instant::now());
         Ok(Sockets {
             poll,
+            waker,
             events,
             slots,
             resolver,
@@ -103,10 +109,11 @@ impl Sockets {
         let (index, count) = (id.index(), self.attempts.len().max(id.index() + 1));
         self.slots.all.resize_with(count, || None);
         self.attempts.resize(count, 0);
-        match Dialer::new(address, self.attempts[index], &mut self.resolver) {
+        match Dialer::new(address.clone(), self.attempts[index], &mut self.resolver) {
             Ok(dialer) => {
                 self.slots.all[index] = Some(Slot {
                     id,
+                    address,
                     state: State::Dialing(dialer),
                     is_readable: false,
                     is_closing: false,
@@ -115,6 +122,14 @@ impl Sockets {
             Err(error) => io.failed(id, &error),
         }
         self.attempts[index] += 1;
+    }
+
+    pub fn transports(&self) -> impl Iterator<Item = (&Address, Transport)> {
+        self.slots
+            .all
+            .iter()
+            .flatten()
+            .filter_map(|slot| Some((&slot.address, slot.stream()?.transport()?)))
     }
 
     /// Must precede every sleep on the poller. Returns whether the caller may sleep.
@@ -155,7 +170,7 @@ impl Sockets {
             let is_readable = event.is_readable() || is_closing;
             let cause = if is_readable { Cause::Reported { is_closing } } else { Cause::Output };
             match event.token() {
-                RESOLVER => (0..self.slots.all.len())
+                WAKER => (0..self.slots.all.len())
                     .for_each(|index| self.slots.serve(io, &self.poll, index, Cause::Output)),
                 Token(index) => {
                     self.slots.serve(io, &self.poll, index, cause);

@@ -6,6 +6,20 @@ use mio::net::{TcpStream, UnixStream};
 
 use crate::Error;
 
+/// What carries a connection's bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Transport {
+    /// TCP without encryption.
+    Tcp,
+    /// TLS over TCP.
+    Tls,
+    /// A Unix socket, also if the broker has declined shared memory.
+    UnixSocket,
+    /// Memory that is shared with a broker on this host.
+    SharedMemory,
+}
+
 pub(super) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
@@ -95,6 +109,18 @@ impl Stream {
 }
 
 impl Stream {
+    /// `None` while that is being negotiated.
+    pub fn transport(&self) -> Option<Transport> {
+        match self {
+            Stream::Plain(Socket::Tcp(_)) => Some(Transport::Tcp),
+            Stream::Plain(Socket::Unix(_)) => Some(Transport::UnixSocket),
+            #[cfg(feature = "tls")]
+            Stream::Encrypted(_) => Some(Transport::Tls),
+            #[cfg(target_os = "linux")]
+            Stream::Local(stream) => stream.transport(),
+        }
+    }
+
     /// What it means that a read or a write has found invalid data.
     pub fn explain_invalid_data(&self, error: io::Error) -> Error {
         match self {

@@ -24,12 +24,12 @@ impl<'a> Cluster<'a> {
         self.0.metadata.partition_count(topic)
     }
 
-    /// The partition that records with this key go to, as with Kafka's Java client.
+    /// The partition that records with this key go to, by the [partitioner](crate::Partitioner).
     ///
     /// # Errors
     /// As [`partition_count`](Self::partition_count).
     pub fn partition_of_key(self, topic: Topic, key: &[u8]) -> Result<TopicPartition, Error> {
-        Ok(topic.partition(record::partition_of_key(key, self.partition_count(topic)?)))
+        Ok(topic.partition(self.0.options.partitioner.partition(key, self.partition_count(topic)?)))
     }
 
     /// The id of the broker that leads the partition.

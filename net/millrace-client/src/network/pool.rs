@@ -13,7 +13,7 @@ use super::{Action, Call, ConnectionId, Lane, Request, Response, Serial};
 use crate::clock::Clock;
 use crate::setup::Versions;
 use crate::wire::{Fault, Parsed};
-use crate::{Address, Error, Options, Sasl};
+use crate::{Address, Error, Options, Sasl, Statistics};
 
 const BROKERS_MAX: usize = 16_384;
 const CONNECTIONS_MAX: usize = 4096;
@@ -54,6 +54,8 @@ pub(crate) struct Network {
     cluster_id: Option<Vec<u8>>,
     /// Of the latest handshake.
     pub versions: Versions,
+    /// Without the counts of records.
+    pub statistics: Statistics,
     pub actions: VecDeque<Action>,
     pub lost: VecDeque<Lost>,
     /// Failed connections that the application has not been notified of.
@@ -80,6 +82,7 @@ impl Network {
             open_next_at: Duration::ZERO,
             cluster_id: None,
             versions: Versions::default(),
+            statistics: Statistics::default(),
             actions: VecDeque::new(),
             lost: VecDeque::new(),
             failures: VecDeque::new(),
@@ -258,6 +261,7 @@ impl Network {
             && let Some(address) = self.addresses.get(&connection.broker)
         {
             connection.id.generation += 1;
+            self.statistics.connects += 1;
             let is_on_socket = matches!(address, Address::Unix(_));
             connection.state = State::Opening(Handshake::new(self.sasl.as_ref(), is_on_socket));
             self.actions.push_back(Action::Connect(connection.id, address.clone()));
@@ -292,6 +296,7 @@ impl Network {
             self.actions.push_back(Action::Write(id));
         }
         self.serial += 1;
+        self.statistics.requests += 1;
         connection.push(request, self.serial, &self.client_id, clock.now(), body);
         clock.after(request.wait + self.suspect_after.min(self.request_timeout));
         self.serial
@@ -327,8 +332,9 @@ impl Network {
         suspect_since
     }
 
-    /// Replaces a connection that has been silent `since`, if the broker has responded on its metadata
-    /// connection well after that. The metadata connection itself has only lookups to lose.
+    /// Replaces a connection that has been silent `since`, if the broker has responded on its
+    /// metadata connection well after that. The metadata connection itself has only lookups to
+    /// lose.
     fn replace_if_dead(&mut self, index: usize, since: Duration, clock: &mut Clock) {
         let connection @ &Connection { broker, lane, .. } = &self.connections[index];
         let replace_at = connection.replace_at(self.suspect_after, clock.now());
@@ -340,6 +346,7 @@ impl Network {
             let replacements = connection.recent_replacements(clock.now()) + 1;
             self.close(index, &Error::TimedOut);
             self.connections[index].replacements = replacements;
+            self.statistics.connections_replaced += 1;
             self.open_if_due(index, clock);
         } else {
             self.ready(broker, Lane::Metadata, clock);
@@ -415,6 +422,7 @@ impl Network {
     pub fn wrote(&mut self, id: ConnectionId, bytes: usize) {
         if let Some(connection) = self.current(id) {
             connection.wrote(bytes);
+            self.statistics.bytes_sent += bytes as u64;
         }
     }
 

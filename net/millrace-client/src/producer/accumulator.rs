@@ -4,12 +4,14 @@
 
 use std::collections::VecDeque;
 
-use record::{BatchBuilder, partition_of_key};
+use record::BatchBuilder;
 
 use super::batch::{BATCH_OVERHEAD_BYTES, Batch, BatchPool, TOKEN_BYTES};
 use super::queue::Queue;
 use crate::metadata::Metadata;
-use crate::{Delivery, Error, Options, Outcome, ProducerRecord, Topic, TopicPartition};
+use crate::{
+    Delivery, Error, Options, Outcome, Partitioner, ProducerRecord, Topic, TopicPartition,
+};
 
 #[derive(Default)]
 struct TopicQueues {
@@ -54,6 +56,9 @@ pub(super) struct Accumulator {
     /// The topics that are produced to, each with the metadata version whose replicas are held.
     pub topics: Vec<(Topic, u64)>,
     pub pool: BatchPool,
+    pub written_count: u64,
+    pub failed_count: u64,
+    partitioner: Partitioner,
     /// The size of the records since the sender last ran.
     pub new_bytes: usize,
     /// Whether a record has named a partition that the metadata lacks.
@@ -74,6 +79,9 @@ impl Accumulator {
             active: Vec::new(),
             topics: Vec::new(),
             pool: BatchPool::new(options),
+            written_count: 0,
+            failed_count: 0,
+            partitioner: options.partitioner,
             new_bytes: 0,
             doubts_metadata: false,
             batch_bytes_max: options.batch_bytes_max,
@@ -110,7 +118,7 @@ impl Accumulator {
                 let problem = format_args!("{partition} is not below the topic's count of {count}");
                 return Err(Error::invalid("partition", problem));
             }
-            (None, Some(key)) => partition_of_key(key, count),
+            (None, Some(key)) => self.partitioner.partition(key, count),
             (None, None) => self.queues.topic(record.topic).sticky % count,
         });
         if self.append_to_open_batch(partition, record, timestamp_ms)? {
@@ -143,7 +151,11 @@ impl Accumulator {
         record: &ProducerRecord<'_>,
         timestamp_ms: i64,
     ) -> Result<bool, Error> {
-        let Some(batch) = self.queues.of(partition).open_batch() else { return Ok(false) };
+        let queue = self.queues.of(partition);
+        if queue.is_stopped {
+            return Err(Error::EarlierRecordFailed);
+        }
+        let Some(batch) = queue.open_batch() else { return Ok(false) };
         let bytes = size(&batch.builder, record, timestamp_ms);
         if batch.builder.size() + bytes > self.batch_bytes_max {
             return Ok(false);
@@ -170,8 +182,11 @@ impl Accumulator {
         self.active.retain(|partition| {
             let batches = &mut self.queues.of(*partition).batches;
             while let Some(batch) = batches.pop_front_if(|batch| batch.outcome.is_some()) {
-                if let Some(Outcome::NotWritten(error) | Outcome::Unknown(error)) = &batch.outcome {
+                if let Some(error) = batch.failure() {
                     failure.get_or_insert_with(|| error.clone());
+                    self.failed_count += batch.tokens.len() as u64;
+                } else {
+                    self.written_count += batch.tokens.len() as u64;
                 }
                 self.finished.push_back((*partition, batch));
             }

@@ -49,6 +49,13 @@ impl Batch {
         self.is_in_doubt |= self.attempt.take().is_some();
     }
 
+    pub fn failure(&self) -> Option<&Error> {
+        match self.outcome.as_ref()? {
+            Outcome::Written { .. } => None,
+            Outcome::NotWritten(error) | Outcome::Unknown(error) => Some(error),
+        }
+    }
+
     pub fn fail(&mut self, error: Error) {
         self.abandon_attempt();
         let outcome = if self.is_in_doubt { Outcome::Unknown } else { Outcome::NotWritten };

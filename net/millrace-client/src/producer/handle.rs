@@ -30,7 +30,7 @@ impl Producer<'_> {
     /// The record is not accepted after [`Error::BufferFull`], [`Error::RecordTooLarge`], an error
     /// of [`Cluster::partition_count`](crate::Cluster::partition_count), or [`Error::Invalid`] for
     /// its partition or timestamp. A transactional producer needs an open transaction, and repeats
-    /// the error that has made it fail.
+    /// the error that has made it fail. A stopped partition returns [`Error::EarlierRecordFailed`].
     #[inline]
     pub fn send(&mut self, record: ProducerRecord<'_>) -> Result<TopicPartition, Error> {
         if let Some(transactions) = &mut self.sender.transactions {
@@ -42,6 +42,24 @@ impl Producer<'_> {
         }
         self.sender.has_work = true;
         self.sender.accumulator.append(&record, timestamp_ms, &self.cx.metadata)
+    }
+
+    /// Accepts records again for a partition that has [stopped](crate::Options::stop_on_failure).
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] until all its earlier records have their outcomes.
+    pub fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        if let Some(queue) =
+            self.sender.accumulator.queues.find(partition).filter(|it| it.is_stopped)
+        {
+            if !queue.batches.is_empty() {
+                return Err(Error::WrongState {
+                    problem: "records are in flight; await their deliveries",
+                });
+            }
+            queue.is_stopped = false;
+        }
+        Ok(())
     }
 
     /// Takes the outcome of a record.

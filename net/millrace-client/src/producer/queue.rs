@@ -43,6 +43,8 @@ pub(super) struct Queue {
     gap: Option<Error>,
     /// Whether a batch of the window is marked as too large.
     needs_split: bool,
+    /// Whether it takes and sends no records, after a failure.
+    pub is_stopped: bool,
     pub retry_at: Duration,
 }
 
@@ -81,6 +83,20 @@ impl Queue {
 
     pub fn fail_all(&mut self, error: &Error) {
         self.batches.iter_mut().for_each(|batch| batch.fail(error.clone()));
+    }
+
+    /// Stops once a failure is due for delivery. The gap in the sequences keeps pending attempts
+    /// from being written, and they are awaited so that this is certain.
+    pub fn stop_after_failure(&mut self) {
+        let finished = self.batches.iter().take_while(|batch| batch.outcome.is_some());
+        self.is_stopped = self.follows_failure(finished.count());
+        if self.is_stopped && !self.is_in_flight() {
+            self.fail_all(&Error::EarlierRecordFailed);
+        }
+    }
+
+    pub fn follows_failure(&self, position: usize) -> bool {
+        self.is_stopped || self.batches.iter().take(position).any(|it| it.failure().is_some())
     }
 
     /// Stops waiting for brokers other than the leader.

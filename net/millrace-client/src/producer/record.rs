@@ -23,8 +23,8 @@ impl<'a> ProducerRecord<'a> {
         Self { topic, partition: None, key, value, headers, timestamp_ms: None, token: 0 }
     }
 
-    /// Names the partition. Otherwise the key chooses it, as in Kafka's Java client, and records
-    /// without a key go to another partition with each batch.
+    /// Names the partition. Otherwise the key chooses it, by the [partitioner](crate::Partitioner).
+    /// Records without a key go to another partition with each batch.
     #[inline]
     pub fn partition(self, partition: i32) -> Self {
         Self { partition: Some(partition), ..self }
@@ -81,7 +81,8 @@ pub struct Delivery {
     pub outcome: Outcome,
 }
 
-/// Whether a record is in the log. After a failure, later records of the partition are still sent.
+/// Whether a record is in the log. After a failure, later records of the partition are still sent,
+/// unless [`Options::stop_on_failure`](crate::Options::stop_on_failure) is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// It is, exactly once. In a transaction, it still depends on the commit.

@@ -101,6 +101,11 @@ impl Sender {
         self.transactions.as_ref().is_some_and(Transactions::is_fencing)
     }
 
+    /// How many records are written, and how many have failed.
+    pub fn outcome_counts(&self) -> (u64, u64) {
+        (self.accumulator.written_count, self.accumulator.failed_count)
+    }
+
     pub fn finished_count(&self) -> usize {
         self.accumulator.finished_count()
     }
@@ -157,6 +162,9 @@ impl Sender {
             if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {
                 self.id = None;
             }
+            if cx.options.stop_on_failure {
+                queue.stop_after_failure();
+            }
         }
         let failure = self.accumulator.collect_finished();
         let Some(transactions) = &mut self.transactions else { return };
@@ -195,6 +203,7 @@ impl Sender {
             queue.use_id(id, self.transactions.is_some());
             if *budget > 0
                 && let Some(position) = queue.sendable(&mut cx.clock)
+                && !(cx.options.stop_on_failure && queue.follows_failure(position))
                 && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
                 && let Some(leader) = cx.leader(partition)
                 && let Some(connection) = cx.leader_connection(leader.broker, Lane::Produce)

@@ -132,6 +132,7 @@ impl Io<'_> {
         let Some(input) = self.0.cx.network.input(connection) else { return };
         let mut input = std::mem::take(input);
         input.fill(bytes);
+        self.0.cx.network.statistics.bytes_received += bytes as u64;
         loop {
             let cx = &mut self.0.cx;
             let mut response =

@@ -10,7 +10,9 @@ use crate::metadata::{Metadata, Refresh};
 use crate::network::Network;
 use crate::producer::Sender;
 use crate::readiness::{Obstacle, Readiness, check_topic};
-use crate::{Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Topic};
+use crate::{
+    Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Statistics, Topic,
+};
 
 /// The whole client except for its sockets, its clock and TLS.
 ///
@@ -99,6 +101,13 @@ impl Session {
     /// What the session knows about the cluster.
     pub fn cluster(&self) -> Cluster<'_> {
         Cluster(&self.cx)
+    }
+
+    /// The session's counters.
+    pub fn statistics(&self) -> Statistics {
+        let (records_written, records_failed) = self.sender.outcome_counts();
+        let records_read = self.receiver.read_count();
+        Statistics { records_written, records_failed, records_read, ..self.cx.network.statistics }
     }
 
     /// The producer. Records without a timestamp get `unix_time_ms`.

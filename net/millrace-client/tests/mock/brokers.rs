@@ -304,6 +304,8 @@ impl Brokers {
                                 .with_first_offset(first)
                         });
                         data.aborted_transactions = Some(aborted.collect());
+                        (data.high_watermark, data.last_stable_offset) =
+                            (log.end_offset(), log.stable_offset());
                         data.records = Some(records.into());
                     }
                 }

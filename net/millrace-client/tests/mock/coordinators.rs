@@ -20,6 +20,8 @@ pub struct Coordinators {
     /// What the member last reported, while it is one.
     pub owned: Option<Vec<i32>>,
     pub member_epoch: i32,
+    /// The instance id and the epoch of each heartbeat and commit that had an instance id.
+    pub instances: Vec<(String, i32)>,
     pub committed: BTreeMap<i32, i64>,
 
     pub is_v2: bool,
@@ -151,6 +153,7 @@ impl Coordinators {
     ) -> ConsumerGroupHeartbeatResponse {
         use consumer_group_heartbeat_response::*;
         let response = ConsumerGroupHeartbeatResponse::default();
+        self.instances.extend(request.instance_id.map(|id| (id.to_string(), request.member_epoch)));
         let is_unknown = request.member_epoch > 0 && self.owned.is_none();
         if let Some(error) = error.or(is_unknown.then_some(ErrorCode::UnknownMemberId)) {
             return response.with_error_code(error.code());
@@ -172,6 +175,8 @@ impl Coordinators {
         error: Option<ErrorCode>,
     ) -> OffsetCommitResponse {
         use offset_commit_response::*;
+        let epoch = request.generation_id_or_member_epoch;
+        self.instances.extend(request.group_instance_id.map(|id| (id.to_string(), epoch)));
         let error = error.or(match (request.generation_id_or_member_epoch, &self.owned) {
             (-1, None) => None,
             (epoch, Some(_)) if epoch == self.member_epoch => None,

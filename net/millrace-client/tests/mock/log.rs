@@ -40,6 +40,10 @@ impl Log {
         self.batches.last().map_or(self.start_offset, |batch| header(batch).next_offset())
     }
 
+    pub fn stable_offset(&self) -> i64 {
+        self.open.values().copied().min().unwrap_or(self.end_offset())
+    }
+
     /// Where the records of `epoch` and earlier ones end.
     pub fn end_of_epoch(&self, epoch: i32) -> i64 {
         let mut headers = self.batches.iter().map(|batch| header(batch));
