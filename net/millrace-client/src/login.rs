@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use sasl::client::Credentials;
+use sasl::client::{Credentials, KeyCache};
 use sasl::scram::Hash;
 
 use crate::Error;
@@ -10,15 +10,18 @@ use crate::Error;
 /// What the client logs in with. It logs in again before a session expires, with the credentials
 /// that were last [set](crate::Client::set_sasl).
 ///
-/// SCRAM takes its nonce from the operating system, and derives a key for each connection, which
+/// SCRAM takes its nonce from the operating system, and derives a key at the first login, which
 /// holds up that poll for a few milliseconds.
 #[derive(Clone)]
-pub struct Sasl(pub(crate) Credentials);
+pub struct Sasl(pub(crate) Credentials, pub(crate) KeyCache);
 
 impl Sasl {
     /// PLAIN, which sends the password itself. Use it only with TLS or on a Unix socket.
     pub fn plain(user: impl Into<String>, password: impl Into<String>) -> Sasl {
-        Sasl(Credentials::Plain { user: user.into(), password: password.into() })
+        Sasl(
+            Credentials::Plain { user: user.into(), password: password.into() },
+            KeyCache::default(),
+        )
     }
 
     /// SCRAM-SHA-256.
@@ -46,11 +49,11 @@ impl Sasl {
     /// The client requests no tokens: [set](crate::Client::set_sasl) the next one before this one
     /// expires.
     pub fn oauth_bearer(token: impl Into<String>) -> Sasl {
-        Sasl(Credentials::Bearer { token: token.into() })
+        Sasl(Credentials::Bearer { token: token.into() }, KeyCache::default())
     }
 
     fn scram(hash: Hash, user: String, password: String, is_token: bool) -> Sasl {
-        Sasl(Credentials::Scram { hash, user, password, is_token })
+        Sasl(Credentials::Scram { hash, user, password, is_token }, KeyCache::default())
     }
 
     /// A token is not escaped in its message, where a control character would end it.

@@ -1,5 +1,7 @@
 //! The client side of PLAIN, SCRAM and OAUTHBEARER.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
@@ -40,9 +42,33 @@ pub enum ServerError {
     Token,
 }
 
+/// The SCRAM keys of the latest login, which take milliseconds to derive. Clones share them, and
+/// must be used with the same [`Credentials`].
+#[derive(Clone, Default)]
+pub struct KeyCache(Arc<Mutex<Option<Arc<Derived>>>>);
+
+struct Derived {
+    salt: Vec<u8>,
+    iterations: u32,
+    keys: Keys,
+}
+
+impl KeyCache {
+    /// The lock is not held during a derivation.
+    fn derive(&self, hash: Hash, password: &str, salt: Vec<u8>, iterations: u32) -> Arc<Derived> {
+        let latest = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = latest().clone().filter(|it| it.salt == salt && it.iterations == iterations);
+        known.unwrap_or_else(|| {
+            let keys = Keys::derive(hash, password, &salt, iterations);
+            latest().insert(Arc::new(Derived { salt, iterations, keys })).clone()
+        })
+    }
+}
+
 /// One login. It is complete when [`Client::respond`] returns `None`.
 pub struct Client {
     credentials: Credentials,
+    key_cache: KeyCache,
     nonce: String,
     first_bare: String,
     /// The server's final SCRAM message, once the proof has been sent.
@@ -73,13 +99,24 @@ impl Credentials {
             }
         };
         (
-            Client { credentials: self.clone(), nonce, first_bare, expected: None },
+            Client {
+                credentials: self.clone(),
+                key_cache: KeyCache::default(),
+                nonce,
+                first_bare,
+                expected: None,
+            },
             message.into_bytes(),
         )
     }
 }
 
 impl Client {
+    /// Reuses the keys of earlier logins with the same credentials.
+    pub fn with_key_cache(self, key_cache: KeyCache) -> Client {
+        Client { key_cache, ..self }
+    }
+
     /// Evaluates the server's message, and returns the next one to send.
     pub fn respond(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ServerError> {
         match (&self.credentials, &self.expected) {
@@ -109,7 +146,7 @@ impl Client {
         {
             return None;
         }
-        let keys = Keys::derive(hash, password, &salt, iterations);
+        let keys = &self.key_cache.derive(hash, password, salt, iterations).keys;
         let signed = format!("c=biws,r={nonce}");
         let transcript = format!("{},{challenge},{signed}", self.first_bare);
         let signature = hash.hmac(&hash.digest(&keys.client), transcript.as_bytes());
@@ -122,6 +159,14 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_are_derived_again_only_for_another_salt_or_count() {
+        let cache = KeyCache::default();
+        let derive = |(salt, count)| cache.clone().derive(Hash::Sha256, "pw", vec![salt], count);
+        let all = [(1, 1), (1, 1), (2, 1), (2, 2)].map(derive);
+        assert!(all.windows(2).map(|it| Arc::ptr_eq(&it[0], &it[1])).eq([true, false, false]));
+    }
 
     #[test]
     fn the_exchange_of_rfc_7677_is_reproduced() {

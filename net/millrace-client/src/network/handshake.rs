@@ -42,12 +42,17 @@ pub(super) struct Handshake {
 impl Handshake {
     pub fn new(sasl: Option<&Sasl>, is_on_socket: bool) -> Handshake {
         let setup = Setup::new(&PROFILE, sasl.map(|it| it.0.clone()), is_on_socket);
-        Handshake { setup: Box::new(setup), sockets: Vec::new() }
+        Handshake::of(setup, sasl)
     }
 
     /// Logs in again on an open connection (KIP-368).
     pub fn renewal(sasl: Option<&Sasl>, versions: &Versions) -> Handshake {
         let setup = Setup::renewal(&PROFILE, sasl.map(|it| it.0.clone()), versions.clone());
+        Handshake::of(setup, sasl)
+    }
+
+    fn of(setup: Setup, sasl: Option<&Sasl>) -> Handshake {
+        let setup = setup.with_key_cache(sasl.map(|it| it.1.clone()).unwrap_or_default());
         Handshake { setup: Box::new(setup), sockets: Vec::new() }
     }
 

@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use protocol::api::is_flexible;
 use protocol::wire::{Reader, WireError, WriteWire};
 use protocol::{ApiKey, ErrorCode as Code, RequestHeader};
-use sasl::client::{Client, Credentials};
+use sasl::client::{Client, Credentials, KeyCache};
 
 use super::{SetupError, Versions};
 use crate::ErrorCode;
@@ -70,6 +70,7 @@ pub struct Setup {
     /// Until the versions are known.
     credentials: Option<Credentials>,
     is_on_socket: bool,
+    key_cache: KeyCache,
     versions: Versions,
     lifetime: Option<Duration>,
 }
@@ -84,7 +85,15 @@ impl Setup {
     ) -> Setup {
         let (step, versions) =
             (Step::Versions { version: profile.first_version }, Versions::default());
-        Setup { profile, step, credentials, is_on_socket, versions, lifetime: None }
+        Setup {
+            profile,
+            step,
+            credentials,
+            is_on_socket,
+            key_cache: KeyCache::default(),
+            versions,
+            lifetime: None,
+        }
     }
 
     /// Logs in again on an open connection whose broker serves `versions`.
@@ -95,6 +104,11 @@ impl Setup {
     ) -> Setup {
         let step = credentials.map_or(Step::Done, Step::Mechanism);
         Setup { step, versions, ..Setup::new(profile, None, false) }
+    }
+
+    /// Reuses the SCRAM keys of earlier logins with the same credentials.
+    pub fn with_key_cache(self, key_cache: KeyCache) -> Setup {
+        Setup { key_cache, ..self }
     }
 
     pub fn is_done(&self) -> bool {
@@ -149,6 +163,7 @@ impl Setup {
                 self.step = match code.known() {
                     Code::None => {
                         let (client, message) = credentials.start();
+                        let client = client.with_key_cache(self.key_cache.clone());
                         let known = 0..=self.profile.authenticate_version_max;
                         let version = self.version_of(ApiKey::SaslAuthenticate, known)?;
                         Step::Login { version, client: Box::new(client), message }
