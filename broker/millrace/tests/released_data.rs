@@ -1,21 +1,52 @@
 //! Data directories of earlier format versions open whole. `cargo xtask fixtures` writes them.
 
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 
+use upgrade::bucket;
 use upgrade::fixture::{self, Kind};
 
 use crate::node::process::binary;
 
-/// Opens the fixture of every version.
-fn open_all(kind: Kind) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    let versions = std::fs::read_dir(&folder).unwrap().count() as i16;
-    assert!(versions >= 2, "fixtures are never removed");
-    for archive in (1..=versions).map(|version| kind.archive(&folder, version)) {
-        if let Err(error) = fixture::open(binary(), kind, &archive) {
-            panic!("{}: {error:#}", archive.display());
-        }
+/// These were written before fixtures had a bucket.
+const WITHOUT_BUCKET: [&str; 9] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9"];
+
+fn folders() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    for name in WITHOUT_BUCKET.into_iter().chain(["v9-0.3"]) {
+        assert!(root.join(name).is_dir(), "fixtures are never removed, but {name} is missing");
     }
+    root.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn buckets() -> impl Iterator<Item = PathBuf> {
+    let has_bucket = |folder: &PathBuf| !WITHOUT_BUCKET.iter().any(|name| folder.ends_with(name));
+    folders().into_iter().filter(has_bucket).map(|folder| folder.join(bucket::ARCHIVE))
+}
+
+fn check_all<E: Display>(
+    archives: impl Iterator<Item = PathBuf>,
+    check: impl Fn(&Path, &Path) -> Result<(), E>,
+) {
+    for archive in archives {
+        check(binary(), &archive)
+            .unwrap_or_else(|error| panic!("{}: {error:#}", archive.display()));
+    }
+}
+
+fn open_all(kind: Kind) {
+    let archives = folders().into_iter().map(|folder| kind.archive(&folder));
+    check_all(archives, |binary, archive| fixture::open(binary, kind, archive));
+}
+
+#[test]
+fn a_node_reads_and_continues_an_older_bucket() {
+    check_all(buckets(), bucket::open);
+}
+
+#[test]
+fn an_older_backup_is_restored_whole() {
+    check_all(buckets(), bucket::restore);
 }
 
 #[test]

@@ -23,7 +23,7 @@ const NO_CHECKPOINTS: Duration = Duration::from_secs(3600);
 const COMPACTED: Partition<'_> = ("compacted", 0);
 const TRIMMED: Partition<'_> = ("trimmed", 0);
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
-const TIMESTAMP_MS: i64 = 1_700_000_000_000;
+pub const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
 /// Starts the nodes on empty directories, writes the content and leaves them running. Returns the
 /// format version.
@@ -35,7 +35,7 @@ pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> 
     deployment.cluster.stop(TIMEOUT)?;
     if version >= 6 {
         // The WAL then only refers to the larger batches; in a cluster from version 8 on.
-        deployment.settings = "millrace.extent.min.bytes=135\n";
+        deployment.settings += "millrace.extent.min.bytes=135\n";
     }
     deployment.start(if has_checkpoints { FREQUENT_CHECKPOINTS } else { NO_CHECKPOINTS })?;
     second_round(&requests)?;

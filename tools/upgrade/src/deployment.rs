@@ -20,7 +20,7 @@ pub struct Deployment {
     members: Vec<Member>,
     pub cluster: Cluster,
     /// Lines for later starts, with keys that the nodes are known to support.
-    pub settings: &'static str,
+    pub settings: String,
 }
 
 impl Deployment {
@@ -32,7 +32,7 @@ impl Deployment {
         let members: Vec<Member> = (1..).zip(hosts).map(member).collect();
         let node = |member: &Member| Node::new(member.command(binary), member.dir.join("log"));
         let cluster = Cluster { nodes: members.iter().map(node).collect() };
-        Deployment { members, cluster, settings: "" }
+        Deployment { members, cluster, settings: String::new() }
     }
 
     pub fn requests(&self) -> Requests {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
+use upgrade::bucket;
 use upgrade::fixture::{self, Kind};
 
 fn main() -> ExitCode {
@@ -24,13 +25,18 @@ fn main() -> ExitCode {
 fn run(args: &[&str]) -> Result<usize> {
     match args {
         ["rolling", old, new] => upgrade::rolling::run(Path::new(old), Path::new(new)).map(|()| 1),
-        ["fixtures", binary, folder] => {
+        ["fixtures", binary, root, release @ ..] if release.len() <= 1 => {
+            let suffix = String::from_iter(release.iter().flat_map(|name| ["-", name]));
+            let folder_of = |version| Path::new(root).join(format!("v{version}{suffix}"));
+            let (binary, mut version) = (Path::new(binary), 0);
             for kind in Kind::ALL {
-                let archive = fixture::write(Path::new(binary), kind, Path::new(folder))?;
-                println!("wrote {}", archive.display());
+                version = fixture::write(binary, kind, folder_of)?;
             }
-            Ok(Kind::ALL.len())
+            if version < bucket::VERSION_MIN {
+                return Ok(Kind::ALL.len());
+            }
+            bucket::write(binary, &folder_of(version)).map(|()| Kind::ALL.len() + 1)
         }
-        _ => bail!("usage: upgrade rolling OLD_BINARY NEW_BINARY | upgrade fixtures BINARY FOLDER"),
+        _ => bail!("usage: upgrade rolling OLD NEW | upgrade fixtures BINARY FOLDER [RELEASE]"),
     }
 }

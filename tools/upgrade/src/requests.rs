@@ -16,7 +16,7 @@ use protocol::messages::offset_commit_request as commit;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::*;
 use protocol::{ApiRequest, StrBytes};
-use record::ProducerFields;
+use record::{BatchBuilder, ProducerFields};
 
 /// The bound of every wait.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -129,8 +129,37 @@ impl Requests {
     }
 
     pub fn new_producer(&self) -> Result<ProducerFields> {
+        self.init_producer(None)
+    }
+
+    /// Writes a batch in a transaction of its own, on a single node.
+    pub fn transact(
+        &self,
+        partition: Partition<'_>,
+        mut batch: BatchBuilder,
+        commits: bool,
+    ) -> Result<()> {
+        let id = TransactionalId(text(partition.0));
+        // This creates the coordinator's topic.
+        let find = FindCoordinatorRequest::default().with_key_type(1).with_key(id.0.clone());
+        retry(|| check("find the coordinator", self.call(&find, SINGLE_KEY_MAX)?.error_code))?;
+        let producer = self.init_producer(Some(&id))?;
+        batch.set_producer(producer);
+        let batch = batch.finish()?;
+        retry(|| check("produce", self.produce_as(Some(&id), partition, batch)?.0))?;
+        let end = EndTxnRequest::default()
+            .with_transactional_id(id)
+            .with_producer_id(ProducerId(producer.producer_id))
+            .with_producer_epoch(producer.producer_epoch)
+            .with_committed(commits);
+        retry(|| check("end the transaction", self.call(&end, i16::MAX)?.error_code))
+    }
+
+    fn init_producer(&self, id: Option<&TransactionalId>) -> Result<ProducerFields> {
         retry(|| {
-            let request = InitProducerIdRequest::default().with_transactional_id(None);
+            let request = InitProducerIdRequest::default()
+                .with_transactional_id(id.cloned())
+                .with_transaction_timeout_ms(60_000);
             let response = self.call(&request, i16::MAX)?;
             check("get a producer id", response.error_code)?;
             let (producer_id, producer_epoch) = (response.producer_id.0, response.producer_epoch);
@@ -148,10 +177,20 @@ impl Requests {
 
     /// The error code and base offset of one attempt.
     pub fn produce_once(&self, partition: Partition<'_>, batch: &[u8]) -> Result<(i16, i64)> {
+        self.produce_as(None, partition, batch)
+    }
+
+    fn produce_as(
+        &self,
+        id: Option<&TransactionalId>,
+        partition: Partition<'_>,
+        batch: &[u8],
+    ) -> Result<(i16, i64)> {
         let records = Some(Bytes::copy_from_slice(batch));
         let data = PartitionProduceData::default().with_index(partition.1).with_records(records);
         let topic = TopicProduceData::default().with_name(TopicName(text(partition.0)));
         let request = ProduceRequest::default()
+            .with_transactional_id(id.cloned())
             .with_acks(-1)
             .with_timeout_ms(REQUEST_TIMEOUT_MS)
             .with_topic_data(vec![topic.with_partition_data(vec![data])]);
