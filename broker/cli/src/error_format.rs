@@ -1,8 +1,8 @@
 //! Prints why a command failed on standard error, as text or as JSON.
 
-use crate::escape::printable_json;
 use crate::output::{note, printable};
 use client::{ClientError, ErrorCode};
+use encoding::printable::printable_json;
 use serde_json::{Value, json};
 
 /// How errors are printed.

@@ -2,11 +2,11 @@
 //!
 //! Every function here escapes what it prints, because any name may have been chosen by a client.
 
-pub use crate::escape::printable;
-use crate::escape::{printable_bytes, printable_json};
 use anyhow::Result;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
+pub use encoding::printable::printable;
+use encoding::printable::{printable_json, printable_lines};
 use serde_json::Value;
 use std::fmt::Display;
 use std::fs::File;
@@ -51,10 +51,6 @@ pub fn lines<T: Display>(lines: impl IntoIterator<Item = T>) -> Result<()> {
 /// Prints text that may have several lines.
 pub fn text(text: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout().lock(), "{}", printable_lines(text))?)
-}
-
-fn printable_lines(text: &str) -> String {
-    printable_bytes(text.as_bytes(), &['\n', '\t'])
 }
 
 /// Prints a line and ignores a closed output, for programs that must keep running.

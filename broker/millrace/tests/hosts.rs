@@ -145,8 +145,10 @@ fn version_and_check_name_the_executor_and_what_a_missing_io_uring_means() {
     let is_glommio = cfg!(feature = "glommio");
     let executor = if is_glommio { "glommio" } else { "built-in" };
     let (_, version) = stdout(Command::new(MILLRACE).arg("--version"));
-    let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("MILLRACE_COMMIT"));
-    assert_eq!(version, format!("millrace {release} (executor: {executor}) commit {commit}\n"));
+    // `commit_id!()` here would rebuild all these tests after every commit.
+    let (release, commit) = version.trim_end().split_once(" commit ").unwrap();
+    assert_eq!(release, format!("millrace {} (executor: {executor})", env!("CARGO_PKG_VERSION")));
+    assert!(commit == "unknown" || u64::from_str_radix(commit, 16).is_ok(), "{version}");
     let data = tempfile::tempdir().unwrap();
     let check = || stdout(Command::new(MILLRACE).args(["check", "--data"]).arg(data.path()));
     let (passed, check) = denying(IO_URING, EPERM, check);

@@ -48,6 +48,7 @@ mod topics;
 mod transactions;
 mod transport;
 mod unix;
+mod wait;
 mod writing;
 
 pub use access::{Access, EntityQuotas, ScramUsers};
@@ -86,4 +87,6 @@ pub use tls::SettingError;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
 pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
 pub use transport::Transport;
+#[doc(hidden)]
+pub use wait::wait_for_nodes;
 pub use writing::{BorrowedRecord, NewRecord, Writer};

@@ -2,4 +2,5 @@
 #![forbid(unsafe_code)]
 
 pub mod percent;
+pub mod printable;
 pub mod varint;

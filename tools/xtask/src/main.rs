@@ -38,6 +38,11 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Build the `millrace` binary; by default unoptimized, in the build that the tests share
+    Build(broker::Args),
+    /// Build the unoptimized `millrace` and run it with these arguments
+    #[command(disable_help_flag = true)]
+    Run(Passed),
     /// Run the unit and integration tests, and list those that this host cannot run
     Test(test::Args),
     /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
@@ -76,6 +81,8 @@ struct Passed {
 
 fn main() -> ExitCode {
     let done = match Args::parse().command {
+        Command::Build(args) => broker::build(&args.profile, &[]).map(|_| true),
+        Command::Run(passed) => broker::run(&passed.args),
         Command::Test(args) => test::run(&args),
         Command::Tidy(args) => tidy::run(&args),
         Command::Compat(passed) => compat::run(&passed.args),

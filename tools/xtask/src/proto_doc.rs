@@ -7,19 +7,23 @@ use std::process::Command;
 
 /// The generator is an example of the `protocol` crate, so the matrix cannot disagree with the
 /// code.
-fn generator(arg: &str) -> Command {
-    let mut cargo = step::cargo();
-    cargo.args(["run", "--quiet", "--package", "protocol", "--example", "matrix", "--", arg]);
-    cargo
+fn generator() -> Result<Command> {
+    step::must(step::cargo().args([
+        "build",
+        step::UNIFY,
+        "--package=protocol",
+        "--example=matrix",
+    ]))?;
+    step::built("examples/matrix")
 }
 
 /// Returns one finding if the committed matrix differs from what the node advertises.
 pub fn check() -> Result<Vec<String>> {
-    let current = step::succeeds(&mut generator("--check"))?;
+    let current = step::succeeds(generator()?.arg("--check"))?;
     let finding = "docs/reference/protocol.md is out of date; run cargo xtask generate matrix";
     Ok(if current { Vec::new() } else { vec![finding.to_owned()] })
 }
 
 pub fn write() -> Result<()> {
-    step::must(&mut generator("--write"))
+    step::must(generator()?.arg("--write"))
 }

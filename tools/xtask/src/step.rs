@@ -26,6 +26,20 @@ pub fn cargo() -> Command {
     command(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()))
 }
 
+/// Selected beside other packages, it makes them share the debug build of the whole workspace.
+pub const UNIFY: &str = "--package=unify";
+
+/// Builds a package's binary in the shared debug build, and returns a command that runs it.
+pub fn tool(name: &str) -> Result<Command> {
+    must(cargo().args(["build", UNIFY, "--package", name, "--bin", name]))?;
+    built(name)
+}
+
+/// A program of the debug build, which lies beside xtask wherever cargo is configured to put it.
+pub fn built(path: &str) -> Result<Command> {
+    Ok(command(std::env::current_exe()?.with_file_name(path)))
+}
+
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());

@@ -5,10 +5,9 @@ use crate::{broker, step};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
-/// The commits of releases 0.1 and 0.2.
-const RELEASES: [&str; 2] = ["c2a64c2", "b4192baa"];
+/// The commits of releases 0.1, 0.2 and 0.3.
+const RELEASES: [&str; 3] = ["c2a64c2", "b4192baa", "9ebdb257"];
 /// The gate's test opens every fixture below this folder.
 const FIXTURES: &str = "broker/millrace/tests/fixtures";
 
@@ -27,6 +26,9 @@ pub struct FixtureArgs {
     /// Write them with this prebuilt binary
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Write them to `vVERSION-RELEASE`, beside those of an earlier build of that format version
+    #[arg(long)]
+    release: Option<String>,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -37,7 +39,7 @@ pub fn run(args: &Args) -> Result<bool> {
     let new = broker::given_or_built("dev")?;
     let mut tally = Tally::default();
     for old in old_binaries {
-        tally.run(tool("rolling").arg(old).arg(&new))?;
+        tally.run(step::tool("upgrade")?.arg("rolling").arg(old).arg(&new))?;
     }
     println!("{tally}");
     Ok(tally.green())
@@ -49,13 +51,9 @@ pub fn write_fixtures(args: &FixtureArgs) -> Result<bool> {
         (None, Some(commit)) => build_commit(commit)?,
         (None, None) => broker::build("dev", &[])?,
     };
-    step::succeeds(tool("fixtures").arg(binary).arg(FIXTURES))
-}
-
-fn tool(command: &str) -> Command {
-    let mut tool = step::cargo();
-    tool.args(["run", "--quiet", "--package", "upgrade", "--", command]);
-    tool
+    step::succeeds(
+        step::tool("upgrade")?.arg("fixtures").arg(binary).arg(FIXTURES).args(&args.release),
+    )
 }
 
 /// Makes a debug build of a commit from git history, once, and keeps only the binary.

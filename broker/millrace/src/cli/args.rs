@@ -3,17 +3,18 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{ArgGroup, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{ArgGroup, Parser, Subcommand, ValueEnum};
 
 use super::{
-    audit_log, check, check_config, examples, logs, manual, recover, restore, run_cluster, run_node,
+    audit_log, check, check_config, examples, logs, optional, recover, run_cluster, run_node,
+    version,
 };
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Parser)]
-#[command(name = "millrace", version = check::version(), about, max_term_width = 100)]
-#[command(after_help = examples::MILLRACE)]
-struct Args {
+#[command(name = "millrace", version = version::line(), about, max_term_width = 100)]
+#[command(after_help = optional::AFTER_HELP)]
+pub(super) struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -30,26 +31,11 @@ enum Command {
     /// Continue a cluster from one surviving, stopped node after a majority is permanently lost.
     #[command(after_help = examples::RECOVER, group = source().required(true))]
     Recover(RecoverArgs),
-    /// Load the topics, group offsets and settings of a lost cluster from its object store into a new cluster.
-    #[command(after_help = examples::RESTORE)]
-    Restore(Box<restore::RestoreArgs>),
     /// Check this host, or with --config or --env a configuration, without starting a broker.
     #[command(after_help = examples::CHECK, group = source().conflicts_with("data"))]
     Check(CheckArgs),
-    /// Print the completion script for a shell.
-    #[command(after_help = examples::COMPLETIONS)]
-    Completions {
-        /// The shell.
-        shell: clap_complete::Shell,
-    },
-    /// Write the man pages of all commands.
-    #[command(after_help = examples::MAN)]
-    Man {
-        /// The directory for the pages; it is created if necessary.
-        dir: PathBuf,
-    },
     #[command(flatten)]
-    Client(Box<cli::Command>),
+    Optional(optional::Command),
 }
 
 #[derive(clap::Args)]
@@ -147,25 +133,18 @@ enum Output {
     Json,
 }
 
-/// Parses the command line and runs the command.
-pub fn run() -> ExitCode {
-    // These are not subcommands, so that neither completions nor man pages offer them.
-    let mut words = std::env::args_os().skip(1);
-    let first = words.next().unwrap_or_default();
-    if first == schema_worker::COMMAND {
-        return schema_worker::run(words.next().and_then(|bytes| bytes.to_str()?.parse().ok()));
-    }
-    if first == cli::COMPLETE_COMMAND {
-        let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
-        return ExitCode::from(cli::complete(&Args::command(), &words));
-    }
-    let (args, errors) = cli::parse::<Args>(std::env::args_os());
+/// Parses the command line and runs the command. `commit` is that of this build.
+pub fn run(commit: &'static str) -> ExitCode {
+    version::COMMIT.get_or_init(|| commit);
+    let (args, errors) = match optional::parse() {
+        Ok(parsed) => parsed,
+        Err(code) => return code,
+    };
     let code = match args.command {
         Command::Dev(args) if args.nodes > 1 => run_cluster::dev(args),
         Command::Dev(args) => run_node::dev(args),
         Command::Start(args) => run_node::start(args),
         Command::Recover(args) => recover::run(args),
-        Command::Restore(args) => restore::run(&args, errors),
         Command::Check(args) => {
             let findings = match &args.options.sources {
                 ConfigSources { config: None, env: false, .. } => check::inspect(&args.data),
@@ -173,17 +152,17 @@ pub fn run() -> ExitCode {
             };
             check::report(&findings, args.output == Output::Json)
         }
-        Command::Completions { shell } => manual::print_completions(Args::command(), shell),
-        Command::Man { dir } => manual::write_man_pages(Args::command(), &dir),
-        Command::Client(command) => cli::run(*command, errors),
+        Command::Optional(command) => command.run(errors),
     };
     audit_log::flush();
     logs::flush();
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "full"))]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
 
     fn parses(line: &str) -> bool {

@@ -62,13 +62,6 @@ pub(super) fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Fatal, text: text.into() }
 }
 
-/// The text that `--version` prints after the program's name.
-pub(super) fn version() -> &'static str {
-    static VERSION: OnceLock<String> = OnceLock::new();
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("MILLRACE_COMMIT"));
-    VERSION.get_or_init(|| format!("{version} (executor: {EXECUTOR}) commit {commit}"))
-}
-
 /// Checks the host for a broker that keeps its data in `data`.
 pub fn inspect(data: &Path) -> Vec<Finding> {
     let trial = Trial::run(data);
@@ -151,10 +144,15 @@ pub fn report(findings: &[Finding], as_json: bool) -> i32 {
             .iter()
             .map(|f| json!({"subject": f.subject, "level": f.level.name(), "text": f.text}))
             .collect();
-        cli::print_line(serde_json::Value::from(rows));
+        super::logs::print_result(serde_json::Value::from(rows));
     } else {
         for f in findings {
-            cli::print_line(format_args!("{:7} {:14} {}", f.level.name(), f.subject, f.text));
+            super::logs::print_result(format_args!(
+                "{:7} {:14} {}",
+                f.level.name(),
+                f.subject,
+                f.text
+            ));
         }
     }
     i32::from(findings.iter().any(|f| f.level == Level::Fatal))

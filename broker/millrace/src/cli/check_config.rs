@@ -21,7 +21,7 @@ use tracing::Level;
 use super::args::StartOptions;
 use super::check::{self, Finding, advice, fatal, good};
 use super::startup::{self, Prepared};
-use super::{config_file, file_access, free_ports, logs, run_node, web};
+use super::{config_file, file_access, free_ports, logs, optional, run_node};
 use crate::node;
 
 /// A finding is fatal if `start` would fail, and advice if it would log a warning.
@@ -57,13 +57,18 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
     findings.extend(data);
     findings.extend(audit_log(&config.access.audit, &config.data_dir));
     findings.push(listeners(addresses, &config.data_dir, is_running));
-    findings.extend(web::check(&context, is_running).err().map(|text| fatal("listeners", text)));
+    findings.extend(
+        optional::check_ports(&context, is_running).err().map(|text| fatal("listeners", text)),
+    );
     if config.is_tuned_for_latency {
         findings.extend(super::check_latency::inspect(Path::new("/"), Some(&options)));
     }
     // An unusable directory would be reported a second time.
     if findings.iter().all(|finding| finding.level != check::Level::Fatal) {
-        findings.extend(trial_start(config, options));
+        // The WAL of a running node changes while it is read.
+        let unsupported = || if is_running { None } else { optional::check_data(config).err() };
+        findings
+            .extend(trial_start(config, options).or_else(|| Some(fatal("data", unsupported()?))));
     }
     findings
 }

@@ -20,12 +20,9 @@ use tracing_subscriber::{EnvFilter, Layer, reload};
 use super::log_filter;
 use super::log_format::{finish_json, json_line, write_field};
 use super::log_queue::LogQueue;
+use super::version;
 
 const QUEUED_BYTES_MAX: usize = 1 << 20;
-const COMMIT: &str = match option_env!("MILLRACE_COMMIT") {
-    Some(commit) => commit,
-    None => "unknown",
-};
 
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 static LEVELS: OnceLock<LogLevels> = OnceLock::new();
@@ -89,14 +86,14 @@ fn filter_of(directives: &str) -> EnvFilter {
 
 /// Connects a node to the log, and logs what is starting.
 pub fn attach(node: &NodeContext) {
-    let (config, version) = (&node.config, env!("CARGO_PKG_VERSION"));
-    let _ = node.build.set((version, COMMIT));
+    let (config, version, commit) = (&node.config, version::RELEASE, version::commit());
+    let _ = node.build.set((version, commit));
     if let Some(levels) = LEVELS.get() {
         let _ = node.log_levels.set(levels);
     }
     tracing::info!(
         version,
-        commit = COMMIT,
+        commit,
         node = config.node_id,
         pid = std::process::id(),
         shards = node.metrics.shards.len(),
@@ -156,6 +153,11 @@ pub fn print_lines(text: &str) {
     };
     flush();
     let _ = io::stdout().write_all(text.lines().map(line).collect::<String>().as_bytes());
+}
+
+/// Prints a line of a command's result, which is not a log line and so never wrapped in JSON.
+pub fn print_result(line: impl std::fmt::Display) {
+    let _ = writeln!(io::stdout(), "{}", encoding::printable::printable_lines(&line.to_string()));
 }
 
 fn as_json(level: Level, message: &str) -> String {

@@ -12,19 +12,25 @@ mod environment;
 mod examples;
 mod file_access;
 pub(crate) mod free_ports;
+#[cfg(feature = "full")]
+mod full;
 mod log_filter;
 mod log_format;
 mod log_queue;
 mod logs;
-mod manual;
 mod memory_plan;
-mod object_store;
+#[cfg(not(feature = "full"))]
+mod plain;
 mod recover;
-mod restore;
 mod run_cluster;
 mod run_node;
 mod service_manager;
 pub(crate) mod startup;
-mod web;
+mod version;
+
+#[cfg(feature = "full")]
+use full as optional;
+#[cfg(not(feature = "full"))]
+use plain as optional;
 
 pub use args::run;

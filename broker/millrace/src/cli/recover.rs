@@ -2,13 +2,7 @@
 //! the marker that makes it do so.
 //!
 //! Works on the data directory of a stopped node. `broker/millrace/src/node/lost_majority.rs` describes the next start.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "a command in the process's main thread; one shard reads the directory for it"
-)]
-
-use std::sync::{Arc, Mutex};
+#![allow(clippy::disallowed_methods, reason = "a command in the process's main thread")]
 
 use config::NodeConfig;
 
@@ -34,46 +28,27 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
     }
     let _lock = lock(&config.data_dir)?;
     let survey = inspect(&config, args.yes_lose_data)?;
-    cli::print_line(&survey);
+    super::logs::print_result(&survey);
     if survey.is_alone() {
         return Err("the cluster has no other nodes to abandon; nothing was changed".to_owned());
     }
     if !args.yes_lose_data {
-        cli::print_line(
+        super::logs::print_result(
             "nothing was changed; to continue without those nodes, add --yes-lose-data",
         );
         return Ok(false);
     }
-    cli::print_line("done: at its next start, this node continues without those nodes");
+    super::logs::print_result("done: at its next start, this node continues without those nodes");
     Ok(true)
 }
 
 /// Reads the directory. Writes the marker if `abandon` is set and there are other nodes.
 fn inspect(config: &NodeConfig, abandon: bool) -> Result<RecoveryReport, String> {
-    let found: Arc<Mutex<Option<Result<RecoveryReport, String>>>> = Arc::default();
-    let io_backend = startup::io_backend(config);
-    let options = runtime::shards::Options {
-        io_backend,
-        count: 1,
-        name: "recover".into(),
-        ..Default::default()
-    };
-    let (config, put) = (config.clone(), found.clone());
-    let main = move |_: runtime::shards::Context<()>| {
-        let (config, put) = (config.clone(), put.clone());
-        async move {
-            let outcome = async {
-                let survey = survey(&config).await?;
-                if abandon && !survey.is_alone() {
-                    abandon_other_nodes(&config).await?;
-                }
-                Ok(survey)
-            };
-            let outcome = outcome.await.map_err(|e: crate::node::BootError| e.to_string());
-            *put.lock().expect("the lock is never poisoned") = Some(outcome);
+    startup::on_one_shard(config, move |config| async move {
+        let survey = survey(&config).await?;
+        if abandon && !survey.is_alone() {
+            abandon_other_nodes(&config).await?;
         }
-    };
-    runtime::shards::run(options, main).map_err(|e| e.to_string())?;
-    let outcome = found.lock().expect("the lock is never poisoned").take();
-    outcome.unwrap_or_else(|| Err("the directory could not be read".to_owned()))
+        Ok(survey)
+    })
 }

@@ -23,9 +23,8 @@ use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
 use super::dev_security::{self, DevSecurity};
-use super::logs;
 use super::run_node::{ORDINARY, escape, holds_one_node, reject_unrelated_files, report_failure};
-use super::web;
+use super::{logs, optional};
 
 /// Offset of a node's peer port from its client port. With the usual client ports, the result stays
 /// below the ephemeral port range.
@@ -138,7 +137,7 @@ fn announce(
         addresses.len()
     );
     std::thread::spawn(move || {
-        if cli::wait_for_nodes(&addresses, &security, addresses.len(), None).is_ok() {
+        if client::wait_for_nodes(&addresses, &security, addresses.len(), None).is_ok() {
             ready_flag.store(true, Ordering::Relaxed);
             let http = first.map(http_addresses).unwrap_or_default();
             logs::print_lines(format!("{line}\n{http}").trim_end());
@@ -227,8 +226,7 @@ fn properties(
         peer = peer(port),
         data = escape(&home.join("data")),
     );
-    text.push_str(&web::dev_properties(node == 1, &args.set));
-    text.push_str(&super::object_store::dev_properties(home.parent().unwrap_or(home), &args.set));
+    text.push_str(&optional::dev_properties(home.parent().unwrap_or(home), node == 1, &args.set));
     // A key that appears twice in the file would get a warning.
     if !args.set.iter().any(|pair| pair.starts_with("millrace.log.level=")) {
         text.push_str("millrace.log.level=warn\n");

@@ -17,7 +17,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use super::args::{DevArgs, StartArgs};
 use super::dev_security::{self, DevSecurity};
 use super::startup::{self, Prepared};
-use super::{config_file, free_ports, logs, service_manager, web};
+use super::{config_file, free_ports, logs, optional, service_manager};
 use crate::node;
 
 /// The file in the data directory that a running node has locked.
@@ -72,8 +72,7 @@ pub fn dev(args: DevArgs) -> i32 {
         port = args.port
     );
     text.push_str(&format!("log.dirs={}\n", escape(&dir)));
-    text.push_str(&web::dev_properties(args.port != 0, &args.set));
-    text.push_str(&super::object_store::dev_properties(&dir, &args.set));
+    text.push_str(&optional::dev_properties(&dir, args.port != 0, &args.set));
     text.extend(security.map(|security| security.node_properties()));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
@@ -138,7 +137,10 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
 
 fn run(mut config: NodeConfig) -> Result<(), String> {
     super::file_access::check_node(&config)?;
+    // `prepare` checks this too, but only after the lock has created the data directory.
+    optional::check_config(&config)?;
     let _locks = lock_all(&mut config)?;
+    optional::check_data(&config)?;
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
     logs::attach(&context);
@@ -149,11 +151,10 @@ fn run(mut config: NodeConfig) -> Result<(), String> {
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }
-    super::object_store::start(&context)?;
-    web::start(&context)?;
+    optional::start(&context)?;
     let shared = context.clone();
     shards::run(options, move |shard| {
-        web::attach(&shard.mailbox);
+        optional::attach(&shard.mailbox);
         node::shard_main(shard, shared.clone())
     })
     .map_err(|e| e.to_string())?;
@@ -187,7 +188,7 @@ fn announce(context: &NodeContext) {
         context.metrics.shards.len(),
     );
     service_manager::notify_ready(format!("serving on {}", addresses.join(",")));
-    logs::print_output(line + web::address_line());
+    logs::print_output(line + optional::address_line());
 }
 
 pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {

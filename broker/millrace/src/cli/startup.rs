@@ -16,6 +16,7 @@ use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
 use super::{check, config_file, environment, logs, memory_plan};
+use crate::node::BootError;
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
 
@@ -90,7 +91,7 @@ pub(crate) fn prepare_within(
 ) -> Result<Prepared, String> {
     let host = HostMemory::detect();
     let options = shard_options(&config, host);
-    super::object_store::check(&config)?;
+    super::optional::check_config(&config)?;
     let addresses = Addresses::resolve_blocking(&config)
         .and_then(|addresses| addresses.with_shard_ports(&config, options.count))
         .map_err(|e| e.to_string())?;
@@ -123,7 +124,27 @@ fn shard_options(config: &NodeConfig, host: HostMemory) -> shards::Options {
     }
 }
 
-pub(super) fn io_backend(config: &NodeConfig) -> shards::IoBackend {
+/// Runs `work` on the data directories of a stopped node. File operations need a shard.
+#[allow(clippy::disallowed_methods, reason = "the main thread waits for the result")]
+pub(super) fn on_one_shard<
+    T: Send + 'static,
+    Fut: Future<Output = Result<T, BootError>> + 'static,
+>(
+    config: &NodeConfig,
+    work: impl Fn(NodeConfig) -> Fut + Copy + Send + Sync + 'static,
+) -> Result<T, String> {
+    let (io_backend, name) = (io_backend(config), "inspect".into());
+    let options = shards::Options { io_backend, count: 1, name, ..Default::default() };
+    let (config, (sender, result)) = (config.clone(), std::sync::mpsc::channel());
+    let main = move |_: shards::Context<()>| {
+        let (work, sender) = (work(config.clone()), sender.clone());
+        async move { drop(sender.send(work.await.map_err(|error| error.to_string()))) }
+    };
+    shards::run(options, main).map_err(|error| error.to_string())?;
+    result.try_recv().unwrap_or_else(|_| Err("the directory could not be read".to_owned()))
+}
+
+fn io_backend(config: &NodeConfig) -> shards::IoBackend {
     shards::IoBackend::from_name(&config.io_backend).expect("the key's validator has these names")
 }
 

@@ -21,23 +21,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster::{AppliedMetadata, Change};
+use cluster::Change;
 use config::NodeConfig;
-use context::{DataDirError, Formation, Sharded, data_dir};
+use context::{DataDirError, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::{
     FormatVersion, Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord,
     RaftGroupId, ReassignmentState, RedundancyRecord, node_of,
 };
-use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
-use replica::{RecoveredLog, newest_logs};
+use raft_group::{EpochBase, RecoveredGroup, Term};
+use replica::RecoveredLog;
 use runtime::{Mutant, fs};
 
-use super::BootError;
-use crate::node::shard::DECODE_COLD_LOG;
+use super::{BootError, StoredNode};
 use crate::node::shard::Shard;
 
 /// The marker file, next to the WAL streams.
@@ -146,37 +144,13 @@ fn marker_path(dir: &Path) -> PathBuf {
 /// # Errors
 /// [`BootError`].
 pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
-    let (dir, node) = (&config.data_dir, NodeId(config.node_id));
-    if !data_dir::is_used(dir).await? {
+    let dir = &config.data_dir;
+    let Some(StoredNode { cluster_id, image, groups, logs }) = StoredNode::read(config).await?
+    else {
         let text = format!("{} is not the data directory of a node", dir.display());
         return Err(BootError::Metadata(text));
-    }
-    let identity = data_dir::open(dir, config.node_id, Formation::Agreed).await?;
-    let defaults = Arc::new(config.values.clone());
-    let image = Arc::new(Image::empty(&identity.cluster_id, node, 1, defaults));
-    let writer = AppliedMetadata::new(image, 0);
-    let (mut found, mut logs) = (Vec::new(), Vec::new());
-    for (number, dir) in super::drives::locate_streams(config).await? {
-        let stream = replica::read_stream(&dir, number, config, DECODE_COLD_LOG).await?;
-        if let Some(stored) = stream.metadata
-            && stored.index > writer.applied_index()
-        {
-            writer.restore(&stored).map_err(BootError::Metadata)?;
-        }
-        found.extend(stream.groups);
-        logs.push((number, stream.logs));
-    }
-    let groups = newest_of(found).groups;
-    if let Some(metadata) = groups.iter().find(|group| group.raft_group == METADATA_GROUP) {
-        for (index, kind, payload) in metadata.entries() {
-            if kind == EntryKind::Control {
-                writer.apply(index.0, 0, payload);
-            }
-        }
-    }
-    let (image, logs) = (writer.latest(), newest_logs(logs));
-    let mut report =
-        build_report(&image, &groups, &logs, identity.cluster_id, config.auto_finalize_format);
+    };
+    let mut report = build_report(&image, &groups, &logs, cluster_id, config.auto_finalize_format);
     for group in &groups {
         let lost = replica::describe_lost_runs(dir, group).await.into_iter();
         let is_in_group =
@@ -358,6 +332,8 @@ fn taken_over(image: &Image, moving: &ReassignmentState, epoch: i32) -> Partitio
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use metadata::TopicId;
 

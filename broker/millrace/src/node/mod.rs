@@ -18,6 +18,7 @@ mod security;
 mod serving;
 mod shard;
 mod start_log;
+mod stored_node;
 mod stream_count;
 mod takeover;
 
@@ -27,4 +28,5 @@ pub use context::{NodeContext, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
 pub use shard::Shard;
+pub(crate) use stored_node::StoredNode;
 pub use stream_count::COUNT_FILE;

@@ -85,7 +85,7 @@ fn write_sources() -> Result<()> {
 
 fn reference_tests(check: bool) -> std::process::Command {
     let mut test = step::cargo();
-    test.args(["test", "--manifest-path", "broker/millrace/Cargo.toml", "--test", "integration"]);
+    test.args(["test", step::UNIFY, "--package", "millrace", "--test", "integration"]);
     test.arg("reference::");
     match check {
         true => test.env_remove(WRITE_REFERENCE),

@@ -21,7 +21,9 @@ pub struct Artifacts {
 
 impl Build {
     pub fn real(packages: &[String], features: Option<&str>) -> Build {
-        let options = features.iter().map(|features| format!("--features={features}")).collect();
+        let features = features.map(|features| format!("--features={features}"));
+        let unify = (!packages.is_empty()).then(|| step::UNIFY.to_owned());
+        let options = features.into_iter().chain(unify).collect();
         Build { cargo: step::cargo, packages: packages.to_vec(), options }
     }
 

@@ -107,3 +107,18 @@ pub fn dependencies_are_named_once(tree: &Tree) -> Result<Findings> {
     }
     Ok(findings)
 }
+
+/// `tools/unify` alone turns on every feature that the whole workspace does.
+pub fn debug_builds_share_features(_: &Tree) -> Result<Findings> {
+    let variants = |selection: &str| -> Result<BTreeSet<String>> {
+        let mut tree = step::cargo();
+        tree.args(["tree", "--prefix=none", "--format={p} with [{f}]", selection]);
+        let text = step::output(&mut tree)?;
+        let lines = text.lines().map(|line| line.trim_end_matches(" (*)"));
+        Ok(lines.filter(|line| !line.is_empty() && !line.ends_with("[]")).map(Into::into).collect())
+    };
+    let (all, unified) = (variants("--workspace")?, variants(step::UNIFY)?);
+    let finding =
+        |variant| format!("tools/unify/Cargo.toml lacks a dependency that uses {variant}");
+    Ok(all.difference(&unified).map(finding).collect())
+}

@@ -75,7 +75,8 @@ pub fn roots_only_list(tree: &Tree) -> Result<Findings> {
     for source in tree.sources() {
         let source = source?;
         let root = source.path.ends_with("/lib.rs") || source.path.ends_with("/mod.rs");
-        if !root || !source.path.contains("/src/") {
+        // The compiler accepts a procedural macro only in the root of its crate.
+        if !root || !source.path.contains("/src/") || source.text.contains("\n#[proc_macro]") {
             continue;
         }
         let first = source.text.lines().position(|line| {

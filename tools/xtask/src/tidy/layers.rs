@@ -52,7 +52,7 @@ const LAYERS: &[Layer] = &[
         "http_server http_gateway registry schema_worker web_console importer cli",
         &["storage", "raft", "data path", "services", "features", "requests"],
     ),
-    layer("binary", "millrace", &[]),
+    layer("binary", "millrace commit_id", &[]),
 ];
 
 fn height(name: &str) -> Option<usize> {

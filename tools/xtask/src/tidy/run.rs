@@ -35,6 +35,7 @@ const CHECKS: &[Check] = &[
     ("no tokio in a shard", dependencies::no_tokio_in_a_shard),
     ("dependencies are named once", dependencies::dependencies_are_named_once),
     ("dependencies are used", unused::dependencies_are_used),
+    ("debug builds share their features", dependencies::debug_builds_share_features),
     ("top-level folders are fixed", files::top_level_is_fixed),
     ("no file is called utils", files::names_say_what_is_inside),
     ("files open with what they are", files::files_open_with_what_they_are),

@@ -11,7 +11,10 @@ use std::collections::BTreeSet;
 pub fn dependencies_are_used(tree: &Tree) -> Result<Findings> {
     let mut findings = Findings::new();
     let mut declared = BTreeSet::new();
-    for package in tree.metadata.workspace_packages() {
+    // `unify` has its dependencies only for their features.
+    for package in
+        tree.metadata.workspace_packages().iter().filter(|it| it.name.as_str() != "unify")
+    {
         let manifest = &package.manifest_path;
         let manifest = manifest.strip_prefix(step::root()).unwrap_or(manifest).as_str();
         let folder = manifest.trim_end_matches("Cargo.toml");

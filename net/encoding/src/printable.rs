@@ -13,6 +13,11 @@ pub fn printable(text: &str) -> String {
     printable_bytes(text.as_bytes(), &[])
 }
 
+/// Like [`printable`], but leaves line breaks and tabs.
+pub fn printable_lines(text: &str) -> String {
+    printable_bytes(text.as_bytes(), &['\n', '\t'])
+}
+
 /// Like [`printable`], but leaves the characters in `kept`, and shows invalid UTF-8 as `\xff`.
 pub fn printable_bytes(bytes: &[u8], kept: &[char]) -> String {
     let mut text = String::with_capacity(bytes.len());

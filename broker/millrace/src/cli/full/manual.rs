@@ -9,7 +9,7 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use super::run_node::report_failure;
+use crate::cli::run_node::report_failure;
 
 /// Prints the completion script; returns the exit code.
 pub(super) fn print_completions(command: Command, shell: Shell) -> i32 {

@@ -30,7 +30,7 @@ pub(super) fn options(config: &NodeConfig) -> Option<StoreOptions> {
 }
 
 /// Validates the settings without sending a request: a node must start while its store is down.
-pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
+pub fn check(config: &NodeConfig) -> Result<(), String> {
     tiering::secrets_key(config).map_err(|error| format!("{}: {error}", config::SECRETS_KEY))?;
     let options = options(config).filter(|_| config.remote.is_enabled);
     options.map_or(Ok(()), |options| SideStore::check(&options).map_err(|e| e.to_string()))

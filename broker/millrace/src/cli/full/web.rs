@@ -79,7 +79,7 @@ pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
 
 /// Binds the ports as [`start`] does, and releases them. With `is_running`, a port that is in use
 /// is taken to be the running node's.
-pub(super) fn check(node: &Arc<NodeContext>, is_running: bool) -> Result<(), String> {
+pub fn check(node: &Arc<NodeContext>, is_running: bool) -> Result<(), String> {
     let is_in_use = |text: &str| {
         let address = config::Endpoint::parse(text)
             .and_then(|endpoint| context::addresses::resolve_side_port(&endpoint).ok());
@@ -114,14 +114,14 @@ fn broker_of(node: &Arc<NodeContext>) -> Result<Broker, String> {
 }
 
 /// Lets the side threads send to the shards. Every shard calls it when it starts.
-pub(super) fn attach(mailbox: &Mailbox<Message>) {
+pub fn attach(mailbox: &Mailbox<Message>) {
     if ADDRESS_LINE.get().is_some() {
         MAILBOX.get_or_init(|| mailbox.clone());
     }
 }
 
 /// The line with the addresses, or nothing if all are off.
-pub(super) fn address_line() -> &'static str {
+pub fn address_line() -> &'static str {
     ADDRESS_LINE.get().map_or("", String::as_str)
 }
 

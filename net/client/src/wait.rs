@@ -1,9 +1,9 @@
-//! `millrace cluster wait`: waits until the nodes of a cluster see each other.
+//! Waits until the nodes of a cluster see each other.
 //!
 //! A node serves as soon as it is registered. Creating a topic with three replicas needs three live
 //! nodes in the metadata of whichever node gets the request, so every node is polled.
 
-use client::{Client, Connection, Security};
+use crate::{Client, Connection, Security};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

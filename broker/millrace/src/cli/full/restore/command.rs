@@ -13,7 +13,8 @@ use super::selection::Selection;
 use super::settings::Settings;
 use super::source::{BucketSource, age};
 use super::verify::verify;
-use crate::cli::{config_file, object_store};
+use crate::cli::config_file;
+use crate::cli::full::object_store;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const THREADS: usize = 2;
