@@ -12,6 +12,7 @@ use controller::{
     Change, ChangeError, PendingVoterChange, UnregisterError, VOTER_CHANGE_MAX, VoterChange,
     VoterChangeError, VoterStep, intent_record, reason_to_stay_learner,
 };
+use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, replica_of};
 use raft_group::{ConfChange, GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
 use replica::Raft;
@@ -77,36 +78,41 @@ impl Voters {
     }
 
     /// Changes the voters, forwarding to the metadata leader if necessary; on the metadata shard.
-    pub async fn change_voters(&self, change: VoterChange) -> Result<(), VoterChangeError> {
-        if !self.peers.is_clustered() || self.is_single_node() {
-            return Err(VoterChangeError::Alone);
-        }
-        let limit = change.timeout();
-        let deadline = Instant::now() + limit;
-        loop {
-            let leader = self.writer.metadata_leader();
-            let outcome = match leader {
-                Some(leader) if leader == self.shard.node.node_id() => {
-                    self.change_voters_here(change.clone()).await
-                }
-                Some(leader) => {
-                    let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-                    let response = self.peers.call_remote(peer, change.clone(), limit).await;
-                    response.unwrap_or(Err(VoterChangeError::NotLeader))
-                }
-                None => Err(VoterChangeError::NotLeader),
-            };
-            match outcome {
-                Err(VoterChangeError::NotLeader) if Instant::now() < deadline => {
-                    sleep(POLL_INTERVAL).await
-                }
-                Err(VoterChangeError::NotLeader) => {
-                    let text = "timed out waiting for the metadata leader".to_owned();
-                    return Err(VoterChangeError::TimedOut(text));
-                }
-                outcome => return outcome,
+    pub fn change_voters(
+        &self,
+        change: VoterChange,
+    ) -> LocalBoxFuture<'_, Result<(), VoterChangeError>> {
+        Box::pin(async move {
+            if !self.peers.is_clustered() || self.is_single_node() {
+                return Err(VoterChangeError::Alone);
             }
-        }
+            let limit = change.timeout();
+            let deadline = Instant::now() + limit;
+            loop {
+                let leader = self.writer.metadata_leader();
+                let outcome = match leader {
+                    Some(leader) if leader == self.shard.node.node_id() => {
+                        self.change_voters_here(change.clone()).await
+                    }
+                    Some(leader) => {
+                        let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
+                        let response = self.peers.call_remote(peer, change.clone(), limit).await;
+                        response.unwrap_or(Err(VoterChangeError::NotLeader))
+                    }
+                    None => Err(VoterChangeError::NotLeader),
+                };
+                match outcome {
+                    Err(VoterChangeError::NotLeader) if Instant::now() < deadline => {
+                        sleep(POLL_INTERVAL).await
+                    }
+                    Err(VoterChangeError::NotLeader) => {
+                        let text = "timed out waiting for the metadata leader".to_owned();
+                        return Err(VoterChangeError::TimedOut(text));
+                    }
+                    outcome => return outcome,
+                }
+            }
+        })
     }
 
     /// Whether this node is the only entry of `controller.quorum.voters` and no other node has

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures_util::future::LocalBoxFuture;
 use local_store::log::topic_id_from_text;
 use metadata::TopicId;
 use runtime::fs;
@@ -365,18 +366,23 @@ pub async fn set_cluster_id(
 ///
 /// # Errors
 /// [`DataDirError::Io`].
-pub async fn write_identity(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
-    let Identity { cluster_id, node_id, directory } = identity;
-    let cluster = match cluster_id.is_empty() {
-        true => String::new(),
-        false => format!("cluster.id={cluster_id}\n"),
-    };
-    let text = format!("#\nversion=1\n{cluster}node.id={node_id}\ndirectory.id={directory}\n");
-    let path = dir.join(META_PROPERTIES);
-    fs::write_atomic(&path, text.as_bytes()).await.map_err(|source| DataDirError::Io {
-        action: "write",
-        path: path.clone(),
-        source,
+pub fn write_identity<'a>(
+    dir: &'a Path,
+    identity: &'a Identity,
+) -> LocalBoxFuture<'a, Result<(), DataDirError>> {
+    Box::pin(async move {
+        let Identity { cluster_id, node_id, directory } = identity;
+        let cluster = match cluster_id.is_empty() {
+            true => String::new(),
+            false => format!("cluster.id={cluster_id}\n"),
+        };
+        let text = format!("#\nversion=1\n{cluster}node.id={node_id}\ndirectory.id={directory}\n");
+        let path = dir.join(META_PROPERTIES);
+        fs::write_atomic(&path, text.as_bytes()).await.map_err(|source| DataDirError::Io {
+            action: "write",
+            path: path.clone(),
+            source,
+        })
     })
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{PartitionId, TopicId};
 use runtime::time::{Instant, sleep};
 use share_coordinator::{Request, Response, ShareError, Summary};
@@ -81,18 +81,20 @@ impl ShareShard {
     }
 
     /// Retries while the coordinator is starting or moving. `None` if the state topic is missing.
-    async fn administer(
+    fn administer(
         self: &Rc<Self>,
         request: Request,
-    ) -> Result<Option<Response>, ShareGroupError> {
-        let deadline = Instant::now() + Duration::from_millis(self.config.write_timeout_ms);
-        loop {
-            match call_share_coordinator(self, request.clone()).await {
-                Ok(response) => return Ok(Some(response)),
-                Err(ShareError::Uninitialized) => return Ok(None),
-                Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-                Err(_) => return Err(ShareGroupError::CoordinatorNotAvailable),
+    ) -> LocalBoxFuture<'_, Result<Option<Response>, ShareGroupError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + Duration::from_millis(self.config.write_timeout_ms);
+            loop {
+                match call_share_coordinator(self, request.clone()).await {
+                    Ok(response) => return Ok(Some(response)),
+                    Err(ShareError::Uninitialized) => return Ok(None),
+                    Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+                    Err(_) => return Err(ShareGroupError::CoordinatorNotAvailable),
+                }
             }
-        }
+        })
     }
 }

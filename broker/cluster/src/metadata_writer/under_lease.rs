@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_SHARD, encode_records};
 use rpc::PeerId;
 use runtime::time::{Instant, sleep, timeout};
@@ -90,12 +91,14 @@ impl MetadataWriter {
     }
 
     /// Acquires a lease from the leader and waits until the lease's metadata index is applied here.
-    async fn acquire_lease(&self) -> Option<(PeerId, u64)> {
-        let leader =
-            self.metadata_leader().filter(|leader| *leader != self.shard.node.node_id())?;
-        let leader = PeerId { node: leader.0, shard: METADATA_SHARD };
-        let lease = self.peers.call_remote(leader, BeginChange, CALL_TIMEOUT).await.ok()?;
-        timeout(LEASE_TIMEOUT, self.applied().wait_applied(lease.index)).await.ok()?;
-        Some((leader, lease.number))
+    fn acquire_lease(&self) -> LocalBoxFuture<'_, Option<(PeerId, u64)>> {
+        Box::pin(async move {
+            let leader =
+                self.metadata_leader().filter(|leader| *leader != self.shard.node.node_id())?;
+            let leader = PeerId { node: leader.0, shard: METADATA_SHARD };
+            let lease = self.peers.call_remote(leader, BeginChange, CALL_TIMEOUT).await.ok()?;
+            timeout(LEASE_TIMEOUT, self.applied().wait_applied(lease.index)).await.ok()?;
+            Some((leader, lease.number))
+        })
     }
 }

@@ -10,6 +10,7 @@ use context::{Images, ShardContext};
 use controller::unclean::{
     Election, RecoveryError, ReplicaSurvey, candidates, most_complete, stranded,
 };
+use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_SHARD, NodeId, PartitionId, RaftGroupId};
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
@@ -115,14 +116,20 @@ impl Surveyor {
     }
 
     /// Surveys the live replicas of partitions.
-    pub async fn choose(&self, image: &Image, ids: &[PartitionId]) -> Vec<Choice> {
-        let mut surveys = self.survey(image, ids).await;
-        let choice = |id: &PartitionId| {
-            let surveys = surveys.remove(id).unwrap_or_default();
-            let from = image.group_of(*id)?;
-            Some(Choice { id: *id, from, survivor: survivor(image.voters(from), &surveys) })
-        };
-        ids.iter().filter_map(choice).collect()
+    pub fn choose<'a>(
+        &'a self,
+        image: &'a Image,
+        ids: &'a [PartitionId],
+    ) -> LocalBoxFuture<'a, Vec<Choice>> {
+        Box::pin(async move {
+            let mut surveys = self.survey(image, ids).await;
+            let choice = |id: &PartitionId| {
+                let surveys = surveys.remove(id).unwrap_or_default();
+                let from = image.group_of(*id)?;
+                Some(Choice { id: *id, from, survivor: survivor(image.voters(from), &surveys) })
+            };
+            ids.iter().filter_map(choice).collect()
+        })
     }
 
     async fn survey(

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use context::drives::Drive;
 use context::{Router, ShardContext, Sharded, private_dir, stream_dir};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use local_store::log::{DirOwner, last_batch_in, owner_of_dir};
 use replica::{Partitions, ReplicaShard, partition_of_spill};
 use runtime::fs;
@@ -52,32 +52,36 @@ impl DriveContents {
     ///
     /// # Errors
     /// If the drive cannot be listed.
-    pub async fn needed_files(
-        self: &Rc<Self>,
-        drive: &Arc<Drive>,
-    ) -> std::io::Result<BTreeMap<PathBuf, Need>> {
-        let ask = |drive: Arc<Drive>| move |there: Rc<Self>| async move { there.in_use(&drive) };
-        let answers = join_all(self.shards().map(|to| self.on(to, ask(drive.clone())))).await;
-        // `None` stands for a replica.
-        let mut found: BTreeMap<PathBuf, Option<Need>> = answers.into_iter().flatten().collect();
-        for entry in fs::read_dir(&drive.path).await? {
-            let dir = drive.path.join(&entry.name);
-            if entry.is_dir
-                && partition_of(&entry.name).is_some()
-                && !found.contains_key(&dir)
-                && may_hold_records(&dir).await
-            {
-                found.insert(dir, Some(Need::Unreleased));
+    pub fn needed_files<'a>(
+        self: &'a Rc<Self>,
+        drive: &'a Arc<Drive>,
+    ) -> LocalBoxFuture<'a, std::io::Result<BTreeMap<PathBuf, Need>>> {
+        Box::pin(async move {
+            let ask =
+                |drive: Arc<Drive>| move |there: Rc<Self>| async move { there.in_use(&drive) };
+            let answers = join_all(self.shards().map(|to| self.on(to, ask(drive.clone())))).await;
+            // `None` stands for a replica.
+            let mut found: BTreeMap<PathBuf, Option<Need>> =
+                answers.into_iter().flatten().collect();
+            for entry in fs::read_dir(&drive.path).await? {
+                let dir = drive.path.join(&entry.name);
+                if entry.is_dir
+                    && partition_of(&entry.name).is_some()
+                    && !found.contains_key(&dir)
+                    && may_hold_records(&dir).await
+                {
+                    found.insert(dir, Some(Need::Unreleased));
+                }
+                runtime::task::yield_if_slice_used().await;
             }
-            runtime::task::yield_if_slice_used().await;
-        }
-        let private = private_dir(&drive.path);
-        for entry in fs::read_dir(&private).await? {
-            if partition_of_spill(&entry.name).is_some() {
-                found.entry(private.join(entry.name)).or_insert(Some(Need::Unreleased));
+            let private = private_dir(&drive.path);
+            for entry in fs::read_dir(&private).await? {
+                if partition_of_spill(&entry.name).is_some() {
+                    found.entry(private.join(entry.name)).or_insert(Some(Need::Unreleased));
+                }
             }
-        }
-        Ok(found.into_iter().filter_map(|(dir, need)| Some((dir, need?))).collect())
+            Ok(found.into_iter().filter_map(|(dir, need)| Some((dir, need?))).collect())
+        })
     }
 
     /// The directories on `drive` that this shard uses, whether or not they exist yet.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::ShardContext;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use local_store::log::{LogError, LogStore};
 use metadata::PartitionId;
 use partition::cached_bytes;
@@ -66,32 +66,35 @@ pub struct Flusher {
 impl Flusher {
     /// Flushes everything applied so far to segments, releases the Raft payloads and evicts the
     /// oldest cached batches. Returns the last flushed entry of each group.
-    pub async fn flush_to_segments(
+    pub fn flush_to_segments(
         &self,
         pace: Pace,
-    ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
-        let applied = self.backlog.all_applied();
-        self.extent_queues.state.flush_begins();
-        let pinned = self.backlog.pinned.get();
-        // A replica that goes offline in one pass is flushed to its spill log in the next.
-        let mut failures = None;
-        while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
-            backfill_spills(&self.spills).await?;
-            let logs = self.backlog.dirty_logs();
-            self.log_store.make_dirs(&logs).await?;
-            let mut work = FlushInProgress::take(&self.backlog);
-            let ends = self.flush_all_extents(work.left.make_contiguous()).await?;
-            while !work.left.is_empty() {
-                let left = work.left.make_contiguous();
-                let together = &left[..concurrent_flush_count(left)];
-                let moved = together.iter().map(|p| self.flush_partition(p, ends.get(&p.id), pace));
-                let moved = join_all(moved).await;
-                work.done(moved)?;
+    ) -> LocalBoxFuture<'_, Result<BTreeMap<RaftGroupId, RaftIndex>, LogError>> {
+        Box::pin(async move {
+            let applied = self.backlog.all_applied();
+            self.extent_queues.state.flush_begins();
+            let pinned = self.backlog.pinned.get();
+            // A replica that goes offline in one pass is flushed to its spill log in the next.
+            let mut failures = None;
+            while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
+                backfill_spills(&self.spills).await?;
+                let logs = self.backlog.dirty_logs();
+                self.log_store.make_dirs(&logs).await?;
+                let mut work = FlushInProgress::take(&self.backlog);
+                let ends = self.flush_all_extents(work.left.make_contiguous()).await?;
+                while !work.left.is_empty() {
+                    let left = work.left.make_contiguous();
+                    let together = &left[..concurrent_flush_count(left)];
+                    let moved =
+                        together.iter().map(|p| self.flush_partition(p, ends.get(&p.id), pace));
+                    let moved = join_all(moved).await;
+                    work.done(moved)?;
+                }
             }
-        }
-        self.backlog.flushed(&applied, pinned);
-        self.state.evict_to(&self.tail, self.shard.node.config.tail_cache_bytes / 2);
-        Ok(applied)
+            self.backlog.flushed(&applied, pinned);
+            self.state.evict_to(&self.tail, self.shard.node.config.tail_cache_bytes / 2);
+            Ok(applied)
+        })
     }
 
     /// Flushes pending batches at a throttled pace, which leaves little for the next checkpoint.

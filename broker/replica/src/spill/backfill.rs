@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
+use futures_util::future::LocalBoxFuture;
 use local_store::checkpoint::Checkpoint;
 use local_store::log::LogError;
 use local_store::wal::{FRAME_ALIGNMENT, WalReader};
@@ -121,40 +122,46 @@ async fn spill(partition: &Partition, batches: &[Bytes]) -> Result<(), LogError>
     partition.flush_log().append(batches, &aborted).await.map(drop)
 }
 
-async fn scan_wal(spills: &Spills, selectors: &mut Selectors) -> Result<(), LogError> {
-    let config = &spills.shard.node.config;
-    let failed = |error: &dyn Display| wal_error(spills, error);
-    let all_durable = timeout(WAL_WAIT_MAX, spills.raft.all_durable()).await;
-    all_durable.map_err(|_| failed(&"writes are pending"))?.map_err(|error| failed(&error))?;
-    let end = spills.wal.durable_end();
-    let checkpoint = Checkpoint::load(&checkpoint_path(&config.data_dir, spills.shard.id.0)).await;
-    let from = checkpoint.map_err(|error| failed(&error))?.unwrap_or_default().replay_from;
-    let dir = stream_dir(&config.data_dir, spills.shard.id.0);
-    let reader = WalReader::open(&dir, from, wal_options(config).backend).await;
-    let mut reader = reader.map_err(|error| failed(&error))?;
-    let mut buffered = 0;
-    while reader.position().sequence < end.sequence {
-        let frame = reader.next().await.map_err(|error| failed(&error))?;
-        let frame = frame.ok_or_else(|| failed(&"a durable frame is missing"))?;
-        if let Some(FrameKind::Entry(EntryKind::Inline) | FrameKind::Copy(EntryKind::Inline)) =
-            FrameKind::from_byte(frame.tag.kind)
-        {
-            let items = entry::items(&frame.payload).map_while(Result::ok);
-            for item in items.filter(|item| item.kind == ItemKind::Batch) {
-                if let Some((partition, selector)) = selectors.get_mut(&item.partition) {
-                    selector.offer(&partition.state.borrow(), item.body);
+fn scan_wal<'a>(
+    spills: &'a Spills,
+    selectors: &'a mut Selectors,
+) -> LocalBoxFuture<'a, Result<(), LogError>> {
+    Box::pin(async move {
+        let config = &spills.shard.node.config;
+        let failed = |error: &dyn Display| wal_error(spills, error);
+        let all_durable = timeout(WAL_WAIT_MAX, spills.raft.all_durable()).await;
+        all_durable.map_err(|_| failed(&"writes are pending"))?.map_err(|error| failed(&error))?;
+        let end = spills.wal.durable_end();
+        let checkpoint =
+            Checkpoint::load(&checkpoint_path(&config.data_dir, spills.shard.id.0)).await;
+        let from = checkpoint.map_err(|error| failed(&error))?.unwrap_or_default().replay_from;
+        let dir = stream_dir(&config.data_dir, spills.shard.id.0);
+        let reader = WalReader::open(&dir, from, wal_options(config).backend).await;
+        let mut reader = reader.map_err(|error| failed(&error))?;
+        let mut buffered = 0;
+        while reader.position().sequence < end.sequence {
+            let frame = reader.next().await.map_err(|error| failed(&error))?;
+            let frame = frame.ok_or_else(|| failed(&"a durable frame is missing"))?;
+            if let Some(FrameKind::Entry(EntryKind::Inline) | FrameKind::Copy(EntryKind::Inline)) =
+                FrameKind::from_byte(frame.tag.kind)
+            {
+                let items = entry::items(&frame.payload).map_while(Result::ok);
+                for item in items.filter(|item| item.kind == ItemKind::Batch) {
+                    if let Some((partition, selector)) = selectors.get_mut(&item.partition) {
+                        selector.offer(&partition.state.borrow(), item.body);
+                    }
                 }
             }
+            // Selected batches are slices that keep the reader's buffers alive.
+            buffered += frame.payload.len().max(FRAME_ALIGNMENT);
+            if buffered >= BUFFER_BYTES_MAX {
+                write_selected(selectors).await?;
+                buffered = 0;
+            }
+            yield_if_needed().await;
         }
-        // Selected batches are slices that keep the reader's buffers alive.
-        buffered += frame.payload.len().max(FRAME_ALIGNMENT);
-        if buffered >= BUFFER_BYTES_MAX {
-            write_selected(selectors).await?;
-            buffered = 0;
-        }
-        yield_if_needed().await;
-    }
-    write_selected(selectors).await
+        write_selected(selectors).await
+    })
 }
 
 async fn write_selected(selectors: &mut Selectors) -> Result<(), LogError> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use config::{NodeConfig, WalBackend};
 use context::data_dir;
+use futures_util::future::LocalBoxFuture;
 use local_store::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
 use local_store::wal::{WalError, WalOptions, WalReader};
 use metadata::METADATA_GROUP;
@@ -108,24 +109,26 @@ pub(crate) fn within_wal_files(options: RaftOptions, config: &NodeConfig) -> Raf
 ///
 /// # Errors
 /// [`StreamError`]; corruption names the file and the position.
-pub async fn read_stream(
-    dir: &Path,
+pub fn read_stream<'a>(
+    dir: &'a Path,
     stream: u16,
-    config: &NodeConfig,
+    config: &'a NodeConfig,
     decode_cold_log: DecodeColdLog,
-) -> Result<RecoveredStream, StreamError> {
-    let file = data_dir::checkpoint_path(dir, stream);
-    let Some(checkpoint) = Checkpoint::load(&file).await? else {
-        return replay(dir, stream, config, decode_cold_log, Checkpoint::default()).await.map_err(
-            |error| match error {
-                StreamError::Wal(cause @ WalError::MissingFile { .. }) => {
-                    StreamError::MissingCheckpoint { file, cause }
-                }
-                other => other,
-            },
-        );
-    };
-    replay(dir, stream, config, decode_cold_log, checkpoint).await
+) -> LocalBoxFuture<'a, Result<RecoveredStream, StreamError>> {
+    Box::pin(async move {
+        let file = data_dir::checkpoint_path(dir, stream);
+        let Some(checkpoint) = Checkpoint::load(&file).await? else {
+            return replay(dir, stream, config, decode_cold_log, Checkpoint::default())
+                .await
+                .map_err(|error| match error {
+                    StreamError::Wal(cause @ WalError::MissingFile { .. }) => {
+                        StreamError::MissingCheckpoint { file, cause }
+                    }
+                    other => other,
+                });
+        };
+        replay(dir, stream, config, decode_cold_log, checkpoint).await
+    })
 }
 
 async fn replay(

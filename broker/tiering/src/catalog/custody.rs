@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use cluster::{Change, MetadataWriter};
 use context::{ShardContext, Sharded};
+use futures_util::future::LocalBoxFuture;
 use metadata::{Claim, FormatVersion, Image, MetadataRecord, Ownership, RemoteRecord, Standing};
 use replica::Checkpointer;
 use runtime::Mutant;
@@ -219,36 +220,46 @@ impl Custody {
 
     /// Accepts the store in its present state, at an operator's request. With `force`, the directory
     /// is taken from another history, whose objects are kept.
-    pub async fn confirm(&self, bucket: &Bucket, force: bool) -> Result<(), CustodyError> {
-        let _lock = self.one_at_a_time.acquire(1).await;
-        let view = self.view(bucket).await?;
-        let has_identity = bucket.has_identity().await?;
-        let is_foreign = match view.standing {
-            Standing::Superseded if !self.has_claims() => return Err(CustodyError::Format),
-            Standing::Superseded => true,
-            _ => has_identity && self.may_be_backup(bucket, &view).await?,
-        };
-        if is_foreign && !force {
-            return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
-        }
-        if !has_identity {
-            bucket.write_identity().await?;
-        }
-        if is_foreign {
-            self.other.keep(bucket).await?;
-        }
-        if self.has_claims() {
-            let is_owner = !is_foreign && view.standing.permits_changes();
-            match self.renew(bucket, view, true).await {
-                // The store may be full, and an owner needs no new claim.
-                Err(CustodyError::Store(_)) if is_owner => self.count_confirmation().await?,
-                outcome => outcome?,
+    pub fn confirm<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+        force: bool,
+    ) -> LocalBoxFuture<'a, Result<(), CustodyError>> {
+        Box::pin(async move {
+            let _lock = self.one_at_a_time.acquire(1).await;
+            let view = self.view(bucket).await?;
+            let has_identity = bucket.has_identity().await?;
+            let is_foreign = match view.standing {
+                Standing::Superseded if !self.has_claims() => return Err(CustodyError::Format),
+                Standing::Superseded => true,
+                _ => has_identity && self.may_be_backup(bucket, &view).await?,
+            };
+            if is_foreign && !force {
+                return Err(CustodyError::Superseded(bucket.layout().0.to_owned()));
             }
-        }
-        tracing::warn!(directory = bucket.layout().0, is_foreign, "the object store was confirmed");
-        self.topics.request_check();
-        self.report(Ok(()));
-        Ok(())
+            if !has_identity {
+                bucket.write_identity().await?;
+            }
+            if is_foreign {
+                self.other.keep(bucket).await?;
+            }
+            if self.has_claims() {
+                let is_owner = !is_foreign && view.standing.permits_changes();
+                match self.renew(bucket, view, true).await {
+                    // The store may be full, and an owner needs no new claim.
+                    Err(CustodyError::Store(_)) if is_owner => self.count_confirmation().await?,
+                    outcome => outcome?,
+                }
+            }
+            tracing::warn!(
+                directory = bucket.layout().0,
+                is_foreign,
+                "the object store was confirmed"
+            );
+            self.topics.request_check();
+            self.report(Ok(()));
+            Ok(())
+        })
     }
 
     async fn count_confirmation(&self) -> Result<(), CustodyError> {

@@ -256,78 +256,89 @@ impl CatalogWriter {
     }
 
     /// Returns how long it took to build the objects, and whether the store has them all.
-    async fn write_round(&self, bucket: &Bucket) -> (Duration, Result<(), CustodyError>) {
-        let _lock = self.one_round.acquire(1).await;
-        let (began, layout) = (Instant::now(), bucket.layout());
-        let image = self.images.current();
-        let confirmations = image.remote_ownership.as_ref().map_or(0, |it| it.confirmations);
-        if self.confirmations.replace(confirmations) != confirmations {
-            self.written.borrow_mut().clear();
-        }
-        let (mut keys, mut updates) = (BTreeSet::new(), Vec::new());
-        // `encode` stamps the object with a time; the digest is that of the time zero.
-        let mut offer = |key: String, encode: &mut dyn FnMut(i64) -> Bytes| {
-            let unstamped = encode(0);
-            let digest = (unstamped.len(), record::crc32c(&unstamped));
-            let known = self.written.borrow().get(&key).copied();
-            if known.is_none_or(|(known, at)| known != digest || at.elapsed() >= REFRESH_INTERVAL) {
-                updates.push(Update { key: key.clone(), digest, bytes: encode(wall_clock_ms()) });
+    fn write_round<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+    ) -> LocalBoxFuture<'a, (Duration, Result<(), CustodyError>)> {
+        Box::pin(async move {
+            let _lock = self.one_round.acquire(1).await;
+            let (began, layout) = (Instant::now(), bucket.layout());
+            let image = self.images.current();
+            let confirmations = image.remote_ownership.as_ref().map_or(0, |it| it.confirmations);
+            if self.confirmations.replace(confirmations) != confirmations {
+                self.written.borrow_mut().clear();
             }
-            keys.insert(key);
-        };
-        if self.steward.is_here() {
-            let has_settings = image.format_version() >= FormatVersion::V9;
-            let mut topics = contents::topics(&self.writer.latest()).await;
-            offer(layout.topic_catalog(), &mut |now_ms| {
-                topics.written_ms = now_ms;
-                match has_settings {
-                    true => encode_object(&(&topics, true)),
-                    false => encode_object(&topics),
+            let (mut keys, mut updates) = (BTreeSet::new(), Vec::new());
+            // `encode` stamps the object with a time; the digest is that of the time zero.
+            let mut offer = |key: String, encode: &mut dyn FnMut(i64) -> Bytes| {
+                let unstamped = encode(0);
+                let digest = (unstamped.len(), record::crc32c(&unstamped));
+                let known = self.written.borrow().get(&key).copied();
+                if known
+                    .is_none_or(|(known, at)| known != digest || at.elapsed() >= REFRESH_INTERVAL)
+                {
+                    updates.push(Update {
+                        key: key.clone(),
+                        digest,
+                        bytes: encode(wall_clock_ms()),
+                    });
                 }
-            });
-            if has_settings {
-                let mut settings = self.settings.of(&self.writer.latest()).await;
-                offer(layout.cluster_catalog(), &mut |now_ms| {
-                    settings.written_ms = now_ms;
-                    encode_object(&settings)
+                keys.insert(key);
+            };
+            if self.steward.is_here() {
+                let has_settings = image.format_version() >= FormatVersion::V9;
+                let mut topics = contents::topics(&self.writer.latest()).await;
+                offer(layout.topic_catalog(), &mut |now_ms| {
+                    topics.written_ms = now_ms;
+                    match has_settings {
+                        true => encode_object(&(&topics, true)),
+                        false => encode_object(&topics),
+                    }
+                });
+                if has_settings {
+                    let mut settings = self.settings.of(&self.writer.latest()).await;
+                    offer(layout.cluster_catalog(), &mut |now_ms| {
+                        settings.written_ms = now_ms;
+                        encode_object(&settings)
+                    });
+                }
+            }
+            for (group, (mut offsets, uploaded_ends)) in
+                contents::offsets(&self.images.current(), &self.partitions, &self.schedule).await
+            {
+                offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
+                    offsets.written_ms = now_ms;
+                    match image.format_version() >= FormatVersion::V7 {
+                        true => encode_object(&(&offsets, &uploaded_ends)),
+                        false => encode_object(&offsets),
+                    }
+                });
+                task::yield_if_needed().await;
+            }
+            let mut outcome = Ok(());
+            for coordinator in self.groups.partitions() {
+                let current = self.images.current();
+                let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await
+                else {
+                    outcome = Err(CustodyError::Groups);
+                    continue;
+                };
+                offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
+                    groups.written_ms = now_ms;
+                    encode_object(&groups)
                 });
             }
-        }
-        for (group, (mut offsets, uploaded_ends)) in
-            contents::offsets(&self.images.current(), &self.partitions, &self.schedule).await
-        {
-            offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
-                offsets.written_ms = now_ms;
-                match image.format_version() >= FormatVersion::V7 {
-                    true => encode_object(&(&offsets, &uploaded_ends)),
-                    false => encode_object(&offsets),
+            // Another node writes the rest now.
+            self.written.borrow_mut().retain(|key, _| keys.contains(key));
+            let took = began.elapsed();
+            for updates in updates.chunks(WRITES_MAX) {
+                let written = join_all(updates.iter().map(|it| self.write(bucket, it))).await;
+                if let Some(error) = written.into_iter().find_map(Result::err) {
+                    return (took, Err(error));
                 }
-            });
-            task::yield_if_needed().await;
-        }
-        let mut outcome = Ok(());
-        for coordinator in self.groups.partitions() {
-            let current = self.images.current();
-            let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await
-            else {
-                outcome = Err(CustodyError::Groups);
-                continue;
-            };
-            offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
-                groups.written_ms = now_ms;
-                encode_object(&groups)
-            });
-        }
-        // Another node writes the rest now.
-        self.written.borrow_mut().retain(|key, _| keys.contains(key));
-        let took = began.elapsed();
-        for updates in updates.chunks(WRITES_MAX) {
-            let written = join_all(updates.iter().map(|it| self.write(bucket, it))).await;
-            if let Some(error) = written.into_iter().find_map(Result::err) {
-                return (took, Err(error));
             }
-        }
-        (took, outcome)
+            (took, outcome)
+        })
     }
 
     async fn write(&self, bucket: &Bucket, update: &Update) -> Result<(), CustodyError> {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use runtime::fs;
 
 use super::error::LogError;
@@ -187,19 +187,21 @@ impl Log {
     /// Closes the log and renames its directory, if it has one; the name is not durable yet.
     ///
     /// A new topic of the same name may already have renamed it and created its own directory.
-    async fn close_and_rename_dir(
+    fn close_and_rename_dir(
         &self,
         reason: RenameReason,
-    ) -> Result<Option<PathBuf>, LogError> {
-        let _permit = self.mutation.acquire(1).await;
-        if !self.is_offline() {
-            self.check()?;
-        }
-        let (dir, own) = (self.dir(), self.topic_id());
-        let began = self.inner.borrow().began_dir;
-        self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
-        self.store.files.close_log(self.id);
-        rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
+    ) -> LocalBoxFuture<'_, Result<Option<PathBuf>, LogError>> {
+        Box::pin(async move {
+            let _permit = self.mutation.acquire(1).await;
+            if !self.is_offline() {
+                self.check()?;
+            }
+            let (dir, own) = (self.dir(), self.topic_id());
+            let began = self.inner.borrow().began_dir;
+            self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
+            self.store.files.close_log(self.id);
+            rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
+        })
     }
 
     /// Moves the directory at this log's path away unless it is the log's own. It is deleted only if
@@ -270,19 +272,21 @@ async fn close_and_rename(
 
 /// Renames partition directories, durably on return. Returns the new names in input order, with
 /// `None` for a directory that does not exist.
-pub async fn rename_dirs(
+pub fn rename_dirs(
     dirs: &[PathBuf],
     reason: RenameReason,
-) -> Result<Vec<Option<PathBuf>>, LogError> {
-    let mut renamed = Vec::with_capacity(dirs.len());
-    for dir in dirs {
-        renamed.push(match rename(dir, reason).await {
-            Err(error) if error.is_not_found() => None,
-            renamed => Some(renamed?),
-        });
-    }
-    sync_parents(renamed.iter().flatten().map(PathBuf::as_path)).await?;
-    Ok(renamed)
+) -> LocalBoxFuture<'_, Result<Vec<Option<PathBuf>>, LogError>> {
+    Box::pin(async move {
+        let mut renamed = Vec::with_capacity(dirs.len());
+        for dir in dirs {
+            renamed.push(match rename(dir, reason).await {
+                Err(error) if error.is_not_found() => None,
+                renamed => Some(renamed?),
+            });
+        }
+        sync_parents(renamed.iter().flatten().map(PathBuf::as_path)).await?;
+        Ok(renamed)
+    })
 }
 
 async fn rename(dir: &Path, reason: RenameReason) -> Result<PathBuf, LogError> {

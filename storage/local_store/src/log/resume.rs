@@ -3,6 +3,7 @@
 //! The search walks the batch headers, and restarts at each offset index entry because a corrupt
 //! header hides the batches after it. A batch counts only if an ordinary read returns it.
 
+use futures_util::future::LocalBoxFuture;
 use record::BatchHeader;
 
 use super::corruption::read_small;
@@ -41,13 +42,15 @@ impl Log {
     ///
     /// # Errors
     /// Those of [`Log::read`], except corruption; or the mark cannot be written.
-    pub async fn resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
-        let point = self.find_resume_point(offset).await?;
-        let segments = self.segments_with(Corruption::Everywhere);
-        if let Some(corrupt) = segments.iter().rfind(|it| it.contains(&offset)) {
-            self.mark_unrepairable(corrupt.start).await?;
-        }
-        Ok(point)
+    pub fn resume_point(&self, offset: i64) -> LocalBoxFuture<'_, Result<ResumePoint, LogError>> {
+        Box::pin(async move {
+            let point = self.find_resume_point(offset).await?;
+            let segments = self.segments_with(Corruption::Everywhere);
+            if let Some(corrupt) = segments.iter().rfind(|it| it.contains(&offset)) {
+                self.mark_unrepairable(corrupt.start).await?;
+            }
+            Ok(point)
+        })
     }
 
     /// Like [`Log::resume_point`], but notes the corruption only in memory.

@@ -179,18 +179,20 @@ impl Log {
 
     /// Creates the directory and a temporary `partition.metadata`. Returns false if the directory
     /// exists.
-    async fn begin_dir(&self) -> Result<bool, LogError> {
-        let _permit = self.lock().await?;
-        let dir = self.dir();
-        if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
-            return Ok(false);
-        }
-        self.inner.borrow_mut().began_dir = true;
-        self.store.create_log_dir(&dir).await?;
-        let (path, text) = self.owner_file();
-        let written = fs::write_temp_file(&path, text.as_bytes()).await;
-        written.map_err(LogError::io("write", &path))?;
-        Ok(true)
+    fn begin_dir(&self) -> LocalBoxFuture<'_, Result<bool, LogError>> {
+        Box::pin(async move {
+            let _permit = self.lock().await?;
+            let dir = self.dir();
+            if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
+                return Ok(false);
+            }
+            self.inner.borrow_mut().began_dir = true;
+            self.store.create_log_dir(&dir).await?;
+            let (path, text) = self.owner_file();
+            let written = fs::write_temp_file(&path, text.as_bytes()).await;
+            written.map_err(LogError::io("write", &path))?;
+            Ok(true)
+        })
     }
 
     /// Renames the temporary `partition.metadata` into place.

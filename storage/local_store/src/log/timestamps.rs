@@ -1,6 +1,7 @@
 //! Looking offsets up by timestamp (`UnifiedLog.fetchOffsetByTimestamp` of Kafka).
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use record::{BatchError, BatchHeader, BatchView, Decompressor};
 
 use super::error::LogError;
@@ -78,33 +79,37 @@ impl Log {
     }
 
     /// Base offset and largest timestamp of each segment, oldest first.
-    pub(super) async fn largest_timestamps(&self) -> Result<Vec<(i64, TimestampOffset)>, LogError> {
-        if self.inner.borrow().closed.is_none() {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
-        }
-        let unknown: Vec<i64> = {
+    pub(super) fn largest_timestamps(
+        &self,
+    ) -> LocalBoxFuture<'_, Result<Vec<(i64, TimestampOffset)>, LogError>> {
+        Box::pin(async move {
+            if self.inner.borrow().closed.is_none() {
+                let _permit = self.lock().await?;
+                self.prepare().await?;
+            }
+            let unknown: Vec<i64> = {
+                let inner = self.inner.borrow();
+                let closed = inner.closed.iter().flatten();
+                closed
+                    .filter(|segment| segment.max_timestamp.is_none())
+                    .map(|segment| segment.base_offset)
+                    .collect()
+            };
+            for base in unknown {
+                rebuild_if_unindexed(self, base).await?;
+                let Some(last) = self.last_time_entry(base).await? else { continue };
+                let last = verified_largest_timestamp(self, base, last).await?;
+                if let Some(segment) = self.inner.borrow_mut().closed_segment_mut(base) {
+                    segment.max_timestamp = Some(last);
+                }
+            }
             let inner = self.inner.borrow();
             let closed = inner.closed.iter().flatten();
-            closed
-                .filter(|segment| segment.max_timestamp.is_none())
-                .map(|segment| segment.base_offset)
-                .collect()
-        };
-        for base in unknown {
-            rebuild_if_unindexed(self, base).await?;
-            let Some(last) = self.last_time_entry(base).await? else { continue };
-            let last = verified_largest_timestamp(self, base, last).await?;
-            if let Some(segment) = self.inner.borrow_mut().closed_segment_mut(base) {
-                segment.max_timestamp = Some(last);
-            }
-        }
-        let inner = self.inner.borrow();
-        let closed = inner.closed.iter().flatten();
-        let closed =
-            closed.filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?)));
-        let active = (inner.state.active.base_offset, inner.active_max_timestamp());
-        Ok(closed.chain([active]).collect())
+            let closed =
+                closed.filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?)));
+            let active = (inner.state.active.base_offset, inner.active_max_timestamp());
+            Ok(closed.chain([active]).collect())
+        })
     }
 
     /// The last entry of a closed segment's time index; `None` if the segment is gone.
