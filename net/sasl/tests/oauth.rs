@@ -96,3 +96,18 @@ fn a_claim_of_the_wrong_type_is_rejected() {
         assert_eq!(result, Err(TokenError::ClaimType(name).into()));
     }
 }
+
+#[test]
+fn a_token_that_leaves_out_its_groups_is_rejected() {
+    for changes in [
+        json!({"realm": null, "_claim_names": {"realm": "source"}}),
+        json!({"_claim_names": {"realm.roles": "source"}}),
+        json!({"realm": {"roles": [{"name": "ops"}]}}),
+        json!({"realm": {"roles": {"ops": true}}}),
+    ] {
+        let reason = log_in("", &token(1, &changes), &["kafka"]).unwrap_err().to_string();
+        assert!(reason.contains("millrace.oauth.groups.claim.name"), "{changes}: {reason}");
+    }
+    let unrelated = json!({"realm": null, "hasgroups": true, "_claim_names": {"groups": "source"}});
+    assert_eq!(log_in("", &token(1, &unrelated), &["kafka"]).unwrap().groups, [""; 0]);
+}

@@ -32,6 +32,11 @@ pub enum TokenError {
     Audience,
     #[error("the token lacks the claim named by sasl.oauthbearer.sub.claim.name")]
     Subject,
+    #[error(
+        "the token leaves out the groups of millrace.oauth.groups.claim.name, as providers do for a \
+         user with too many; have the provider list only the groups that this cluster uses"
+    )]
+    GroupsOmitted,
 }
 
 /// The requirements on a token.
@@ -76,11 +81,8 @@ impl Validator {
         }
         let name = claims[&self.subject_claim].as_str().map(str::trim);
         let name = name.filter(|name| !name.is_empty()).ok_or(TokenError::Subject)?;
-        let groups = self.groups_claim.as_ref().map(|path| {
-            let nested = || path.split('.').fold(claims, |value, name| &value[name]);
-            strings(claims.get(path).unwrap_or_else(nested))
-        });
-        let groups = groups.unwrap_or_default();
+        let groups =
+            self.groups_claim.as_ref().map_or(Ok(Vec::new()), |path| groups(claims, path))?;
         Ok(Login { groups, expiry_ms: Some(expiry_ms), ..Login::of_user(name) })
     }
 }
@@ -114,6 +116,24 @@ fn check_types(claims: &Value) -> Result<(), TokenError> {
     };
     let invalid = ["exp", "nbf", "iat", "iss", "aud"].into_iter().find(|name| !is_valid(name));
     invalid.map_or(Ok(()), |name| Err(TokenError::ClaimType(name)))
+}
+
+/// Unknown groups must not pass as none, because a role may be denied what everyone is allowed.
+fn groups(claims: &Value, path: &str) -> Result<Vec<String>, TokenError> {
+    // OpenID Connect's distributed and aggregated claims, and Entra ID's short form of them.
+    let outermost = path.split('.').next().unwrap_or(path);
+    let is_elsewhere = [path, outermost].iter().any(|name| !claims["_claim_names"][name].is_null());
+    let is_flagged = claims["hasgroups"] == true || claims["hasgroups"] == "true";
+    let nested = || path.split('.').fold(claims, |value, name| &value[name]);
+    let claim = claims.get(path).unwrap_or_else(nested);
+    if is_elsewhere || (path == "groups" && is_flagged && claim.is_null()) {
+        return Err(TokenError::GroupsOmitted);
+    }
+    let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+    match claim.is_null() || items.iter().all(Value::is_string) {
+        true => Ok(strings(claim)),
+        false => Err(TokenError::ClaimType("named by millrace.oauth.groups.claim.name")),
+    }
 }
 
 /// A claim that is a string or an array of strings.
