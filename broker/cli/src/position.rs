@@ -1,10 +1,12 @@
 //! Positions in a log as users write them: `start`, `end`, an offset, a distance from the end, or
 //! a time. Also durations.
 
-use client::{ClientError, Consumer, Start, TopicOffsets};
-use jiff::civil::{Date, DateTime};
-use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Span, Timestamp};
+use crate::output::note;
+use crate::time_grammar;
+pub use crate::time_grammar::show;
+use anyhow::{Result, bail};
+use client::{Consumer, Start, TopicOffsets};
+use jiff::{SignedDuration, Timestamp};
 use std::time::Duration;
 
 const DURATION_SECONDS_MAX: f64 = 720.0 * 3600.0;
@@ -30,9 +32,12 @@ impl Position {
         consumer: &mut Consumer,
         topics: &[String],
         partition: Option<i32>,
-    ) -> Result<TopicOffsets, ClientError> {
+    ) -> Result<TopicOffsets> {
         let count = match self {
-            Position::At(start) => return consumer.locate(topics, partition, start),
+            Position::At(start) => {
+                let offsets = consumer.locate(topics, partition, start)?;
+                return reject_time_as_offset(start, &offsets).map(|()| offsets);
+            }
             Position::BeforeEnd(count) => count,
         };
         let mut offsets = consumer.locate(topics, partition, Start::Beginning)?;
@@ -42,6 +47,31 @@ impl Position {
         }
         Ok(offsets)
     }
+
+    /// Shows how a time was understood, before a command changes anything.
+    pub fn note_time(self) {
+        if let Position::At(Start::Time(ms)) = self {
+            note(&format!("millrace: the time is {}", show(ms)));
+        }
+    }
+}
+
+/// Busy topics reach offsets that look like times, so the number alone does not decide. It counts as
+/// an offset if some log has one within a tenth of it.
+fn reject_time_as_offset(start: Start, nearest: &TopicOffsets) -> Result<()> {
+    if let Start::Offset(number) = start
+        && let Some(ms) = time_grammar::resembled_by(number)
+        && let Some(nearest) = nearest.values().min_by_key(|offset| offset.abs_diff(number))
+        && nearest.abs_diff(number) > number.unsigned_abs() / 10
+    {
+        let bound = if *nearest < number { "end" } else { "start" };
+        bail!(
+            "no partition has offset {number}, which looks like a time; write {} for that time, or \
+             {bound} for the nearest offset",
+            show(ms)
+        );
+    }
+    Ok(())
 }
 
 pub fn parse(text: &str) -> Result<Position, String> {
@@ -56,42 +86,23 @@ fn parse_at(text: &str, now: Timestamp) -> Result<Position, String> {
         (_, Ok(count)) if text.starts_with('-') => {
             return Ok(Position::BeforeEnd(count.saturating_neg()));
         }
+        (_, Ok(offset)) if text.starts_with('+') => {
+            return Err(format!("write {offset} for that offset; no position counts forward"));
+        }
         (_, Ok(offset)) => Start::Offset(offset),
-        _ => match time(text, now).map(Timestamp::as_millisecond) {
-            // ListOffsets gives negative times other meanings.
-            Some(ms) => Start::Time(ms.max(0)),
-            None => return Err(format!("write {FORMS}")),
-        },
+        // ListOffsets gives negative times other meanings.
+        _ => {
+            Start::Time(time_grammar::parse(text, now).map_err(|it| it.into_message(FORMS))?.max(0))
+        }
     };
     Ok(Position::At(start))
 }
 
-fn time(text: &str, now: Timestamp) -> Option<Timestamp> {
-    if let Some(ms) = text.strip_prefix('@') {
-        return Timestamp::from_millisecond(ms.parse().ok()?).ok();
-    }
-    if let Ok(age) = text.parse::<Span>() {
-        // `+1h` would be in the future, so it is not an age.
-        let then = now.to_zoned_datetime(TimeZone::UTC).checked_sub(age.abs()).ok()?;
-        return (!text.starts_with('+')).then(|| then.timestamp());
-    }
-    if let Ok(time) = text.parse::<Timestamp>() {
-        return Some(time);
-    }
-    let civil = text.parse::<DateTime>().or_else(|_| {
-        // These also accept numbers without leading zeros.
-        DateTime::strptime("%Y-%m-%dT%H:%M:%S", text.trim_end_matches('Z'))
-            .or_else(|_| Date::strptime("%Y-%m-%d", text).map(DateTime::from))
-    });
-    TimeZone::UTC.to_timestamp(civil.ok()?).ok()
-}
-
 /// A time in milliseconds. An age is not accepted, because a repeated command must mean the same.
 pub fn instant(text: &str) -> Result<i64, String> {
-    let time = time(text, Timestamp::UNIX_EPOCH).filter(|_| text.parse::<Span>().is_err());
-    let forms = "write a time such as 2026-01-31T12:00:00+01:00 (UTC without an offset), or \
+    let forms = "a time such as 2026-01-31T12:00:00+01:00 (UTC without an offset), or \
                  @MILLISECONDS";
-    time.map(Timestamp::as_millisecond).ok_or(forms.into())
+    time_grammar::absolute(text).map_err(|error| error.into_message(forms))
 }
 
 /// A positive duration such as `500ms` or `1m30s`; a number alone is seconds.
@@ -106,11 +117,6 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
-}
-
-/// A time as RFC 3339 in UTC, or as `@MILLISECONDS` outside the years -9999 to 9999.
-pub fn show(ms: i64) -> String {
-    Timestamp::from_millisecond(ms).map_or_else(|_| format!("@{ms}"), |time| format!("{time:.3}"))
 }
 
 #[cfg(test)]
@@ -139,6 +145,13 @@ mod tests {
             ("2023-11-15T03:43:20.5+05:30", NOW_MS + 500),
             ("2024-02-29", 1_709_164_800_000),
             ("2024-2-29", 1_709_164_800_000),
+            ("2023-11-14 22:13:20.000 UTC", NOW_MS),
+            ("2023-11-14 17:13:20.000 UTC-05:00", NOW_MS),
+            ("2023-11-14T23:13:20[+01:00]", NOW_MS),
+            ("@1700000000s", NOW_MS),
+            ("@1700000000000000us", NOW_MS),
+            ("@1700000000ms", NOW_MS / 1_000),
+            ("-00:15:00", NOW_MS - 900_000),
             ("@5", 5),
             ("-15m", NOW_MS - 900_000),
             ("1h30m", NOW_MS - 5_400_000),
@@ -154,6 +167,18 @@ mod tests {
         for bad in [
             "soon",
             "+1h",
+            "+5",
+            "00:00:00",
+            "00:00:00,0",
+            "9:30",
+            "24:00:00",
+            "1d 09:30:00 ago",
+            "@1700000000",
+            "@1700000000000000000",
+            "23-11-14",
+            "2023-11-14T22:13:20ZZ",
+            "2023-11-14T22:13:20[Nowhere/Town]",
+            "2023-11-14T22:13:20+02:00[+01:00]",
             "2024-13-01",
             "2023-02-29",
             "2024-01-00",
@@ -174,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_formatted_time_parses_to_the_same_value() {
-        for ms in [0, 951_782_400_000, 1_700_000_000_123, 4_107_542_399_999] {
+        for ms in [0, 951_782_400_000, 1_700_000_000_123, 4_107_542_399_999, i64::MAX] {
             assert_eq!(parse(&show(ms)), Ok(Position::At(Start::Time(ms))), "{}", show(ms));
         }
         assert_eq!(show(NOW_MS), "2023-11-14T22:13:20.000Z");

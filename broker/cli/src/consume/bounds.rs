@@ -5,7 +5,7 @@ use super::last;
 use crate::output::note;
 use crate::position::{Position, now_ms, show};
 use anyhow::Result;
-use client::{ClientError, Consumer, Start, TopicOffsets};
+use client::{Consumer, Start, TopicOffsets};
 
 pub enum Ends {
     /// Reading never ends.
@@ -19,11 +19,7 @@ pub enum Ends {
 impl Ends {
     /// Without `--follow`, reading stops at the current end offsets at the latest; otherwise a busy
     /// topic would never end.
-    pub fn locate(
-        args: &Args,
-        topics: &[String],
-        consumer: &mut Consumer,
-    ) -> Result<Ends, ClientError> {
+    pub fn locate(args: &Args, topics: &[String], consumer: &mut Consumer) -> Result<Ends> {
         let until = match args.until {
             None if args.follows() => return Ok(Ends::Open),
             Some(Position::At(Start::Time(ms))) if args.follows() && ms > now_ms() => {

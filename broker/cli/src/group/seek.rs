@@ -92,6 +92,7 @@ fn at_position(
     if topics.is_empty() {
         bail!("group {} has no offsets; name a topic with --topic", args.group);
     }
+    position.note_time();
     let new = position.locate(consumer, &topics, args.partition)?;
     if let Position::At(Start::Offset(offset)) = position
         && new.values().any(|new| *new != offset)

@@ -50,6 +50,7 @@ pub fn run(mut args: Args) -> Result<()> {
         planned.insert(topic.to_owned(), plan(&mut consumer, &args, topic)?);
         Ok(())
     })?;
+    args.before.note_time();
     if !args.dry_run {
         args.connect.confirm(&format!("delete records of {}", args.selection.phrase()))?;
     }

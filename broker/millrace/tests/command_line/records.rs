@@ -128,3 +128,21 @@ fn group_members_share_partitions_and_take_over_from_one_that_leaves() {
         "millrace group delete g !> stop its consumers first",
     ]);
 }
+
+#[test]
+fn a_position_with_two_meanings_changes_nothing_and_a_time_is_shown_as_resolved() {
+    let shell = Shell::start(&[]);
+    fill(&shell);
+    shell.transcript(&[
+        "millrace topic trim t --before 00:00:00 !> -0h0m0s",
+        "millrace group seek g -t t --to 1769857200 !> 2026-01-31T11:00:00.000Z",
+        "millrace group seek g -t t --to 1769857200000 !> 2026-01-31T11:00:00.000Z",
+        "millrace group seek g -t t --to 20260131 !> 2026-01-31T00:00:00.000Z",
+        "millrace group seek g -t t --to @1769857200 !> @1769857200s",
+        "millrace consume t --until 1769857200 !> 2026-01-31T11:00:00.000Z",
+        "millrace consume t --format %s == abcdef",
+        "millrace group seek g -t t --to @3s => 1970-01-01T00:00:03.000Z",
+        "millrace topic trim t --before '1970-01-01 05:30:03.000 UTC+05:30' => T00:00:03.000Z",
+        "millrace consume t --format %s == cdef",
+    ]);
+}

@@ -15,7 +15,9 @@ const ORIGINS = [['newest', 'Newest'], ['oldest', 'Oldest'], ['offset', 'Offset'
 const PARTS = [['', 'Anywhere'], ['key', 'Keys'], ['value', 'Values'], ['headers', 'Headers']];
 
 const isWhole = (/** @type {string} */ text) => /^(0|[1-9]\d{0,14})$/.test(text);
-const isTime = (/** @type {string} */ text) => /^\d{4}-.*Z$/.test(text) && !Number.isNaN(Date.parse(text));
+// Date.parse alone would also take February 30, and text in parentheses.
+const isTime = (/** @type {string} */ text) => /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text)
+  && new Date(text).getUTCDate() === Number(text.slice(8, 10));
 const isFlag = (/** @type {string} */ text) => text === '1';
 
 /** @type {Map<string, (text: string) => boolean>} */

@@ -68,6 +68,9 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
             settings.check(&mut args.load.client().map_err(|error| format!("{error:#}"))?)?;
         }
     }
+    if let Some(ms) = selection.until {
+        cli::note(&format!("partitions end at {}", cli::show_time(ms)));
+    }
     let source = BucketSource::open(archive, &selection, settings)?;
     match args.verify {
         true => verify(&source, args.load.wants_json()),
