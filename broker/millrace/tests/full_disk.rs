@@ -3,7 +3,7 @@
 //! the node recovers.
 
 use crate::node::load::Load;
-use crate::node::records::{assert_all_there, create, read_all};
+use crate::node::records::{assert_all_there, create, read_all, write};
 use crate::node::small_disk::{self, Foreign};
 use crate::node::{Node, eventually};
 use client::{Connection, NewTopic};
@@ -130,6 +130,47 @@ fn on_a_disk_that_another_program_filled_delete_records_frees_space() {
         node.kill();
         drop(foreign);
         assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
+    });
+}
+
+#[test]
+fn on_a_full_disk_the_deleted_records_of_active_segments_are_freed() {
+    small_disk::with(96, |disk| {
+        let data = disk.join("data");
+        let settings = settings("millrace.disk.reserve.bytes=0");
+        let node = Node::start(&data, 1, &settings);
+        create(&node, "t", 2, &[("segment.bytes", "1073741824")]);
+        write(&node, "t", 0, 4_000, 10_000);
+        assert!(node.stop().success());
+        let node = Node::start(&data, 1, &settings);
+        let load = Load::start(&node.address, 4_000);
+        load.progress(500);
+        let foreign = [0, 1].map(|round| {
+            let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
+            load.wait_for_rejection();
+            foreign
+        });
+        let deleted = load.end();
+        delete_records(&mut node.connect());
+        eventually("the space is free", || {
+            let space = rustix::fs::statvfs(disk).expect("a file system");
+            (space.f_bavail * space.f_frsize > 20 << 20).then_some(())
+        });
+        node.kill();
+        let node = Node::start(
+            &data,
+            1,
+            &[&settings[..], &["log.retention.check.interval.ms=500"]].concat(),
+        );
+        let load = Load::start(&node.address, 1 + deleted.last().expect("some were acknowledged"));
+        load.progress(500);
+        assert_all_there(&node, &load.end());
+        // New records in the freed segments would keep them.
+        for partition in ["t-0", "t-1"] {
+            let first = data.join(partition).join("00000000000000000000.log");
+            eventually("the segment is deleted", || (!first.exists()).then_some(()));
+        }
+        drop(foreign);
     });
 }
 

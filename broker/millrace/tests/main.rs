@@ -46,6 +46,7 @@ mod large_requests;
 mod largest_requests;
 mod last_copies;
 mod limits;
+mod linked_segments;
 mod listeners;
 mod log_start;
 mod lost_nodes;

@@ -201,7 +201,7 @@ impl Retention {
         }
         let now_ms = wall_clock_ms();
         let retained = match keep_unrepairable_segments(partition).await {
-            Ok(()) => partition.log.delete_segments(now_ms).await,
+            Ok(kept) => partition.log.delete_segments(now_ms, &kept).await,
             Err(error) => Err(error),
         };
         self.segment_errors.repair_if_corrupt(partition);
@@ -231,19 +231,24 @@ impl Retention {
 }
 
 /// Keeps the corrupt segments that are released to the cold log, which lacks some of their records.
-async fn keep_unrepairable_segments(partition: &Partition) -> Result<(), LogError> {
+/// Returns the base offsets of those that stay in the log, because there is no space for a copy.
+async fn keep_unrepairable_segments(partition: &Partition) -> Result<Vec<i64>, LogError> {
+    let mut uncopied = Vec::new();
     let earliest = partition.state.borrow().earliest_offset();
     let released = partition.state.borrow().log_start_offset();
     if earliest >= released {
-        return Ok(());
+        return Ok(uncopied);
     }
     for offsets in partition.log.unrepairable_segments().await? {
         let first = offsets.start.max(earliest);
         if first < offsets.end.min(released) {
-            keep_segments(&partition.log, first..first + 1).await?;
+            match keep_segments(&partition.log, first..first + 1).await {
+                Err(error) if error.is_disk_full() => uncopied.push(offsets.start),
+                copied => copied?,
+            }
         }
     }
-    Ok(())
+    Ok(uncopied)
 }
 
 fn warn_not_deleted(partition: &Partition, error: &LogError) {
@@ -283,6 +288,21 @@ mod tests {
 
     async fn waits<T>(work: &mut Pin<Box<impl Future<Output = T>>>) -> bool {
         poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_pending())).await
+    }
+
+    #[test]
+    fn a_segment_that_must_stay_does_not_keep_the_later_ones() {
+        on_a_shard(|bench| async move {
+            let log = &bench.shard.partitions.owned()[0].log;
+            fill(log).await;
+            log.delete_before(35);
+            log.mark_checkpointed(&log.sync().await.unwrap());
+            assert!(log.delete_segments(0, &[0]).await.unwrap().deleted_segments > 3);
+            log.hibernate().await.unwrap();
+            keep_segments(log, 0..1).await.unwrap();
+            assert_eq!(log.delete_segments(0, &[]).await.unwrap().deleted_segments, 1);
+            assert_eq!((log.log_start_offset(), log.first_known_hole()), (35, None));
+        });
     }
 
     #[test]

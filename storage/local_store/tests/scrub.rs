@@ -241,7 +241,7 @@ fn a_skipped_segment_stays_unrepairable_after_a_restart_until_it_is_deleted() {
         assert_eq!(log.unrepairable_segments().await.unwrap(), std::slice::from_ref(&offsets));
         log.delete_before(offsets.end);
         log.mark_checkpointed(&log.sync().await.unwrap());
-        log.delete_segments(NOW).await.unwrap();
+        log.delete_segments(NOW, &[]).await.unwrap();
         assert_eq!(marked_segments_in(&log.dir()).await.unwrap(), [0; 0]);
     });
 }

@@ -25,9 +25,9 @@ pub use mirror::{
     Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, path_of_copy, remove_copy,
 };
 pub use names::{
-    DirEntry, DiskSpace, create_dir_all, disk_space, exists, inode, is_mount_point, make_private,
-    read, read_dir, remove_dir_all, remove_file, rename, rename_if, sync_dir, temp_path,
-    write_atomic, write_temp_file,
+    DirEntry, DiskSpace, create_dir_all, disk_space, exists, free_front, inode, is_mount_point,
+    is_only_name, make_private, read, read_dir, remove_dir_all, remove_file, rename, rename_if,
+    sync_dir, temp_path, write_atomic, write_temp_file,
 };
 pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs, release_free_slabs_slowly};
 pub use slab_remainders::SlabRemainders;

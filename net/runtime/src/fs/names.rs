@@ -115,6 +115,23 @@ pub async fn inode(path: impl AsRef<Path>) -> io::Result<(u64, u64)> {
     world::names::inode(path.as_ref()).await
 }
 
+/// Whether this is a file without another hard link, and no symbolic link. Only then may its content
+/// be destroyed before it is unlinked: another name may be an operator's backup.
+pub async fn is_only_name(path: impl AsRef<Path>) -> io::Result<bool> {
+    world::names::is_only_name(path.as_ref()).await
+}
+
+/// Frees the blocks of up to `len` bytes at the front of a file, which then read as zeros. The length
+/// stays. Returns whether it freed any, which needs [`is_only_name`].
+pub async fn free_front(path: impl AsRef<Path>, len: u64) -> io::Result<bool> {
+    // A socket may still hold pages of the file.
+    let len = len - len % super::TRUNCATION_BYTES;
+    match len > 0 && is_only_name(&path).await? {
+        true => world::names::free_front(path.as_ref(), len).await.map(|()| true),
+        false => Ok(false),
+    }
+}
+
 /// Whether the directory is on another file system than its parent.
 pub async fn is_mount_point(path: impl AsRef<Path>) -> io::Result<bool> {
     world::names::is_mount_point(path.as_ref()).await

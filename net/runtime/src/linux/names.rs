@@ -88,6 +88,15 @@ pub async fn inode(path: &Path) -> io::Result<(u64, u64)> {
     with_path(path, |path| path.metadata().map(|it| (it.dev(), it.ino()))).await
 }
 
+pub async fn is_only_name(path: &Path) -> io::Result<bool> {
+    with_path(path, |path| path.symlink_metadata().map(|it| it.is_file() && it.nlink() == 1)).await
+}
+
+pub async fn free_front(path: &Path, len: u64) -> io::Result<()> {
+    let file = opening(path, |path| std::fs::File::options().write(true).open(path)).await?;
+    blocking::run(move || super::syscalls::punch_hole(&file.into(), len)).await
+}
+
 pub async fn is_mount_point(path: &Path) -> io::Result<bool> {
     with_path(path, |path| Ok(path.metadata()?.dev() != path.join("..").metadata()?.dev())).await
 }

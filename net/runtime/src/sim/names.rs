@@ -70,6 +70,17 @@ pub async fn inode(path: &Path) -> io::Result<(u64, u64)> {
     disk().borrow().find(path).map(|_| (0, 0))
 }
 
+/// The simulated disk has no links.
+pub async fn is_only_name(_: &Path) -> io::Result<bool> {
+    Ok(true)
+}
+
+/// The simulated disk has no holes, so this only zeroes the bytes.
+pub async fn free_front(path: &Path, len: u64) -> io::Result<()> {
+    let options = crate::fs::OpenOptions { write: true, ..Default::default() };
+    crate::fs::File::open(path, &options).await?.write_all_at(0, vec![0; len as usize].into()).await
+}
+
 pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
     let disk = disk();
     operate(&disk, DiskOperation::Read, path, 8).await?;

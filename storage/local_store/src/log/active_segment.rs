@@ -43,6 +43,11 @@ impl ActiveState {
         grown || too_far || waited || self.is_index_full(config)
     }
 
+    /// Where the batch of the last index entry begins. A start reads the segment from there.
+    pub(crate) fn last_indexed_position(&self) -> u32 {
+        self.log_bytes.saturating_sub(self.bytes_since_index)
+    }
+
     /// Milliseconds between the first batch of the segment and this one.
     fn waited_ms(&self, timestamp: i64, now_ms: i64) -> i64 {
         if self.first_timestamp >= 0 {

@@ -109,8 +109,8 @@ pub(super) struct Inner {
     pub corrupted: Option<i64>,
     /// By the base offset of the segment.
     pub known_corruption: BTreeMap<i64, Corruption>,
-    /// Base offset of the segment that is being scrubbed; cleared when that segment is replaced.
-    pub scrubbed_segment: Option<i64>,
+    /// The base offset of each scrub in progress; removed when its segment is replaced.
+    pub scrubbed_segments: Vec<std::rc::Weak<i64>>,
     /// Base offset of the active segment in the last durable checkpoint. Recovery may return to
     /// that state, so neither this segment nor a later one is deleted or rewritten.
     pub checkpointed_base: i64,
@@ -121,6 +121,8 @@ pub(super) struct Inner {
     pub wanted_start: i64,
     /// End offset in the last durable checkpoint.
     pub checkpointed_end: i64,
+    /// The position of the last index entry of that checkpoint's active segment.
+    pub checkpointed_position: u32,
     /// The newest state that is durable in the files; an offline log reopens at it.
     pub synced: LogState,
     /// Until the directory is reconciled: records in it from this offset on may exist nowhere else.
@@ -198,11 +200,12 @@ impl Log {
                 generation: 0,
                 corrupted: None,
                 known_corruption: BTreeMap::new(),
-                scrubbed_segment: None,
+                scrubbed_segments: Vec::new(),
                 checkpointed_base: state.active.base_offset,
                 checkpointed_start: state.log_start_offset,
                 wanted_start: state.log_start_offset,
                 checkpointed_end: state.end_offset,
+                checkpointed_position: state.active.last_indexed_position(),
                 synced: state,
                 surplus_from: None,
                 is_surplus_replicated: false,
@@ -283,6 +286,7 @@ impl Log {
             inner.checkpointed_base = state.active.base_offset;
             inner.checkpointed_start = state.log_start_offset;
             inner.checkpointed_end = state.end_offset;
+            inner.checkpointed_position = state.active.last_indexed_position();
         }
         self.delete_before(state.log_start_offset);
     }

@@ -104,6 +104,8 @@ impl Log {
                 let mut inner = self.inner.borrow_mut();
                 inner.needs_roll = true;
                 inner.corrupted = Some(state.active.base_offset);
+            } else if self.was_freed_in_place(&state).await? {
+                self.inner.borrow_mut().needs_roll = true;
             }
             self.adopt_snapshots(&state, &listing).await?;
             self.adopt_closed(&listing).await
@@ -408,6 +410,10 @@ impl Log {
         let to_delete = with_suffix(&path, DELETED_SUFFIX);
         match fs::rename(&path, &to_delete).await {
             Ok(()) => self.store.reaper.add_file(to_delete, self.delete_delay()),
+            // The longer name may need another block of the directory.
+            Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
+                fs::remove_file(&path).await.map_err(LogError::io("delete", &path))?;
+            }
             // Not every segment has every file.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(LogError::io("rename", &path)(error)),

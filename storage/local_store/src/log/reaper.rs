@@ -4,7 +4,8 @@
 //!
 //! One background task per shard. After the delete delay (readers may still use it), a file is
 //! truncated in steps and then removed. Files left at shutdown are found again by their suffix.
-//! While the disk is full, there is neither a delay nor a pause.
+//! While the disk is full, there is neither a delay nor a pause. A file with another name is only
+//! unlinked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -66,6 +67,10 @@ impl Reaper {
         self.added.notify_one();
     }
 
+    pub fn is_urgent(&self) -> bool {
+        self.is_urgent.get()
+    }
+
     pub fn waiting(&self) -> usize {
         self.queue.borrow().len()
     }
@@ -123,7 +128,7 @@ async fn remove_file(path: &Path, due: Instant, is_urgent: &Cell<bool>) -> std::
         file => file?,
     };
     let mut left = file.len().await?;
-    while left > STEP_BYTES && !is_urgent.get() {
+    while left > STEP_BYTES && !is_urgent.get() && fs::is_only_name(path).await? {
         let began = Instant::now();
         let is_late = began.saturating_duration_since(due) > LATE_AFTER;
         left = left.saturating_sub(if is_late { LATE_STEP_BYTES } else { STEP_BYTES });

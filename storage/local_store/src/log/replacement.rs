@@ -266,7 +266,7 @@ impl Inner {
         self.indexes.unindexed.remove(&cleaned.base_offset);
         self.indexes.last_rebuild = None;
         self.known_corruption.retain(|base, _| !bases.contains(base));
-        self.scrubbed_segment.take_if(|base| bases.contains(base));
+        self.scrubbed_segments.retain(|it| it.upgrade().is_some_and(|base| !bases.contains(&base)));
         self.dirty.retain(|(base, kind), _| {
             *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)
         });

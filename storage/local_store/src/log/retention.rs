@@ -9,10 +9,15 @@
 //!
 //! A crash therefore never restores a log start offset whose segments are gone. Deleting is a
 //! rename; the `reaper` frees the bytes later.
+//!
+//! A roll and a new checkpoint need space. On a full disk, a segment that waits for them has its
+//! blocks freed in place, once the amended checkpoint has none of its records.
 
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{Inner, Log};
+use super::state::LogState;
+use futures_util::future::LocalBoxFuture;
 
 /// The result of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,28 +46,31 @@ impl Log {
         if let Some(start) = self.expired_until(now_ms).await? {
             self.request_log_start(start);
         }
-        self.delete_segments(now_ms).await
+        self.delete_segments(now_ms, &[]).await
     }
 
     /// The log start offset under `retention.bytes` and `retention.ms`, if a segment has expired.
-    pub async fn expired_until(&self, now_ms: i64) -> Result<Option<i64>, LogError> {
-        if !self.inner.borrow().may_have_expired(now_ms) {
-            return Ok(None);
-        }
-        // Compaction may take minutes, and other logs must not wait for it.
-        let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
-        self.largest_timestamps().await?;
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        let inner = self.inner.borrow();
-        let candidates = inner.candidates(now_ms);
-        let live = &candidates[inner.count_before_start(&candidates)..];
-        Ok(live[..inner.count_expired(live, now_ms)].last().map(|last| last.end_offset))
+    pub fn expired_until(&self, now_ms: i64) -> LocalBoxFuture<'_, Result<Option<i64>, LogError>> {
+        Box::pin(async move {
+            if !self.inner.borrow().may_have_expired(now_ms) {
+                return Ok(None);
+            }
+            // Compaction may take minutes, and other logs must not wait for it.
+            let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
+            self.largest_timestamps().await?;
+            let _permit = self.lock().await?;
+            self.prepare().await?;
+            let inner = self.inner.borrow();
+            let candidates = inner.candidates(now_ms);
+            let live = &candidates[inner.count_before_start(&candidates)..];
+            Ok(live[..inner.count_expired(live, now_ms)].last().map(|last| last.end_offset))
+        })
     }
 
     /// Deletes the segments before the log start offset that the last checkpoint
     /// ([`Log::mark_checkpointed`]) no longer needs. The others wait for the next checkpoint.
-    pub async fn delete_segments(&self, now_ms: i64) -> Result<Retained, LogError> {
+    /// Segments with a base offset in `kept` stay.
+    pub async fn delete_segments(&self, now_ms: i64, kept: &[i64]) -> Result<Retained, LogError> {
         let log_start_offset = self.log_start_offset();
         let unchanged = Retained { log_start_offset, ..Retained::default() };
         if !self.inner.borrow().may_have_deletable() {
@@ -72,15 +80,19 @@ impl Log {
         let permit = self.lock().await?;
         self.prepare().await?;
         let candidates = self.inner.borrow().candidates(now_ms);
-        let mut count = self.inner.borrow().count_before_start(&candidates);
+        let count = self.inner.borrow().count_before_start(&candidates);
+        let to_delete = candidates[..count].iter().filter(|it| !kept.contains(&it.base_offset));
+        let to_delete = Vec::from_iter(to_delete);
+        let mut lacks_space = self.store.reaper.is_urgent();
         if candidates[..count].last().is_some_and(|last| last.is_active) {
             match self.roll_segment(now_ms).await {
-                // Still delete the closed segments: they may be the only way to free space.
-                Err(error) if error.is_disk_full() => count -= 1,
+                Err(error) if error.is_disk_full() => lacks_space = true,
                 rolled => rolled?,
             }
         }
-        let to_delete = &candidates[..count];
+        if lacks_space {
+            self.free_in_place(&to_delete).await;
+        }
         let mut retained = Retained::default();
         let (base, start) = {
             let inner = self.inner.borrow();
@@ -88,11 +100,11 @@ impl Log {
         };
         drop(permit);
         let is_free =
-            |to_delete: &&Candidate| to_delete.base_offset < base && to_delete.end_offset <= start;
+            |to_delete: &&&Candidate| to_delete.base_offset < base && to_delete.end_offset <= start;
         for segment in to_delete.iter().take_while(is_free) {
             // Lock per segment, so that writers can run in between.
             let _permit = self.lock().await?;
-            self.delete_segment(segment).await?;
+            self.delete_segment(segment, kept).await?;
             retained.deleted_segments += 1;
             retained.deleted_bytes += segment.bytes;
         }
@@ -113,7 +125,41 @@ impl Log {
         self.inner.borrow().state_to_checkpoint().log_start_offset
     }
 
-    async fn delete_segment(&self, segment: &Candidate) -> Result<(), LogError> {
+    /// Frees the checkpointed part of the checkpoint's active segment, if that is among `obsolete`.
+    /// The WAL may refer to the bytes after it. The caller holds the lock.
+    async fn free_in_place(&self, obsolete: &[&Candidate]) {
+        let (base, bytes, is_empty) = {
+            let inner = self.inner.borrow();
+            let is_empty =
+                inner.checkpointed_start >= inner.checkpointed_end && inner.ahead.is_none();
+            (inner.checkpointed_base, inner.checkpointed_position, is_empty)
+        };
+        if !is_empty || obsolete.iter().all(|segment| segment.base_offset != base) {
+            return;
+        }
+        let path = self.path(base, FileKind::Log);
+        let is_freed = runtime::fs::free_front(&path, bytes.into()).await.unwrap_or_else(|error| {
+            tracing::warn!(file = %path.display(), %error, "failed to free deleted records; will retry");
+            false
+        });
+        // Compaction and the rebuild of an index read from the front, so no record may follow.
+        let mut inner = self.inner.borrow_mut();
+        inner.needs_roll |= is_freed && inner.state.active.base_offset == base;
+    }
+
+    /// Whether an earlier run has freed the front of the active segment, and not rolled it.
+    pub(super) async fn was_freed_in_place(&self, state: &LogState) -> Result<bool, LogError> {
+        let (base, bytes) = (state.active.base_offset, u64::from(state.active.log_bytes));
+        if state.log_start_offset <= base || bytes < runtime::fs::TRUNCATION_BYTES {
+            return Ok(false);
+        }
+        let path = self.path(base, FileKind::Log);
+        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
+        // A batch begins with its offset and its length. A bad sector there is not a hole.
+        Ok(file.read_at(0, 12).await.is_ok_and(|front| front.iter().all(|byte| *byte == 0)))
+    }
+
+    async fn delete_segment(&self, segment: &Candidate, kept: &[i64]) -> Result<(), LogError> {
         let base = segment.base_offset;
         // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
@@ -130,7 +176,9 @@ impl Log {
         }
         inner.state.closed_bytes -= segment.bytes;
         inner.dirty.retain(|(other, _), _| *other != base);
-        inner.known_corruption.retain(|other, _| *other >= segment.end_offset);
+        inner
+            .known_corruption
+            .retain(|other, _| *other >= segment.end_offset || kept.contains(other));
         inner.forget_hints_before(segment.end_offset);
         Ok(())
     }

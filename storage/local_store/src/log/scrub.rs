@@ -2,13 +2,13 @@
 //!
 //! The caller sets the pace. A scrub holds no lock between steps, so appends, retention and
 //! compaction continue; it ends without a finding if its segment is replaced or deleted. It uses a
-//! descriptor of its own: a cached one would hide that the file was removed. One scrub at a time
-//! may run on a log.
+//! descriptor of its own: a cached one would hide that the file was removed.
 
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use runtime::fs::{File, OpenOptions};
 
 use super::active_segment::PendingIndexes;
@@ -41,6 +41,8 @@ pub struct ScrubStep {
 pub struct SegmentScrub<'a> {
     log: &'a Log,
     base_offset: i64,
+    /// The log refers to it until the segment is replaced.
+    registration: Rc<i64>,
     /// From the log start, if that lies within the segment.
     offsets: Range<i64>,
     bytes: u64,
@@ -75,9 +77,12 @@ impl Log {
             return Ok(None);
         }
         let place = inner.place_of(offset.max(log_start_offset));
-        inner.scrubbed_segment = Some(place.base_offset);
+        let registration = Rc::new(place.base_offset);
+        inner.scrubbed_segments.retain(|other| other.strong_count() > 0);
+        inner.scrubbed_segments.push(Rc::downgrade(&registration));
         Ok(Some(SegmentScrub {
             log: self,
+            registration,
             base_offset: place.base_offset,
             offsets: place.base_offset.max(log_start_offset)..place.end_offset,
             bytes: place.limit,
@@ -109,55 +114,57 @@ impl SegmentScrub<'_> {
     /// Whether the segment was neither replaced nor deleted since the scrub began.
     fn is_current(&self) -> bool {
         let inner = self.log.inner.borrow();
-        inner.scrubbed_segment == Some(self.base_offset)
-            && inner.state.log_start_offset < self.offsets.end
+        Rc::weak_count(&self.registration) > 0 && inner.state.log_start_offset < self.offsets.end
     }
 
-    async fn verify_next(&mut self) -> Result<ScrubStep, LogError> {
-        let mut cursor = match self.cursor.take() {
-            Some(cursor) => cursor,
-            None => self.open().await?,
-        };
-        let start = cursor.scan.position;
-        while cursor.scan.position - start < SCRUB_STEP_BYTES
-            && let Some(header) = cursor.scan.header().await?
-        {
-            cursor.offsets.accept(&header).map_err(|reason| cursor.scan.corrupt(reason))?;
-            if header.last_offset() < self.offsets.start {
-                cursor.scan.skip(&header);
-            } else if let Some((_, batch)) = cursor.scan.next_verified().await? {
-                let checked = cursor.txn_index.accept(&header, &batch);
-                cursor.mismatch = cursor.mismatch.or(checked.err());
+    fn verify_next(&mut self) -> LocalBoxFuture<'_, Result<ScrubStep, LogError>> {
+        Box::pin(async move {
+            let mut cursor = match self.cursor.take() {
+                Some(cursor) => cursor,
+                None => self.open().await?,
+            };
+            let start = cursor.scan.position;
+            while cursor.scan.position - start < SCRUB_STEP_BYTES
+                && let Some(header) = cursor.scan.header().await?
+            {
+                cursor.offsets.accept(&header).map_err(|reason| cursor.scan.corrupt(reason))?;
+                if header.last_offset() < self.offsets.start {
+                    cursor.scan.skip(&header);
+                } else if let Some((_, batch)) = cursor.scan.next_verified().await? {
+                    let checked = cursor.txn_index.accept(&header, &batch);
+                    cursor.mismatch = cursor.mismatch.or(checked.err());
+                }
+                if let Some(indexes) = &mut cursor.indexes {
+                    indexes.accept(&header);
+                }
+                runtime::task::yield_if_needed().await;
             }
-            if let Some(indexes) = &mut cursor.indexes {
-                indexes.accept(&header);
+            let mut step =
+                ScrubStep { bytes: cursor.scan.position - start, ..ScrubStep::default() };
+            if self.is_closed {
+                // Cold data must not displace what consumers read, and the next pass must read the
+                // disk. The range overlaps the previous one because only whole pages are dropped.
+                let from = start.saturating_sub(SCRUB_STEP_BYTES);
+                cursor.file.drop_cached(from, cursor.scan.position - from);
             }
-            runtime::task::yield_if_needed().await;
-        }
-        let mut step = ScrubStep { bytes: cursor.scan.position - start, ..ScrubStep::default() };
-        if self.is_closed {
-            // Cold data must not displace what consumers read, and the next pass must read the
-            // disk. The range overlaps the previous one because only whole pages are dropped.
-            let from = start.saturating_sub(SCRUB_STEP_BYTES);
-            cursor.file.drop_cached(from, cursor.scan.position - from);
-        }
-        if cursor.scan.remaining() > 0 {
-            self.cursor = Some(cursor);
-            return Ok(step);
-        }
-        cursor.offsets.finish().map_err(|reason| cursor.scan.corrupt(reason))?;
-        if let Some(rebuilt) = cursor.indexes.and_then(IndexCheck::finish) {
-            step.rebuilt_indexes = self.replace_indexes(rebuilt).await?;
-        }
-        if let Some(mismatch) = cursor.mismatch {
-            let generation = self.log.generation().await?;
-            step.rebuilt_indexes |= self.is_current()
-                && rebuild_txn_index(self.log, self.base_offset, mismatch, generation).await?;
-        }
-        let is_continued = self.is_closed && cursor.txn_index.first_unstable_offset().is_some();
-        self.log.inner.borrow_mut().indexes.last_scrub =
-            is_continued.then(|| Box::new((self.offsets.end, cursor.txn_index)));
-        Ok(ScrubStep { is_done: true, ..step })
+            if cursor.scan.remaining() > 0 {
+                self.cursor = Some(cursor);
+                return Ok(step);
+            }
+            cursor.offsets.finish().map_err(|reason| cursor.scan.corrupt(reason))?;
+            if let Some(rebuilt) = cursor.indexes.and_then(IndexCheck::finish) {
+                step.rebuilt_indexes = self.replace_indexes(rebuilt).await?;
+            }
+            if let Some(mismatch) = cursor.mismatch {
+                let generation = self.log.generation().await?;
+                step.rebuilt_indexes |= self.is_current()
+                    && rebuild_txn_index(self.log, self.base_offset, mismatch, generation).await?;
+            }
+            let is_continued = self.is_closed && cursor.txn_index.first_unstable_offset().is_some();
+            self.log.inner.borrow_mut().indexes.last_scrub =
+                is_continued.then(|| Box::new((self.offsets.end, cursor.txn_index)));
+            Ok(ScrubStep { is_done: true, ..step })
+        })
     }
 
     async fn open(&self) -> Result<Cursor, LogError> {
