@@ -156,3 +156,18 @@ fn every_replica_keeps_a_segment_whose_upload_lacks_records() {
         wait_kept(&cluster, node, &segment);
     }
 }
+
+#[test]
+fn a_shrink_first_repairs_corruption_that_nothing_has_read() {
+    let unscrubbed = Cluster::start_with(|_| "millrace.scrub.bytes.per.second=0\n".to_owned());
+    let mut cluster = with_three_replicas(unscrubbed);
+    let stored = stored_bytes(&dir(&cluster, 0));
+    cluster.stop(0);
+    let files = segment_files(&dir(&cluster, 0));
+    flip_bit(&files[0], 3);
+    remove_segment(&files[1], false);
+    cluster.restart(0);
+    reassign(&cluster, 0);
+    [1, 2].into_iter().for_each(|node| wait_removed(&cluster, node));
+    assert!(stored_bytes(&dir(&cluster, 0)) == stored, "the remaining replica lacks records");
+}

@@ -99,6 +99,11 @@ impl Repairer {
         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
+    /// Whether further corrupt segments would not be queued.
+    pub(crate) fn is_full(&self) -> bool {
+        self.corrupt.borrow().len() >= REPAIRS_MAX
+    }
+
     /// The base offset of the partition's first segment that is known to be corrupt or missing.
     pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
         let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);

@@ -6,10 +6,12 @@
 //! | `copying.rs` | copies partitions to the adding replicas, in rounds |
 //! | `sealing.rs` | serves the calls of the driver: progress, seals and the last round |
 //! | `unclean.rs` | serves the calls of unclean elections |
+//! | `verification.rs` | reads the replicas that remain after a shrink |
 
 mod copying;
 mod sealing;
 mod unclean;
+mod verification;
 
 pub(crate) use copying::AddingReplicas;
 pub(crate) use sealing::SealResponder;

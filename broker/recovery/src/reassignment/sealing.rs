@@ -19,6 +19,7 @@ use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
 
 use super::copying::{AddingReplicas, concurrently, is_shrinking};
+use super::verification::RemainingReplicas;
 use crate::catch_up::SnapshotOffers;
 use crate::copy::SkipDelays;
 use crate::repair::Repairer;
@@ -32,6 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Responds to the reassignment driver for this shard's replicas.
 pub(crate) struct SealResponder {
     adding: Rc<AddingReplicas>,
+    remaining: Rc<RemainingReplicas>,
     offers: Rc<SnapshotOffers>,
     skip_delays: Rc<SkipDelays>,
     repairer: Rc<Repairer>,
@@ -62,6 +64,7 @@ impl SealResponder {
         let replicas = &cluster.replicas;
         let part = replicas.shard.router.register(SealResponder {
             adding: adding.clone(),
+            remaining: RemainingReplicas::new(replicas, repairer),
             offers: offers.clone(),
             skip_delays: skip_delays.clone(),
             repairer: repairer.clone(),
@@ -138,6 +141,7 @@ impl SealResponder {
                 // log soon.
                 return self.can_change_group(&image, id)
                     && !self.is_far_lagging(&image, id)
+                    && self.remaining.is_verified(id, asked.id)
                     && !self.awaits_repair(id);
             }
             self.adding.is_near(id, asked.id)
@@ -337,7 +341,8 @@ mod tests {
         let cluster = ClusterShard::new(&bench.shard);
         let recovery = Recovery::new(&cluster);
         cluster.enter_cluster();
-        let asked = ReassignmentRef { topic, index: 0, id: 0, sealed: 0 };
+        let id = bench.shard.images.current().reassignments.values().next().unwrap().id;
+        let asked = ReassignmentRef { topic, index: 0, id, sealed: 0 };
         assert_eq!(recovery.part::<SealResponder>().near_copies(vec![asked]), [true]);
         (recovery, asked)
     }
@@ -348,7 +353,9 @@ mod tests {
             let (recovery, asked) = shrinking(&bench).await;
             let partition = bench.shard.partitions.get(asked.partition()).unwrap();
             partition.log.append_missing(0..5).await.unwrap();
-            assert_eq!(recovery.part::<SealResponder>().near_copies(vec![asked]), [false]);
+            let responder = recovery.part::<SealResponder>();
+            bench.run_until(|| responder.remaining.is_verified(partition.id, asked.id)).await;
+            assert_eq!(responder.near_copies(vec![asked]), [false]);
         });
     }
 
