@@ -102,7 +102,8 @@ fn messages_and_calls_keep_their_numbers() {
     assert_eq!(
         (0..=u16::MAX).filter_map(method).collect::<Vec<_>>().join(" "),
         "1=FindLeader 2=Join 3=BeginChange 4=CommitChange 5=MetadataSnapshot 6=DescribeGroup \
-         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged 20=ReassignmentProgress \
+         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged 11=Excluded \
+         20=ReassignmentProgress \
          21=SealPartitions 22=CompleteCopies 23=DescribePartition \
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 30=TransferLeadership \
          31=Quorum 32=ChangeVoters 45=DiskReport 50=OfflineReplicas 51=CheckpointedEnds \

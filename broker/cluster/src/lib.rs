@@ -40,6 +40,7 @@ mod cluster_id;
 pub mod configured_voters;
 mod discovery;
 mod entry_admission;
+mod exclusion;
 mod formation;
 mod founding;
 #[cfg(test)]

@@ -50,6 +50,8 @@ methods! {
     ResumePoint = 9,
     /// A page of the response to `MetadataSnapshot`, `DescribeGroup` or `DescribePartition`.
     Paged = 10,
+    /// Notifies a node that it was removed or expelled.
+    Excluded = 11,
     /// Asks which of the given reassignments have nearly caught up.
     ReassignmentProgress = 20,
     /// Asks for the end offsets of sealed partitions.

@@ -3,8 +3,11 @@
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId};
+use metadata::{NodeId, TopicId};
+use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId, Rejection};
 
+use crate::ClusterShard;
+use crate::exclusion::Exclusion;
 use crate::messages::RAFT;
 use crate::peers::Peers;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
@@ -15,18 +18,16 @@ pub(crate) struct Receiver {
     peers: Weak<Peers>,
     raft: Weak<RaftReceiver>,
     failures: Weak<PeerFailures>,
+    exclusion: Weak<Exclusion>,
 }
 
 impl Receiver {
-    pub fn new(
-        peers: &Rc<Peers>,
-        raft: &Rc<RaftReceiver>,
-        failures: &Rc<PeerFailures>,
-    ) -> Rc<Receiver> {
+    pub fn new(cluster: &ClusterShard) -> Rc<Receiver> {
         Rc::new(Receiver {
-            peers: Rc::downgrade(peers),
-            raft: Rc::downgrade(raft),
-            failures: Rc::downgrade(failures),
+            peers: Rc::downgrade(&cluster.peers),
+            raft: Rc::downgrade(&cluster.raft_receiver),
+            failures: Rc::downgrade(&cluster.peer_failures),
+            exclusion: Rc::downgrade(&cluster.exclusion),
         })
     }
 }
@@ -48,6 +49,16 @@ impl Handler for Receiver {
     ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
         let served = self.peers.upgrade().and_then(|peers| peers.serve_encoded(method, from, body));
         served.unwrap_or_else(|| Box::pin(async move { Err(CallFailure::unknown_method(method)) }))
+    }
+
+    fn admits(&self, node: i32, directory: [u8; 16]) -> bool {
+        self.exclusion.upgrade().is_none_or(|it| it.admits(NodeId(node), TopicId(directory)))
+    }
+
+    fn rejected(&self, by: PeerId, rejection: Rejection) {
+        if let Some(exclusion) = self.exclusion.upgrade() {
+            exclusion.handle_rejection(NodeId(by.node), rejection);
+        }
     }
 
     fn unreachable(&self, to: PeerId) {

@@ -52,12 +52,16 @@ enum JoinRejection {
     Foreign(String),
     /// This node cannot be part of the cluster.
     Permanent(String),
+    /// A recovery has given up this directory, so most nodes that it knows may be gone.
+    Expelled(String),
 }
 
 impl JoinRejection {
     fn into_message(self) -> String {
         match self {
-            JoinRejection::Foreign(message) | JoinRejection::Permanent(message) => message,
+            JoinRejection::Foreign(message)
+            | JoinRejection::Permanent(message)
+            | JoinRejection::Expelled(message) => message,
         }
     }
 }
@@ -206,6 +210,14 @@ impl Registration {
                     match &rejection {
                         JoinRejection::Foreign(_) => foreign += 1,
                         JoinRejection::Permanent(_) => permanent += 1,
+                        JoinRejection::Expelled(_)
+                            if self.writer.latest().removed.contains_key(contact) =>
+                        {
+                            continue;
+                        }
+                        JoinRejection::Expelled(message) => {
+                            return Err(StartError::Metadata(message.clone()));
+                        }
                     }
                     last = Some(rejection);
                 }
@@ -272,7 +284,7 @@ impl Registration {
             match response {
                 Ok(Some(_)) => return Ok(()),
                 Err(JoinRejection::Foreign(message)) => foreign = Some(message),
-                Ok(None) | Err(JoinRejection::Permanent(_)) => {}
+                Ok(None) | Err(JoinRejection::Permanent(_) | JoinRejection::Expelled(_)) => {}
             }
         }
         foreign.map_or(Ok(()), |message| Err(StartError::Metadata(message)))
@@ -287,7 +299,9 @@ impl Registration {
                     self.record_addresses(&known);
                     return Ok(Some(known.first_voters));
                 }
-                Err(JoinRejection::Permanent(message)) => permanent = Some(message),
+                Err(JoinRejection::Permanent(message) | JoinRejection::Expelled(message)) => {
+                    permanent = Some(message)
+                }
                 Ok(_) | Err(JoinRejection::Foreign(_)) => {}
             }
         }
@@ -355,6 +369,7 @@ impl Registration {
                     return Ok(Some(known));
                 }
                 Ok(None) => {}
+                Err(JoinRejection::Expelled(message)) => return Err(StartError::Metadata(message)),
                 Err(reason) => rejection = Some(reason),
             }
         }
@@ -425,6 +440,9 @@ impl Registration {
                 "node.id={me} is used by a node with another data directory than {dir}; choose \
                  another id, or remove that node first"
             ))),
+            Rejection::Expelled => {
+                Err(JoinRejection::Expelled(metadata::expulsion_message(NodeId(me))))
+            }
             // The server list includes this node.
             Rejection::OwnNodeId => Ok(None),
             other => {

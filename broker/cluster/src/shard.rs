@@ -6,6 +6,7 @@ use replica::ReplicaShard;
 
 use crate::balancing::{Balancer, LoadMeter};
 use crate::entry_admission::EntryAdmission;
+use crate::exclusion::Exclusion;
 use crate::formation::ClusterFormation;
 use crate::health::Health;
 use crate::isr_monitor::IsrTracker;
@@ -64,6 +65,7 @@ pub struct ClusterShard {
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
     pub(crate) liveness: Rc<Liveness>,
+    pub(crate) exclusion: Rc<Exclusion>,
     pub(crate) driver: Rc<ReassignmentDriver>,
     pub(crate) isr: Rc<IsrTracker>,
     pub(crate) raft_receiver: Rc<RaftReceiver>,
@@ -118,6 +120,7 @@ impl ClusterShard {
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer, &unclean),
             surveyor: Surveyor::new(shard, images, &peers),
+            exclusion: Exclusion::new(shard, images, raft, &peers),
             events,
             liveness,
             upgrades,

@@ -15,7 +15,7 @@ impl ClusterShard {
     /// Makes this a shard of a registered cluster node that reaches no other node.
     #[cfg(any(test, feature = "fixture"))]
     pub fn enter_cluster(&self) {
-        let receiver = Receiver::new(&self.peers, &self.raft_receiver, &self.peer_failures);
+        let receiver = Receiver::new(self);
         self.replicas.membership.set_registered();
         self.peers.open_unreachable(receiver);
     }
@@ -25,7 +25,7 @@ impl ClusterShard {
     /// # Errors
     /// A message if the peer listener cannot be bound.
     pub fn start_cluster(&self) -> Result<(), String> {
-        let receiver = Receiver::new(&self.peers, &self.raft_receiver, &self.peer_failures);
+        let receiver = Receiver::new(self);
         self.peers.listen(receiver, self.formation.nodes_in_log())?;
         self.replicas.membership.join();
         let election_timeout = self.replicas.shard.node.config.election_timeout;

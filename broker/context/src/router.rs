@@ -132,6 +132,13 @@ impl Router {
         self.finished.notify_waiters();
     }
 
+    /// Ends the main functions of all shards, also of those that are still starting.
+    pub fn abort_all(&self) {
+        let others = (0..self.count as u16).map(ShardId).filter(|to| *to != self.id);
+        others.for_each(|to| self.mailbox.send(to, Message::Abort));
+        self.finish();
+    }
+
     /// Waits for [`Router::finish`].
     pub async fn finished(&self) {
         while !self.is_finished.get() {

@@ -61,7 +61,7 @@ pub use links::{
     AccessEntry, BatchSummary, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState,
     PartitionPoint, PromotionPoint, RecordChecksum,
 };
-pub use nodes::{Peering, RegisteredNode, RemovedNode};
+pub use nodes::{Peering, RegisteredNode, RemovedNode, expulsion_message};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};
 pub use placement::{

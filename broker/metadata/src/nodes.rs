@@ -44,7 +44,20 @@ pub struct RemovedNode {
     pub expelled: bool,
 }
 
+/// What the operator of an expelled node is to do.
+pub fn expulsion_message(NodeId(node): NodeId) -> String {
+    format!(
+        "node {node} was expelled when the cluster was recovered without it, and its data \
+         directory may contradict the cluster; move that directory aside, and start it with an \
+         empty directory"
+    )
+}
+
 impl RemovedNode {
+    fn had(&self, directory: TopicId) -> bool {
+        self.node.peering.as_ref().is_none_or(|peering| peering.directory == directory)
+    }
+
     pub fn to_records(&self, id: NodeId) -> [MetadataRecord; 2] {
         let RemovedNode { node, expelled } = self;
         let gone = match expelled {
@@ -119,6 +132,12 @@ impl Image {
         self.unclean.has_expelled_any() || self.removed.values().any(|removed| removed.expelled)
     }
 
+    /// Whether a recovery has given up this data directory of a node for good.
+    pub fn is_expelled_directory(&self, id: NodeId, directory: TopicId) -> bool {
+        self.removed.get(&id).is_some_and(|removed| removed.expelled && removed.had(directory))
+            || self.unclean.has_expelled(directory)
+    }
+
     /// Checks whether a data directory may be used with a node id.
     ///
     /// # Errors
@@ -132,18 +151,11 @@ impl Image {
                  or remove that node first"
             ));
         }
-        let removed = self.removed.get(&id);
-        let is_same = removed.is_some_and(|removed| {
-            removed.node.peering.as_ref().is_none_or(|peering| peering.directory == directory)
-        });
-        if (is_same && self.is_expelled(id)) || self.unclean.has_expelled(directory) {
-            return Err(format!(
-                "node {node} was expelled when the cluster was recovered without it, and its data \
-                 directory may contradict the cluster; start it with an empty directory"
-            ));
+        if self.is_expelled_directory(id, directory) {
+            return Err(expulsion_message(id));
         }
         let replicas = self.replicas_on(id);
-        if removed.is_some() && !is_same && replicas > 0 {
+        if self.removed.get(&id).is_some_and(|removed| !removed.had(directory)) && replicas > 0 {
             return Err(format!(
                 "node.id={node} is still assigned replicas of {replicas} partitions that were in \
                  another data directory; reassign them to other nodes first, or choose another id"

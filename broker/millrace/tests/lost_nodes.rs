@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::node::place::{
     Place, brokers, command_json, connect, create, members, places, read, sentence, start_all,
-    voters, wait_fenced, wait_for_problems, wait_in_sync, write,
+    unregister, voters, wait_fenced, wait_for_problems, wait_in_sync, write,
 };
 use crate::node::{Node, eventually};
 
@@ -60,6 +60,13 @@ impl Site {
     fn kill_4_and_5(&mut self) {
         self.nodes.drain(3..).for_each(Node::kill);
         [4, 5].into_iter().for_each(|id| wait_fenced(&self.all[0], id));
+    }
+
+    fn pause_4_and_5(&mut self) -> Vec<Node> {
+        let paused = self.nodes.split_off(3);
+        paused.iter().for_each(Node::pause);
+        [4, 5].into_iter().for_each(|id| wait_fenced(&self.all[0], id));
+        paused
     }
 
     fn recover(&self, nodes: &str, more: &[&str]) -> Output {
@@ -187,4 +194,74 @@ fn a_returning_node_keeps_the_records_in_its_wal_that_an_election_went_on_withou
             && stray.path().join("00000000000000000010.log").exists()
     };
     assert!(strays.flatten().any(holds_the_rest));
+}
+
+fn assert_exit_when_resumed(paused: Vec<Node>) {
+    paused.iter().for_each(Node::resume);
+    for node in paused {
+        assert_eq!(node.wait().code(), Some(1));
+    }
+}
+
+#[test]
+fn hung_nodes_that_were_expelled_exit_when_they_resume_even_if_their_id_is_used_again() {
+    let mut site = Site::start(3);
+    site.create_on("stranded", &[4, 5, 1]);
+    let paused = site.pause_4_and_5();
+    succeeds(&site.recover("4,5", &["--allow-data-loss"]));
+    let dir = TempDir::new().expect("a directory");
+    let mut successor = places(dir.path(), &[5])[0].start(&site.quorum);
+    assert_exit_when_resumed(paused);
+    assert!(successor.is_alive());
+    assert_eq!(read(&site.all[0], "stranded"), (0..10).collect());
+}
+
+#[test]
+fn hung_nodes_that_were_removed_exit_when_they_resume_and_keep_their_records() {
+    let mut site = Site::start(3);
+    site.create_on("kept", &[4]);
+    let paused = site.pause_4_and_5();
+    assert_eq!([4, 5].map(|id| unregister(&site.all[0], id).0), [0, 0]);
+    let dir = TempDir::new().expect("a directory");
+    let mut successor = places(dir.path(), &[5])[0].start(&site.quorum);
+    assert_exit_when_resumed(paused);
+    let mut returned = site.all[3].start(&site.quorum);
+    assert_eq!(read(&site.all[3], "kept"), (0..10).collect());
+    assert!(returned.is_alive() && successor.is_alive());
+}
+
+#[test]
+fn a_hung_majority_exits_when_it_resumes_after_one_node_has_continued_alone() {
+    let dir = TempDir::new().expect("a directory");
+    let all = places(dir.path(), &[1, 2, 3]);
+    let quorum = voters(&all);
+    let mut nodes = start_all(&all, &quorum);
+    create(&all[0], "t", 1, 3);
+    wait_in_sync(&all[0], "t", 3);
+    assert!(nodes.remove(0).stop().success());
+    nodes.iter().for_each(Node::pause);
+    // At a new address, the survivor has to seek the contact.
+    let moved = places(dir.path(), &[1]);
+    std::fs::rename(&all[0].home, &moved[0].home).expect("the directory is moved");
+    succeeds(&moved[0].recover(&voters(&moved), &["--yes-lose-data"]));
+    let mut survivor = moved[0].start(&voters(&moved));
+    assert_exit_when_resumed(nodes);
+    assert!(survivor.is_alive());
+}
+
+#[test]
+fn a_removed_node_that_is_recovered_alone_stops_no_member() {
+    let mut site = Site::start(3);
+    site.create_on("t", &[1, 2, 3]);
+    site.kill_4_and_5();
+    assert_eq!(unregister(&site.all[0], 4).0, 0);
+    for member in &site.all[..3] {
+        eventually("the removal is known", || (brokers(member).len() == 4).then_some(()));
+    }
+    let alone = voters(&site.all[3..4]);
+    succeeds(&site.all[3].recover(&alone, &["--yes-lose-data"]));
+    let mut recovered = site.all[3].start(&alone);
+    create(&site.all[3], "own", 1, 1);
+    write(&site.all[0], "t", 10..12);
+    assert!(recovered.is_alive() && site.nodes.iter_mut().all(Node::is_alive));
 }

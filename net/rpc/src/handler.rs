@@ -6,7 +6,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use runtime::shards::ShardId;
 
-use crate::{BadMessage, CallFailure};
+use crate::{BadMessage, CallFailure, Rejection};
 
 /// A shard of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,6 +51,17 @@ pub trait Handler: 'static {
     /// Heartbeats are still sent.
     fn room(&self) -> Option<HandlerFuture<()>> {
         None
+    }
+
+    /// A node of this cluster connects. If this returns false, it gets [`Rejection::Expelled`].
+    fn admits(&self, node: i32, directory: [u8; 16]) -> bool {
+        let _ = (node, directory);
+        true
+    }
+
+    /// A peer has rejected an outbound connection; [`Handler::unreachable`] follows.
+    fn rejected(&self, by: PeerId, rejection: Rejection) {
+        let _ = (by, rejection);
     }
 
     /// An outbound connection to this peer shard was established.

@@ -102,6 +102,19 @@ pub(crate) async fn greet(
         if verdict == Err(Rejection::ForeignCluster) && hello.wanted_node == ours.peer.node {
             shared.foreign_connections.set(shared.foreign_connections.get() + 1);
         }
+        let is_of_cluster = matches!(
+            verdict,
+            Ok(_)
+                | Err(Rejection::UsedNodeId
+                    | Rejection::OwnNodeId
+                    | Rejection::WrongNode
+                    | Rejection::NoSuchShard)
+        );
+        if is_of_cluster
+            && !shared.handler.admits(hello.identity.peer.node, hello.identity.directory)
+        {
+            return Err(Rejection::Expelled);
+        }
         verdict.map(|_| hello)
     });
     match validated {

@@ -129,6 +129,9 @@ impl Outbound {
             }
             self.back_off(&shared.options, connected_at);
             self.fail(&ended, connected_at.is_some());
+            if let CloseReason::Rejected(rejection) = ended {
+                shared.handler.rejected(self.peer, rejection);
+            }
             shared.handler.unreachable(self.peer);
         }
     }

@@ -35,12 +35,14 @@ pub enum Rejection {
     Unsecured,
     #[error("its principal may not act as a node; add it to super.users")]
     NotAuthorized,
+    #[error("its data directory was expelled by a recovery")]
+    Expelled,
     /// A code that only a newer version knows.
     #[error("the peer sent unknown rejection code {0}")]
     Other(u16),
 }
 
-const CODES: [(u16, Rejection); 14] = [
+const CODES: [(u16, Rejection); 15] = [
     (1, Rejection::WrongMagic),
     (2, Rejection::BadHello),
     (3, Rejection::NoCommonVersion),
@@ -55,6 +57,7 @@ const CODES: [(u16, Rejection); 14] = [
     (12, Rejection::OtherDirectory),
     (13, Rejection::Unsecured),
     (14, Rejection::NotAuthorized),
+    (15, Rejection::Expelled),
 ];
 
 impl Rejection {

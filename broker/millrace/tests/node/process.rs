@@ -152,6 +152,15 @@ impl Node {
         self.child.wait_within(TIMEOUT).expect("the node exits")
     }
 
+    /// Suspends the node until [`Node::resume`].
+    pub fn pause(&self) {
+        self.child.pause().expect("the node is paused");
+    }
+
+    pub fn resume(&self) {
+        self.child.signal(Signal::CONT).expect("the signal is sent");
+    }
+
     /// Sends SIGTERM and does not wait.
     pub fn terminate(&self) {
         self.child.signal(Signal::TERM).expect("the signal is sent");

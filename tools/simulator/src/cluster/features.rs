@@ -87,6 +87,8 @@ pub enum Feature {
     Recovery,
     /// At the end, two nodes are lost, and their partitions continue from the survivors
     LostReplicas,
+    /// Nodes that are expelled or unregistered have only paused, and resume afterwards
+    HungNodes,
     /// At the end, the WALs of all nodes are put back to a snapshot
     WalRollback,
     /// Keys of a compacted topic are deleted, also while a replica is absent
@@ -136,7 +138,7 @@ impl Feature {
             Feature::FetchSessions => 30,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
-            Feature::Backup => 50,
+            Feature::Backup | Feature::HungNodes => 50,
             Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,

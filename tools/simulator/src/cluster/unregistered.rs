@@ -1,7 +1,9 @@
 //! Scenario after healing, in some seeds: a node that is not a metadata voter dies, is unregistered
-//! while reassignments to it are pending, and restarts with its old data.
+//! while reassignments to it are pending, and restarts with its old data. With `hung-nodes`
+//! it only pauses, and must exit when it resumes.
 
 use super::client::Client;
+use super::features::Feature;
 use super::{Cluster, liveness, reassign, voters};
 use crate::workload::Requester;
 use protocol::ErrorCode;
@@ -32,14 +34,30 @@ pub async fn unregisters_a_node(cluster: &Rc<Cluster>) -> Result<(), String> {
         return Ok(());
     };
     let index = id.0 as usize - 1;
-    cluster.nodes[index].kill();
-    cluster.nodes[index].ended().await;
+    let (node, hangs) = (&cluster.nodes[index], cluster.has(Feature::HungNodes));
+    if hangs {
+        node.pause();
+        let others = (0..cluster.nodes.len()).filter(|other| *other != index);
+        client = Client::with_bootstrap(cluster, others.collect());
+    } else {
+        node.kill();
+        node.ended().await;
+    }
     for _ in 0..MOVES {
         reassign::send_request(&mut client, &cluster.any_partition(), Some(vec![id])).await;
     }
     let unregistered = timeout(UNREGISTER_TIMEOUT, unregister(&mut client, id)).await;
     unregistered
         .map_err(|_| format!("dead node {id:?} was not unregistered in {UNREGISTER_TIMEOUT:?}"))?;
+    if hangs {
+        node.resume();
+        let ended = timeout(UNREGISTER_TIMEOUT, node.ended()).await;
+        let reason = cluster.take_exit_error(index).unwrap_or_default();
+        if ended.is_err() || !reason.contains("was removed") {
+            return Err(format!("unregistered node {id:?} did not exit when it resumed: {reason}"));
+        }
+        cluster.mark("an unregistered node resumed, and exited");
+    }
     cluster.mark("a node was unregistered and restarted");
     cluster.crashes.set(cluster.crashes.get() + 1);
     cluster.start(index);

@@ -53,11 +53,15 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<bool, String> {
         return Err(format!("live nodes {lost:?} were expelled"));
     }
 
-    lose(cluster, &acknowledged, &own, (&at, &before[&at]), &lost).await?;
+    let elects = cluster.plan.choice("unclean election", 3) == 0;
+    match cluster.has(Feature::HungNodes) && !elects {
+        true => lost.iter().for_each(|node| cluster.nodes[*node].pause()),
+        false => lose(cluster, &acknowledged, &own, (&at, &before[&at]), &lost).await?,
+    }
     let scene = Scene { cluster, lost, own, acknowledged, before };
-    match cluster.plan.choice("unclean election", 3) {
-        0 => scene.elect(&at).await?,
-        _ => scene.recover().await?,
+    match elects {
+        true => scene.elect(&at).await?,
+        false => scene.recover().await?,
     }
     Ok(true)
 }
@@ -334,7 +338,10 @@ impl Scene<'_> {
 
     async fn check_lost_nodes_stay_out(&self) -> Result<(), String> {
         let cluster = self.cluster;
-        self.lost.iter().for_each(|node| cluster.start(*node));
+        self.lost.iter().for_each(|node| match cluster.has(Feature::HungNodes) {
+            true => cluster.nodes[*node].resume(),
+            false => cluster.start(*node),
+        });
         for node in &self.lost {
             within(cluster, "reject a lost node", cluster.nodes[*node].ended()).await?;
             let reason = cluster.take_exit_error(*node).unwrap_or_default();
