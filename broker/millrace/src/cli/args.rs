@@ -34,8 +34,12 @@ enum Command {
     /// Check this host, or with --config or --env a configuration, without starting a broker.
     #[command(after_help = examples::CHECK, group = source().conflicts_with("data"))]
     Check(CheckArgs),
+    #[cfg(feature = "full")]
     #[command(flatten)]
     Optional(optional::Command),
+    #[cfg(not(feature = "full"))]
+    #[command(external_subcommand)]
+    Optional(Vec<String>),
 }
 
 #[derive(clap::Args)]
@@ -152,7 +156,7 @@ pub fn run(commit: &'static str) -> ExitCode {
             };
             check::report(&findings, args.output == Output::Json)
         }
-        Command::Optional(command) => command.run(errors),
+        Command::Optional(command) => optional::run(command, errors),
     };
     audit_log::flush();
     logs::flush();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use clap::{Parser, Subcommand};
+use clap::Parser;
 use config::NodeConfig;
 use context::{Message, NodeContext};
 use runtime::shards::Mailbox;
@@ -29,19 +29,11 @@ const KEY_PREFIXES: [&str; 6] = [
 ];
 const TOPICS_NAMED_MAX: usize = 20;
 
-#[derive(Subcommand)]
-pub enum Command {
-    #[command(external_subcommand)]
-    Unknown(Vec<String>),
-}
-
-impl Command {
-    pub fn run(self, (): ()) -> i32 {
-        let Command::Unknown(words) = self;
-        let name = &words[0];
-        report_failure(&format!("no command {name:?}; client commands need {LACKING}; {REMEDY}"));
-        2
-    }
+/// Rejects a command that this build does not know; returns the exit code.
+pub fn run(words: Vec<String>, (): ()) -> i32 {
+    let name = &words[0];
+    report_failure(&format!("no command {name:?}; client commands need {LACKING}; {REMEDY}"));
+    2
 }
 
 pub(super) fn parse() -> Result<(Args, ()), ExitCode> {

@@ -50,15 +50,13 @@ pub(in crate::cli) enum Command {
     Client(Box<cli::Command>),
 }
 
-impl Command {
-    /// Returns the exit code.
-    pub fn run(self, errors: ErrorFormat) -> i32 {
-        match self {
-            Command::Restore(args) => restore::run(&args, errors),
-            Command::Completions { shell } => manual::print_completions(Args::command(), shell),
-            Command::Man { dir } => manual::write_man_pages(Args::command(), &dir),
-            Command::Client(command) => cli::run(*command, errors),
-        }
+/// Returns the exit code.
+pub(in crate::cli) fn run(command: Command, errors: ErrorFormat) -> i32 {
+    match command {
+        Command::Restore(args) => restore::run(&args, errors),
+        Command::Completions { shell } => manual::print_completions(Args::command(), shell),
+        Command::Man { dir } => manual::write_man_pages(Args::command(), &dir),
+        Command::Client(command) => cli::run(*command, errors),
     }
 }
 

@@ -8,7 +8,7 @@ mod restore;
 mod services;
 mod web;
 
-pub(super) use commands::{AFTER_HELP, Command, parse};
+pub(super) use commands::{AFTER_HELP, Command, parse, run};
 pub(super) use object_store::check as check_config;
 pub(super) use services::{check_data, dev_properties, start};
 pub(super) use web::{address_line, attach, check as check_ports};
