@@ -48,7 +48,7 @@ pub struct Options {
     /// A larger response closes its connection. Default: 128 MiB.
     pub response_bytes_max: usize,
     /// Keeps a poll short: it reads about this much, and sends about this much of a backlog. Raise
-    /// it if you poll seldom. Default: 64 KiB.
+    /// it if you poll rarely. Default: 64 KiB.
     pub poll_bytes_max: usize,
 
     /// The producer stops retrying a record after this time. Default: 30 s.

@@ -17,7 +17,7 @@ use crate::{Error, ErrorCode, Event};
 const NAME_BYTES_MAX: usize = 249;
 /// Longer than brokers usually lag behind the controller.
 const DISPUTE_TIME_MIN: Duration = Duration::from_secs(3);
-/// Keeps a client that is seldom polled from believing one stale broker.
+/// Keeps a client that is rarely polled from believing one stale broker.
 const DISPUTE_RESPONSES_MIN: u32 = 5;
 
 /// A topic that a client has been told about. It means nothing to another client.
