@@ -102,7 +102,7 @@ fn render(names: &[&str], reports: &[Report], reference: &[Report]) -> String {
     let (run, not_run): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(was_run);
     let mut text = format!("The {} scenarios are {}.", run.len(), quoted(&run));
     if !not_run.is_empty() {
-        let _ = write!(text, " No result is recorded for {}.", quoted(&not_run));
+        let _ = write!(text, " These results do not cover {}.", quoted(&not_run));
     }
     text += "\n\n";
     for report in of_kind(Kind::Client) {
@@ -123,12 +123,13 @@ fn verdict(report: &Report, names: &[&str], reference: &[Report]) -> String {
         names.iter().copied().filter(|name| report.outcome(name) == outcome).collect()
     };
     let mut text = match with(Some(&Outcome::Passed)).len() {
+        1 if names.len() == 1 => "passes.".to_owned(),
         passed if passed == names.len() => format!("passes all {passed}."),
         passed => format!("passes {passed}."),
     };
     let exceptions = [
         ("The client lacks", with(Some(&Outcome::Absent))),
-        ("No result is recorded for", with(None)),
+        ("These results do not cover", with(None)),
     ];
     for (words, names) in exceptions.iter().filter(|(_, names)| !names.is_empty()) {
         let _ = write!(text, " {words} {}.", quoted(names));
@@ -170,7 +171,7 @@ mod tests {
         kafka.note("crash", Err(anyhow!("slow")));
         let text = render(&["produce", "headers", "crash", "zstd", "fence"], &[ours], &[kafka]);
         for expected in [
-            "`crash` and `zstd`. No result is recorded for `fence`.\n",
+            "`crash` and `zstd`. These results do not cover `fence`.\n",
             "- kafkajs 2 passes 1. The client lacks `zstd`. **",
             "**`headers` fails:** lost. Apache Kafka passes it.",
             "**`crash` fails:** slow. Apache Kafka gets the same.",
