@@ -23,7 +23,7 @@ pub use cold_log::{ColdLog, DecodeColdLog};
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
 pub use producer::{ActiveProducer, BatchSequence, SequenceError};
 pub use producer_budget::ProducerBudget;
-pub use producer_state::{MissingBatch, ProducerCounts, ProducerStates};
+pub use producer_state::{Eviction, MissingBatch, ProducerCounts, ProducerStates};
 pub use purge::{PeerCompaction, Preceding, Purge, SourceOffsets, StoredPurge};
 pub use tail_cache::{TailBatch, TailCache, cached_bytes};
 pub use transactions::Transactions;
