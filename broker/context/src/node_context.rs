@@ -64,7 +64,7 @@ impl NodeContext {
             limits.connections_per_ip_max,
             limits.address_overrides(),
         );
-        connections.set_shared_memory_capacity(memory.shared_memory_connections_max());
+        connections.set_shared_memory_capacity(memory.shared_memory_bytes_max());
         setup.descriptors.inspect(|it| connections.set_descriptor_capacity(it.connections));
         Arc::new(NodeContext {
             connections,

@@ -235,6 +235,7 @@ impl Slots {
                         slot.is_readable = receive(stream, io, slot.id, slot.is_closing, bytes_max)?
                     }
                 }
+                stream.offer_memory_if_due(io, slot.id)?;
                 transmit(stream, io, slot.id)
             }
         });
@@ -255,7 +256,7 @@ impl Slots {
             && let Some(socket) = dialer.advance(poll.registry(), Token(slot.id.index()))?
         {
             slot.state = State::Open(match socket {
-                Socket::Unix(socket) if self.offers_memory => Stream::local(socket)?,
+                Socket::Unix(socket) if self.offers_memory => Stream::local(socket),
                 socket => self.stream(socket, &dialer.address)?,
             });
         }

@@ -42,11 +42,11 @@ pub(super) struct Pending {
     due_at: Duration,
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub id: ConnectionId,
     pub broker: i32,
     pub lane: Lane,
-    pub state: State,
+    pub(super) state: State,
     /// Whether it is opened again without a request for it.
     pub is_held: bool,
     /// Failures in a row, for the backoff.
@@ -61,7 +61,7 @@ pub(super) struct Connection {
     /// The end of a throttle (KIP-219).
     pub muted_until: Duration,
     pub versions: Versions,
-    pub pending: VecDeque<Pending>,
+    pub(super) pending: VecDeque<Pending>,
     pub input: Input,
     output: Vec<u8>,
     written: usize,
@@ -91,6 +91,11 @@ impl Connection {
 
     pub fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed { .. })
+    }
+
+    /// Whether only the last request of its handshake is left, which follows any login.
+    pub fn has_just_logged_in(&self) -> bool {
+        matches!(&self.state, State::Opening(it) if it.is_at_first_ordinary_request())
     }
 
     /// The time from which the broker's silence counts, if it owes a response.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::metadata::{on_metadata, request_metadata};
-use crate::network::{Call, Response, Role};
+use crate::network::{Call, Lane, Response, Role};
 use crate::wire::{Fault, Parsed};
 use crate::{Action, ConnectionId, Error, Event, Session};
 
@@ -108,7 +108,13 @@ impl Io<'_> {
 
     /// The bytes to write: all of the connection's requests that are not written yet.
     pub fn output(&self, connection: ConnectionId) -> &[u8] {
-        self.0.cx.network.output(connection)
+        self.0.cx.network.get(connection).map_or(&[], |it| it.output())
+    }
+
+    /// The lane of a connection whose next request is the first after its login.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
+    pub(crate) fn lane_after_login(&self, connection: ConnectionId) -> Option<Lane> {
+        self.0.cx.network.get(connection).filter(|it| it.has_just_logged_in()).map(|it| it.lane)
     }
 
     /// Removes written bytes from the start of the output.
