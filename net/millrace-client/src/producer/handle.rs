@@ -157,7 +157,7 @@ impl Producer<'_> {
 
     /// Commits a consumer's [offsets](crate::Consumer::offsets) if the transaction commits.
     ///
-    /// Call it after the last record. If the offsets do not cover all that was read, because the
+    /// Take them after the last record. If they do not cover all that was read, because the
     /// group has taken a partition away, the transaction can only abort, with
     /// [`Error::StaleOffsets`].
     ///
