@@ -110,9 +110,12 @@ impl Connection {
 
     /// When its silence suggests that the path to the broker is dead. The time doubles with each
     /// replacement, so that a slow broker gets to respond. The application's own requests may take
-    /// long, and cannot be sent again.
+    /// long, and cannot be sent again. A metadata connection that has never worked has no other to
+    /// show that the broker is alive.
     pub fn replace_at(&self, suspect_after: Duration, now: Duration) -> Option<Duration> {
-        self.ready_since.filter(|_| self.lane != Lane::Raw)?;
+        if self.lane == Lane::Raw || (self.lane == Lane::Metadata && self.ready_since.is_none()) {
+            return None;
+        }
         let silence = suspect_after * (REPLACEMENT_FACTOR << self.recent_replacements(now));
         Some(self.silent_since()?.saturating_add(silence))
     }
