@@ -248,15 +248,15 @@ fn above_the_limit_clients_stay_on_the_socket_until_there_is_room_again() {
     let (host, _node) = Host::start("millrace.memory.bytes=268435456");
     let held: Vec<_> = (0..9).map(|_| host.offer()).filter(|it| it.1.is_some()).collect();
     assert_eq!((held.len(), host.offers()), (5, [5.0, 4.0]));
-    let (client, _) = create(&host.options(), "t", 1, 1);
-    let mut others = Vec::new();
-    while host.offers()[1] == 4.0 {
+    let mut others = vec![create(&host.options(), "t", 1, 1).0];
+    eventually("a client reports the socket", || {
         others.push(open(&host.options(), "t").0);
-    }
-    let transports = others.iter().flat_map(Client::transports);
-    assert!(transports.map(|it| it.1).any(|it| it == Transport::UnixSocket));
+        let mut transports = others.iter().flat_map(Client::transports);
+        transports.any(|it| it.1 == Transport::UnixSocket).then_some(())
+    });
+    assert!(host.offers()[1] > 4.0);
     records::many_records_reach_their_partitions_once(&host.options());
-    drop((held, client, others));
+    drop((held, others));
     host.await_no_connections();
     eventually("an offer is accepted", || host.offer().1);
 }
