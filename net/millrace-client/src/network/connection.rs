@@ -40,6 +40,8 @@ pub(super) struct Pending {
     version: i16,
     /// From this time the response is late.
     due_at: Duration,
+    /// The bytes of the stream up to the end of the request.
+    end: u64,
 }
 
 pub(crate) struct Connection {
@@ -65,6 +67,8 @@ pub(crate) struct Connection {
     pub input: Input,
     output: Vec<u8>,
     written: usize,
+    /// The bytes of the stream that are written.
+    sent_bytes: u64,
 }
 
 impl Connection {
@@ -86,6 +90,7 @@ impl Connection {
             input: Input::default(),
             output: Vec::new(),
             written: 0,
+            sent_bytes: 0,
         }
     }
 
@@ -134,10 +139,15 @@ impl Connection {
         &self.output[self.written..]
     }
 
-    pub fn wrote(&mut self, bytes: usize) {
+    /// A response is not late while its request is being written.
+    pub fn wrote(&mut self, bytes: usize, now: Duration) {
         let left = self.output().len();
         assert!(bytes <= left, "{bytes} bytes were written from an output of {left}");
+        for unsent in self.pending.iter_mut().rev().take_while(|it| it.end > self.sent_bytes) {
+            unsent.due_at = if bytes > 0 { unsent.due_at.max(now) } else { unsent.due_at };
+        }
         self.written += bytes;
+        self.sent_bytes += bytes as u64;
         if bytes == left && self.output.capacity() > OUTPUT_BYTES_KEPT {
             (self.output, self.written) = (Vec::new(), 0);
         } else if self.written >= left - bytes {
@@ -168,7 +178,8 @@ impl Connection {
         let length = (out.len() - start - 4) as u32;
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
         let due_at = now.saturating_add(wait);
-        self.pending.push_back(Pending { call, serial, api_key, version, due_at });
+        let end = self.sent_bytes + self.output().len() as u64;
+        self.pending.push_back(Pending { call, serial, api_key, version, due_at, end });
     }
 
     /// Matches a frame to the oldest request.

@@ -419,9 +419,9 @@ impl Network {
         self.connections.get(id.index).filter(|it| it.id == id)
     }
 
-    pub fn wrote(&mut self, id: ConnectionId, bytes: usize) {
+    pub fn wrote(&mut self, id: ConnectionId, bytes: usize, now: Duration) {
         if let Some(connection) = self.current(id) {
-            connection.wrote(bytes);
+            connection.wrote(bytes, now);
             self.statistics.bytes_sent += bytes as u64;
         }
     }

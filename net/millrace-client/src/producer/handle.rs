@@ -13,7 +13,8 @@ const NOT_TRANSACTIONAL: Error =
 /// A client's producer, borrowed between two polls. No method does I/O.
 ///
 /// It is idempotent and waits for all in-sync replicas. The next poll sends what has accumulated,
-/// with up to five batches of a partition in flight; there is no linger time.
+/// within its [budget](crate::Options::poll_bytes_max) and with up to five batches of a partition in
+/// flight; there is no linger time.
 pub struct Producer<'a> {
     pub(crate) sender: &'a mut Sender,
     pub(crate) cx: &'a Context,

@@ -17,7 +17,8 @@ pub struct Io<'a>(pub(super) &'a mut Session);
 
 impl Io<'_> {
     /// Handles timeouts, and encodes the requests that are due. It costs a few comparisons if
-    /// there is nothing to do.
+    /// there is nothing to do. It ends a turn, which encodes about
+    /// [`poll_bytes_max`](crate::Options::poll_bytes_max) of records.
     #[inline]
     pub fn advance(&mut self) {
         let Session { cx, sender, .. } = &mut *self.0;
@@ -29,6 +30,7 @@ impl Io<'_> {
             cx.has_changed = true;
         }
         self.prepare();
+        self.0.sender.budget = self.0.cx.options.poll_bytes_max;
     }
 
     /// Like [`advance`](Self::advance) without the timeouts, for sending before reading: a response
@@ -122,7 +124,9 @@ impl Io<'_> {
     /// # Panics
     /// If the output has fewer.
     pub fn wrote(&mut self, connection: ConnectionId, bytes: usize) {
-        self.0.cx.network.wrote(connection, bytes);
+        let Session { cx, sender, .. } = &mut *self.0;
+        cx.network.wrote(connection, bytes, cx.clock.now());
+        sender.has_work |= sender.awaits_writes && bytes > 0;
     }
 
     /// Space to read into. It is empty only if the connection is closed.
