@@ -1,10 +1,11 @@
 //! `cargo xtask bench`: builds the broker and the load generator, and runs the scenarios.
 //!
 //! Both use the profile `dist`, from which figures are published, unless `--profile NAME` selects
-//! another one. Other arguments go to `benches`.
+//! another one. Other arguments go to `benches`, except `--c-client`.
 
+use crate::dist::{LIBRARY_PROFILE, Library};
 use crate::{broker, step};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 const GLOMMIO_VARIABLE: &str = "MILLRACE_GLOMMIO_BIN";
 
@@ -12,6 +13,10 @@ pub fn run(args: &[String]) -> Result<bool> {
     let (profiles, args) = step::take_option(args, "--profile")?;
     let profile = profiles.last().map_or("dist", String::as_str);
     let has = |option: &str| args.iter().any(|arg| arg.split('=').next() == Some(option));
+    if has("--c-client") {
+        ensure!(args.len() == 1, "--c-client takes no other option than --profile");
+        return compare_c_client(profile);
+    }
     let mut benches = step::cargo();
     benches.args(["run", "--quiet", "--profile", profile, "--package", "benches", "--"]);
     if has("--backends") && !has("--glommio-bin") && std::env::var_os(GLOMMIO_VARIABLE).is_none() {
@@ -25,4 +30,18 @@ pub fn run(args: &[String]) -> Result<bool> {
         benches.env(broker::BINARY_VARIABLE, broker::given_or_built(profile)?);
     }
     step::succeeds(benches.args(&args))
+}
+
+/// Runs `tools/c_bench`. The profile is the broker's; both loads have that of the C library.
+fn compare_c_client(profile: &str) -> Result<bool> {
+    let broker = broker::given_or_built(profile)?;
+    let work = step::target_dir().join("c-bench");
+    if work.exists() {
+        std::fs::remove_dir_all(&work)?;
+    }
+    std::fs::create_dir_all(&work)?;
+    let library = Library::build(&work)?;
+    let mut bench = step::cargo();
+    bench.args(["run", "--quiet", "--profile", LIBRARY_PROFILE, "--package", "c_bench", "--"]);
+    step::succeeds(bench.arg(broker).arg(library.shared()))
 }

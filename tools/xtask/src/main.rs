@@ -47,7 +47,8 @@ enum Command {
     Test(test::Args),
     /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
     Tidy(tidy::Args),
-    /// Write the generated files: the request guard's table, the API matrix, the reference pages
+    /// Write the generated files: the request guard's table, the API matrix, the reference pages,
+    /// the C header
     Generate(generate::Args),
     /// Run real third-party clients against a fresh node
     #[command(disable_help_flag = true)]

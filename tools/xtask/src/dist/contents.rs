@@ -1,5 +1,6 @@
 //! The files that the packages install.
 
+use super::library::Library;
 use crate::step;
 use anyhow::{Context, Result};
 use std::fs;
@@ -54,7 +55,12 @@ pub struct Contents {
 }
 
 impl Contents {
-    pub fn stage(binary: &Binary, layout: &Layout, root: PathBuf) -> Result<Contents> {
+    pub fn stage(
+        binary: &Binary,
+        library: Option<&Library>,
+        layout: &Layout,
+        root: PathBuf,
+    ) -> Result<Contents> {
         let contents = Contents { root };
         let under = |path: &str| format!("{}/{path}", layout.prefix);
         contents.copy(&binary.path, &under("bin/millrace"))?;
@@ -74,6 +80,7 @@ impl Contents {
         let pages = contents.root.join(under("share/man/man1"));
         step::must(step::command(&binary.path).arg("man").arg(&pages))?;
         step::must(step::command("gzip").arg("-9nr").arg(&pages))?;
+        library.map_or(Ok(()), |library| library.stage(&contents, layout.prefix))?;
         Ok(contents)
     }
 

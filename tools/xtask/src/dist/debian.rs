@@ -1,6 +1,7 @@
 //! The Debian package. Its maintainer scripts are in `deploy/debian`.
 
 use super::contents::{Binary, Contents, DEBIAN};
+use super::library::Library;
 use crate::step;
 use anyhow::{Context, Result};
 use std::path::Path;
@@ -8,13 +9,21 @@ use std::path::Path;
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// Writes the package into `out`; returns the file name.
-pub fn build(binary: &Binary, maintainer: &str, work: &Path, out: &Path) -> Result<String> {
-    let contents = Contents::stage(binary, &DEBIAN, work.join("debian"))?;
+pub fn build(
+    binary: &Binary,
+    library: Option<&Library>,
+    maintainer: &str,
+    work: &Path,
+    out: &Path,
+) -> Result<String> {
+    let contents = Contents::stage(binary, library, &DEBIAN, work.join("debian"))?;
     let architecture = step::output(step::command("dpkg").arg("--print-architecture"))?;
     let (architecture, version) = (architecture.trim(), &binary.version);
     let usage = step::output(step::command("du").arg("-sk").arg(&contents.root))?;
     let size_kib = usage.split_whitespace().next().context("du printed nothing")?;
-    let symbols = step::output(step::command("readelf").arg("--version-info").arg(&binary.path))?;
+    let mut readelf = step::command("readelf");
+    readelf.arg("--version-info").arg(&binary.path).args(library.map(Library::shared));
+    let symbols = step::output(&mut readelf)?;
     let libraries = match newest_glibc(&symbols) {
         Some((major, minor)) => format!("libc6 (>= {major}.{minor}), libgcc-s1, "),
         None => String::new(),
@@ -28,6 +37,9 @@ pub fn build(binary: &Binary, maintainer: &str, work: &Path, out: &Path) -> Resu
     );
     contents.write("DEBIAN/control", &control)?;
     contents.write("DEBIAN/conffiles", &format!("/{}\n", DEBIAN.configuration))?;
+    if library.is_some() {
+        contents.write("DEBIAN/triggers", "activate-noawait ldconfig\n")?;
+    }
     for script in SCRIPTS {
         contents.copy(&Path::new("deploy/debian").join(script), &format!("DEBIAN/{script}"))?;
     }

@@ -1,7 +1,7 @@
 //! Builds the binary, packages it, and writes the checksums.
 
 use super::contents::{Binary, Contents, TARBALL};
-use super::{debian, image, image_base};
+use super::{Library, debian, image, image_base};
 use crate::{broker, host, step};
 use anyhow::{Context, Result, ensure};
 use std::fs;
@@ -24,6 +24,9 @@ pub struct Args {
     /// Do not build the container image
     #[arg(long)]
     no_image: bool,
+    /// Leave out the C library, which is built from the working tree even for a prebuilt binary
+    #[arg(long)]
+    no_library: bool,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -45,9 +48,10 @@ pub fn run(args: &Args) -> Result<bool> {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     let binary = Binary::strip(&built, &work)?;
-    let mut packages = vec![tarball(&binary, &work, &out)?];
+    let library = (!args.no_library).then(|| Library::build(&work)).transpose()?;
+    let mut packages = vec![tarball(&binary, library.as_ref(), &work, &out)?];
     if !args.no_deb {
-        packages.push(debian::build(&binary, &args.maintainer, &work, &out)?);
+        packages.push(debian::build(&binary, library.as_ref(), &args.maintainer, &work, &out)?);
     }
     if !args.no_deb && !args.no_image {
         match image_base::missing_packages().join(", ") {
@@ -63,9 +67,9 @@ pub fn run(args: &Args) -> Result<bool> {
 }
 
 /// Returns the file name.
-fn tarball(binary: &Binary, work: &Path, out: &Path) -> Result<String> {
+fn tarball(binary: &Binary, library: Option<&Library>, work: &Path, out: &Path) -> Result<String> {
     let top = format!("millrace-{}-linux-{}", binary.version, std::env::consts::ARCH);
-    let contents = Contents::stage(binary, &TARBALL, work.join(&top))?;
+    let contents = Contents::stage(binary, library, &TARBALL, work.join(&top))?;
     contents.normalize_modes()?;
     let name = format!("{top}.tar.gz");
     let mut tar = step::command("tar");

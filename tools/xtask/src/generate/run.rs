@@ -1,7 +1,7 @@
 //! The list of generated files, and how each is written and checked.
 //!
-//! tidy checks the sources. The API matrix and the reference pages come from built code, so tests
-//! check them and tidy has nothing to build.
+//! tidy checks the sources. The API matrix and the reference pages come from built code, and the C
+//! header from cbindgen, so tests check them and tidy has nothing to build.
 
 use super::{guard, messages, schemas};
 use crate::tally::Tally;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use std::fs;
 
-/// Makes the tests in `broker/millrace/tests/reference` write the pages instead of comparing them.
+/// Makes the tests of the reference pages and of the C header write them instead of comparing them.
 const WRITE_REFERENCE: &str = "MILLRACE_WRITE_REFERENCE";
 
 #[derive(clap::Args)]
@@ -30,6 +30,8 @@ enum Part {
     Matrix,
     /// The reference pages in docs/: configuration keys, metrics, command line
     Reference,
+    /// The C header, net/millrace-c/include/millrace.h
+    Header,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -42,7 +44,11 @@ pub fn run(args: &Args) -> Result<bool> {
             (Part::Matrix, true) => proto_doc::check()?,
             (Part::Matrix, false) => proto_doc::write().map(|()| Vec::new())?,
             (Part::Reference, check) => {
-                tally.run(&mut reference_tests(check))?;
+                tally.run(&mut comparing_tests("millrace", "reference::", check))?;
+                continue;
+            }
+            (Part::Header, check) => {
+                tally.run(&mut comparing_tests("millrace-c", "header::", check))?;
                 continue;
             }
         };
@@ -83,10 +89,9 @@ fn write_sources() -> Result<()> {
     Ok(())
 }
 
-fn reference_tests(check: bool) -> std::process::Command {
+fn comparing_tests(package: &str, filter: &str, check: bool) -> std::process::Command {
     let mut test = step::cargo();
-    test.args(["test", step::UNIFY, "--package", "millrace", "--test", "integration"]);
-    test.arg("reference::");
+    test.args(["test", step::UNIFY, "--package", package, "--test", "integration", filter]);
     match check {
         true => test.env_remove(WRITE_REFERENCE),
         false => test.env(WRITE_REFERENCE, "1"),

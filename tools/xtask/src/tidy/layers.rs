@@ -31,7 +31,11 @@ const LAYERS: &[Layer] = &[
     layer("system", "shared_memory runtime", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
     layer("raft", "raft_group", &[]),
-    layer("net", "transport server rpc http_client client millrace-client", &["storage", "raft"]),
+    layer(
+        "net",
+        "transport server rpc http_client client millrace-client millrace-c",
+        &["storage", "raft"],
+    ),
     layer("state", "metadata partition controller balancer coordinator_core telemetry", &["net"]),
     layer("node", "authentication context", &[]),
     layer("data path", "replica", &[]),

@@ -13,8 +13,9 @@ const LATER: [&str; 5] = [
     concat!("#[", "ignore"),
 ];
 
-/// `runtime` calls the kernel, and clients map shared memory without it.
-const UNSAFE_ALLOWED: [&str; 2] = ["net/runtime/", "net/shared_memory/src/region.rs"];
+/// `runtime` calls the kernel, clients map shared memory without it, and C passes pointers.
+const UNSAFE_ALLOWED: [&str; 3] =
+    ["net/runtime/", "net/shared_memory/src/region.rs", "net/millrace-c/"];
 
 const ERROR_MAP: &str = "broker/api/src/error_codes.rs";
 

@@ -1,0 +1,97 @@
+//! Reading, processing and writing exactly once.
+
+use millrace::embedded::Cluster;
+use millrace_c::millrace_event_kind::*;
+use millrace_c::millrace_status::*;
+use millrace_c::*;
+
+use crate::caller::*;
+
+const MATCHER: [(&str, &str); 2] = [("group_id", "g"), ("transactional_id", "m")];
+
+fn cluster_with_orders() -> Cluster {
+    let cluster = cluster();
+    let writer = Caller::of(&cluster, &[]);
+    let orders = writer.open(c"orders");
+    [b"a", b"b", b"c"].iter().for_each(|value| ok(writer.send(orders, *value)));
+    ok(millrace_flush(writer.handle(), TIMEOUT_MS));
+    cluster
+}
+
+fn reader(cluster: &Cluster, settings: &[(&str, &str)], name: &std::ffi::CStr) -> Caller {
+    let caller = Caller::of(cluster, settings);
+    let start = if settings.is_empty() { MILLRACE_EARLIEST } else { MILLRACE_COMMITTED };
+    ok(millrace_assign(caller.handle(), caller.open(name), 0, start));
+    caller
+}
+
+/// Forwards the borrowed bytes of the next order.
+#[track_caller]
+fn forward(matcher: &Caller, fills: millrace_topic, expected: &[u8]) {
+    let order = matcher.take(millrace_transact_next);
+    ok(matcher.send(fills, value(order)));
+    assert_eq!(value(order), expected);
+}
+
+#[test]
+fn after_a_failed_send_an_abort_and_a_restart_each_order_has_one_fill() {
+    let cluster = cluster_with_orders();
+    let matcher = reader(&cluster, &MATCHER, c"orders");
+    let (client, fills) = (matcher.handle(), matcher.open(c"fills"));
+    ok(millrace_transact_commit(client));
+
+    forward(&matcher, fills, b"a");
+    matcher.take(millrace_transact_next);
+    fails(matcher.send(fills, &vec![0; 2 << 20]), MILLRACE_ERROR_RECORD_TOO_LARGE, "exceeds");
+    fails(millrace_transact_commit(client), MILLRACE_ERROR_ABORTED, "a send has failed");
+
+    forward(&matcher, fills, b"a");
+    ok(millrace_flush(client, TIMEOUT_MS));
+    ok(millrace_abort_transaction(client));
+
+    forward(&matcher, fills, b"a");
+    ok(millrace_transact_commit(client));
+    assert_eq!(get(|out| millrace_transact_next(client, out)), None, "the transaction is ending");
+    forward(&matcher, fills, b"b");
+    // The other way to commit must not leave the offsets out.
+    ok(millrace_commit_transaction(client));
+    forward(&matcher, fills, b"c");
+    ok(millrace_flush(client, TIMEOUT_MS));
+
+    let successor = reader(&cluster, &MATCHER, c"orders");
+    forward(&successor, successor.open(c"fills"), b"c");
+    ok(successor.send(successor.open(c"fills"), b"end"));
+    ok(millrace_transact_commit(successor.handle()));
+    successor.event(MILLRACE_EVENT_TRANSACTION_COMMITTED);
+    ok(millrace_transact_commit(client));
+    assert!(!matcher.event(MILLRACE_EVENT_PRODUCER_FAILED).error.is_null());
+
+    let auditor = reader(&cluster, &[], c"fills");
+    for expected in ["a", "b", "c", "end"] {
+        assert_eq!(value(auditor.take(millrace_next_record)), expected.as_bytes());
+    }
+}
+
+#[test]
+fn a_transaction_commits_or_rewinds_the_consumer_of_the_same_or_another_client() {
+    let cluster = cluster_with_orders();
+    for (expected, is_same) in [(b"a", true), (b"b", false)] {
+        let producer = reader(&cluster, &MATCHER, c"orders");
+        ok(millrace_flush(producer.handle(), TIMEOUT_MS));
+        let other = reader(&cluster, &MATCHER[..1], c"orders");
+        let consumer = if is_same { &producer } else { &other };
+        let ends: [(extern "C" fn(Handle) -> _, _); 2] = [
+            (millrace_abort_transaction, MILLRACE_EVENT_TRANSACTION_ABORTED),
+            (millrace_commit_transaction, MILLRACE_EVENT_TRANSACTION_COMMITTED),
+        ];
+        for (end, kind) in ends {
+            assert_eq!(value(consumer.take(millrace_next_record)), expected);
+            ok(millrace_begin_transaction(producer.handle()));
+            ok(millrace_send_offsets(producer.handle(), consumer.handle()));
+            ok(end(producer.handle()));
+            assert_eq!(producer.take(millrace_next_event).kind, kind);
+        }
+    }
+    let successor = reader(&cluster, &MATCHER[..1], c"orders");
+    assert_eq!(value(successor.take(millrace_next_record)), b"c");
+}
