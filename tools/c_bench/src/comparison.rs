@@ -62,8 +62,8 @@ pub fn run(broker: &Path, library: &Path) -> Result<()> {
 /// The first load waits until the node serves.
 fn start_node(broker: &Path, dir: &Path, listeners: &str) -> Result<Node> {
     let properties = format!(
-        "listeners={listeners}\nlog.dirs={}\nmillrace.shards=1\nmillrace.tuning=latency\n\
-         millrace.durability=memory\n",
+        "node.id=1\nlisteners={listeners}\nlog.dirs={}\nmillrace.shards=1\n\
+         millrace.tuning=latency\nmillrace.durability=memory\n",
         dir.join("data").display()
     );
     let config = dir.join("server.properties");
