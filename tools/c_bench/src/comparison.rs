@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 const BROKER_CPU: &str = "0";
 const LOAD_CPU: &str = "1";
+const LOG: &str = "node.log";
 const ROUNDS: usize = 30;
 /// Of one window. The first ones find the caches cold, and do not count.
 const RECORDS: usize = 250;
@@ -16,6 +17,17 @@ const RECORDS_SKIPPED: usize = 50;
 const RATIO_MAX: f64 = 1.1;
 
 struct Node(Child);
+
+impl Node {
+    /// A load sees only a timeout when the node has not started or was stopped.
+    fn explain_failure(&mut self, dir: &Path) -> String {
+        let state = match self.0.try_wait() {
+            Ok(Some(status)) => format!("the node has ended with {status}"),
+            _ => "a load has failed while the node runs".to_owned(),
+        };
+        format!("{state}; see {}", dir.join(LOG).display())
+    }
+}
 
 impl Drop for Node {
     fn drop(&mut self) {
@@ -34,7 +46,7 @@ pub fn run(broker: &Path, library: &Path) -> Result<()> {
 
     let tcp = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
     let socket = dir.join("broker.sock").display().to_string();
-    let _node = start_node(broker, dir, &format!("PLAINTEXT://{tcp},LOCAL://{socket}"))?;
+    let mut node = start_node(broker, dir, &format!("PLAINTEXT://{tcp},LOCAL://{socket}"))?;
     let rust = std::env::current_exe()?;
     let programs: [&[&Path]; 2] = [&[&rust, "load".as_ref()], &[&cpp]];
     println!("| transport | Rust p50, µs | C++ p50, µs | C++ over Rust (quartiles) |");
@@ -45,7 +57,7 @@ pub fn run(broker: &Path, library: &Path) -> Result<()> {
         for round in 0..ROUNDS {
             for side in [round % 2, 1 - round % 2] {
                 let p50_us = window_p50_us(programs[side], bootstrap);
-                p50s_us[side].push(p50_us.with_context(|| format!("see {}", dir.display()))?);
+                p50s_us[side].push(p50_us.with_context(|| node.explain_failure(dir))?);
             }
         }
         let [rust_us, cpp_us] = p50s_us;
@@ -68,7 +80,7 @@ fn start_node(broker: &Path, dir: &Path, listeners: &str) -> Result<Node> {
     );
     let config = dir.join("server.properties");
     std::fs::write(&config, properties)?;
-    let log = File::create(dir.join("node.log"))?;
+    let log = File::create(dir.join(LOG))?;
     let mut node = Command::new("taskset");
     node.args(["-c", BROKER_CPU]).arg(broker).args(["start", "--config"]).arg(config);
     Ok(Node(node.stdout(log.try_clone()?).stderr(log).spawn().context("cannot run taskset")?))

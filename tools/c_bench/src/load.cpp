@@ -48,7 +48,7 @@ int main(int count, char **arguments) {
     for (std::uint64_t number = 0; number < latencies.size(); number++) {
         std::memcpy(value.data(), &number, sizeof number);
         const Clock::time_point began = Clock::now();
-        check(millrace_send(client, topic, 0, nullptr, 0, value.data(), value.size(), 0));
+        check(millrace_send(client, topic, 0, nullptr, 0, value.data(), value.size(), number));
         for (bool is_read = false; !is_read || Clock::now() - began < interval;) {
             check(millrace_poll(client));
             const millrace_record *record = nullptr;

@@ -21,7 +21,9 @@ pub fn run(bootstrap: &str, records: u64) -> Result<()> {
     for (number, latency) in (0..records).zip(&mut latencies) {
         value[..8].copy_from_slice(&number.to_ne_bytes());
         let (began, mut is_read) = (Instant::now(), false);
-        client.producer().send(ProducerRecord::to(topic).partition(0).value(&value))?;
+        client
+            .producer()
+            .send(ProducerRecord::to(topic).partition(0).value(&value).token(number))?;
         while !is_read || began.elapsed() < INTERVAL {
             client.poll()?;
             if let Some(record) = client.consumer().next_record()? {
