@@ -85,8 +85,7 @@ void match(millrace_client *client, millrace_topic fills, std::string &fill) {
         bytes += order->key_len + fill.size();
         const millrace_status sent = millrace_send(client, fills, MILLRACE_ANY_PARTITION, order->key,
                                                    order->key_len, fill.data(), fill.size(), 0);
-        // Another attempt would fail too. Any other failure makes the commit abort.
-        if (sent == MILLRACE_ERROR_RECORD_TOO_LARGE) check(sent);
+        // The commit then aborts, and says whether another attempt can succeed.
         if (sent < 0) break;
     }
     const millrace_status status = millrace_transact_commit(client);

@@ -5,8 +5,8 @@
 // - Any other pointer must be valid, and text is UTF-8 that ends with a null byte. The library
 //   keeps no pointer of yours after a call.
 // - A client serves one thread at a time, and does I/O only in the functions that poll.
-// - The structures that the library returns belong to it, and later versions may extend them.
-//   Enumerations may get more values.
+// - The structures that the library returns belong to it, and later versions may extend them,
+//   except millrace_header and millrace_partition. Enumerations may get more values.
 
 #ifndef MILLRACE_H
 #define MILLRACE_H
@@ -500,7 +500,9 @@ millrace_status millrace_transact_next(millrace_client *client, const millrace_r
 
 // Commits the output together with the offsets of all records that were taken, and ends with an
 // event. It does nothing if millrace_transact_next has returned no record. If a send or the
-// transaction has failed, it aborts and returns MILLRACE_ERROR_ABORTED; the loop can continue.
+// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. A send
+// that would fail the same way again returns its own status: MILLRACE_ERROR_INVALID,
+// _RECORD_TOO_LARGE, or _BUFFER_FULL because the output exceeds the option send_buffer_bytes.
 millrace_status millrace_transact_commit(millrace_client *client);
 
 // Opens a transaction; it needs the option transactional_id. Records may follow at once.

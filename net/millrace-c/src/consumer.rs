@@ -275,6 +275,7 @@ pub extern "C" fn millrace_commit(
     commit_id: Option<&mut MaybeUninit<u64>>,
 ) -> millrace_status {
     query(client, (commit_id, "commit_id", 0), |state| {
+        state.transact.check_outside()?;
         Ok(Some(state.commits.add(state.client.consumer().commit()?)))
     })
 }
@@ -289,6 +290,7 @@ pub extern "C" fn millrace_commit_offset(
     commit_id: Option<&mut MaybeUninit<u64>>,
 ) -> millrace_status {
     query(client, (commit_id, "commit_id", 0), |state| {
+        state.transact.check_outside()?;
         let partition = state.topics.get(topic)?.partition(partition);
         Ok(Some(state.commits.add(state.client.consumer().commit_offset(partition, offset)?)))
     })

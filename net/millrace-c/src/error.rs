@@ -77,6 +77,7 @@ pub struct millrace_error {
 }
 
 /// Why an exported function fails.
+#[derive(Clone)]
 pub(crate) enum Failure {
     Client(Error, millrace_partition),
     Interface(millrace_status, String),
@@ -85,6 +86,15 @@ pub(crate) enum Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure::Client(error, millrace_partition::NONE)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::Client(error, _) => fmt::Display::fmt(error, f),
+            Failure::Interface(_, text) => f.write_str(text),
+        }
     }
 }
 
@@ -105,7 +115,7 @@ impl Failure {
         LAST.with_borrow_mut(|last| last.store(self).status)
     }
 
-    fn status(&self) -> millrace_status {
+    pub fn status(&self) -> millrace_status {
         let error = match self {
             Failure::Interface(status, _) => return *status,
             Failure::Client(error, _) => error,
@@ -152,12 +162,12 @@ impl ErrorSlot {
 
     pub fn store(&mut self, failure: &Failure) -> &millrace_error {
         self.message.len = 0;
-        let (text, code, partition): (&dyn fmt::Display, _, _) = match failure {
-            Failure::Client(error, partition) => (error, error.code(), *partition),
-            Failure::Interface(_, text) => (text, None, millrace_partition::NONE),
+        let (code, partition) = match failure {
+            Failure::Client(error, partition) => (error.code(), *partition),
+            Failure::Interface(..) => (None, millrace_partition::NONE),
         };
         // The only error is a full buffer.
-        let _ = write!(self.message, "{text}");
+        let _ = write!(self.message, "{failure}");
         self.message.bytes[self.message.len] = 0;
         self.error = millrace_error {
             status: failure.status(),

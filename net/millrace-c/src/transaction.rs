@@ -14,13 +14,12 @@ use crate::millrace_status::{self, *};
 use crate::state::{State, act, lock, query};
 use crate::{Handle, millrace_record};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// No transaction is open, or the caller has begun it.
     Outside,
     Open,
-    /// A record of the input lacks its output.
-    SendFailed,
+    /// A record of the input lacks its output, for this reason.
+    SendFailed(Failure),
 }
 
 pub(crate) struct Transact {
@@ -36,32 +35,53 @@ impl Transact {
     /// Runs a send.
     #[inline]
     pub fn watch(&mut self, send: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
-        let result = send();
-        if result.is_err() && self.phase == Phase::Open {
-            self.phase = Phase::SendFailed;
+        send().inspect_err(|failure| {
+            if matches!(self.phase, Phase::Open) {
+                self.phase = Phase::SendFailed(failure.clone());
+            }
+        })
+    }
+
+    /// Precedes a plain commit, which no abort would undo.
+    pub fn check_outside(&self) -> Result<(), Failure> {
+        let problem = "the records belong to a transaction; call millrace_transact_commit";
+        match self.phase {
+            Phase::Outside => Ok(()),
+            _ => Err(Failure::new(MILLRACE_ERROR_WRONG_STATE, problem)),
         }
-        result
     }
 
     /// Does nothing outside its own transaction.
     fn commit(&mut self, client: &mut Client) -> Result<(), Failure> {
-        let phase = std::mem::replace(&mut self.phase, Phase::Outside);
-        if phase == Phase::Outside {
-            return Ok(());
-        }
+        let sent = match std::mem::replace(&mut self.phase, Phase::Outside) {
+            Phase::Outside => return Ok(()),
+            Phase::Open => Ok(()),
+            Phase::SendFailed(failure) => Err(failure),
+        };
         let (mut producer, mut consumer) = client.split();
         let added = consumer.offsets().and_then(|offsets| producer.send_offsets(offsets));
-        if phase == Phase::Open && added.is_ok() {
-            return Ok(producer.commit_transaction()?);
-        }
-        producer.abort_transaction()?;
-        let problem = match added {
-            Ok(()) => "a send has failed".to_owned(),
-            Err(error) => error.to_string(),
+        let (status, cause) = match (sent, added) {
+            (Ok(()), Ok(())) => return Ok(producer.commit_transaction()?),
+            (_, Err(error)) => (MILLRACE_ERROR_ABORTED, error.to_string()),
+            (Err(Failure::Client(Error::BufferFull, _)), Ok(())) => {
+                let cause = "its output and the untaken deliveries exceed send_buffer_bytes";
+                (MILLRACE_ERROR_BUFFER_FULL, cause.to_owned())
+            }
+            (Err(failure), Ok(())) => {
+                (status_after_send(&failure), format!("a send has failed: {failure}"))
+            }
         };
-        let message =
-            format!("the transaction was aborted, and its input is read again: {problem}");
-        Err(Failure::new(MILLRACE_ERROR_ABORTED, message))
+        producer.abort_transaction()?;
+        let message = format!("the transaction was aborted, and its input is read again: {cause}");
+        Err(Failure::new(status, message))
+    }
+}
+
+/// A loop that continues after every abort must not repeat a hopeless transaction for ever.
+fn status_after_send(failure: &Failure) -> millrace_status {
+    match failure.status() {
+        status @ (MILLRACE_ERROR_INVALID | MILLRACE_ERROR_RECORD_TOO_LARGE) => status,
+        _ => MILLRACE_ERROR_ABORTED,
     }
 }
 
@@ -76,7 +96,7 @@ pub extern "C" fn millrace_transact_next(
 ) -> millrace_status {
     query(client, (record, "record", null()), |state| {
         let State { client, topics, transact, record, .. } = state;
-        if transact.phase != Phase::Outside {
+        if !matches!(transact.phase, Phase::Outside) {
             return record.fill(&mut client.consumer(), topics);
         }
         if !transact.has_group {
@@ -100,7 +120,9 @@ pub extern "C" fn millrace_transact_next(
 
 /// Commits the output together with the offsets of all records that were taken, and ends with an
 /// event. It does nothing if millrace_transact_next has returned no record. If a send or the
-/// transaction has failed, it aborts and returns MILLRACE_ERROR_ABORTED; the loop can continue.
+/// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. A send
+/// that would fail the same way again returns its own status: MILLRACE_ERROR_INVALID,
+/// _RECORD_TOO_LARGE, or _BUFFER_FULL because the output exceeds the option send_buffer_bytes.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_transact_commit(client: Handle) -> millrace_status {
     act(client, |state| state.transact.commit(&mut state.client))
@@ -134,7 +156,7 @@ pub extern "C" fn millrace_send_offsets(client: Handle, consumer: Handle) -> mil
 pub extern "C" fn millrace_commit_transaction(client: Handle) -> millrace_status {
     act(client, |state| match state.transact.phase {
         Phase::Outside => Ok(state.client.producer().commit_transaction()?),
-        Phase::Open | Phase::SendFailed => state.transact.commit(&mut state.client),
+        Phase::Open | Phase::SendFailed(_) => state.transact.commit(&mut state.client),
     })
 }
 

@@ -43,7 +43,7 @@ fn after_a_failed_send_an_abort_and_a_restart_each_order_has_one_fill() {
     forward(&matcher, fills, b"a");
     matcher.take(millrace_transact_next);
     fails(matcher.send(fills, &vec![0; 2 << 20]), MILLRACE_ERROR_RECORD_TOO_LARGE, "exceeds");
-    fails(millrace_transact_commit(client), MILLRACE_ERROR_ABORTED, "a send has failed");
+    fails(millrace_transact_commit(client), MILLRACE_ERROR_RECORD_TOO_LARGE, "a send has failed");
 
     forward(&matcher, fills, b"a");
     ok(millrace_flush(client, TIMEOUT_MS));
@@ -69,6 +69,48 @@ fn after_a_failed_send_an_abort_and_a_restart_each_order_has_one_fill() {
     let auditor = reader(&cluster, &[], c"fills");
     for expected in ["a", "b", "c", "end"] {
         assert_eq!(value(auditor.take(millrace_next_record)), expected.as_bytes());
+    }
+}
+
+#[test]
+fn the_loop_continues_only_after_a_failed_send_that_can_succeed_later() {
+    let cluster = cluster_with_orders();
+    let settings = [&MATCHER[..], &[("send_buffer_bytes", "2000000")]].concat();
+    let matcher = reader(&cluster, &settings, c"orders");
+    let (client, fills) = (matcher.handle(), matcher.open(c"fills"));
+    let large = vec![0; 900_000];
+
+    forward(&matcher, fills, b"a");
+    assert!((0..3).any(|_| matcher.send(fills, &large) == MILLRACE_ERROR_BUFFER_FULL));
+    fails(millrace_transact_commit(client), MILLRACE_ERROR_BUFFER_FULL, "send_buffer_bytes");
+
+    assert_eq!(value(matcher.take(millrace_transact_next)), b"a");
+    fails(matcher.send(0, b"a"), MILLRACE_ERROR_INVALID, "invalid topic");
+    fails(millrace_transact_commit(client), MILLRACE_ERROR_INVALID, "invalid topic");
+
+    assert_eq!(value(matcher.take(millrace_transact_next)), b"a");
+    let new = get(|out| millrace_add_topic(client, text(c"new"), out)).unwrap();
+    assert_eq!(matcher.send(new, b"a"), MILLRACE_ERROR_METADATA_PENDING);
+    let cause = string(last_error().message);
+    fails(millrace_transact_commit(client), MILLRACE_ERROR_ABORTED, &cause);
+    assert_eq!(value(matcher.take(millrace_transact_next)), b"a");
+}
+
+#[test]
+fn a_plain_commit_cannot_take_the_input_from_a_transaction() {
+    let cluster = cluster_with_orders();
+    let matcher = reader(&cluster, &MATCHER, c"orders");
+    let (client, orders) = (matcher.handle(), matcher.open(c"orders"));
+    forward(&matcher, matcher.open(c"fills"), b"a");
+    let all = status(|out| millrace_commit(client, out));
+    let one = status(|out| millrace_commit_offset(client, orders, 0, 1, out));
+    ok(millrace_abort_transaction(client));
+    ok(millrace_flush(client, TIMEOUT_MS));
+
+    let successor = reader(&cluster, &MATCHER, c"orders");
+    assert_eq!(value(successor.take(millrace_transact_next)), b"a");
+    for status in [all, one] {
+        fails(status, MILLRACE_ERROR_WRONG_STATE, "millrace_transact_commit");
     }
 }
 
