@@ -85,7 +85,7 @@ impl Caller {
     pub fn of(cluster: &Cluster, settings: &[(&str, &str)]) -> Caller {
         let bootstrap = cluster.bootstrap_servers();
         let base = [
-            ("bootstrap", &*bootstrap),
+            ("bootstrap", bootstrap),
             ("auto_create_topics", "true"),
             ("offset_reset", "earliest"),
             ("isolation", "read_committed"),
