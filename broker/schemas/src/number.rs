@@ -1,4 +1,4 @@
-//! Decimal numbers as text, and their conversion to floating point without a silent loss of digits.
+//! Decimal numbers as text, and their conversion to floating point.
 
 use std::fmt::{self, Display, LowerExp};
 use std::str::FromStr;
@@ -66,6 +66,11 @@ impl Display for Exact {
         let sign = if self.is_negative { "-" } else { "" };
         write!(out, "{sign}{:0>1}e{}", self.digits, self.exponent)
     }
+}
+
+/// The nearest `f32` or `f64`, unless the number is beyond the type's range.
+pub(crate) fn nearest_float<F: Copy + FromStr + Into<f64>>(text: &str) -> Option<F> {
+    text.parse::<F>().ok().filter(|nearest| (*nearest).into().is_finite())
 }
 
 /// The nearest `f32` or `f64`, if it has every digit of `text`: printing it with as many digits

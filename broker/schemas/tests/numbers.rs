@@ -66,13 +66,26 @@ fn a_number_keeps_its_digits() {
 }
 
 #[test]
+fn a_float_or_double_takes_the_nearest_value_and_a_union_its_most_exact_branch() {
+    for (text, json, expected) in [
+        ("'float'", "-122.419416", "-122.41942"),
+        ("'float'", "16777217", "16777216.0"),
+        ("'double'", "9007199254740993", "9007199254740992.0"),
+        ("'double'", "1e-400", "0.0"),
+        ("['null','float']", "23.333333333333332", "23.333334"),
+        ("['float','double']", "0.12345678901234567890123", "0.12345678901234568"),
+        ("['float','double']", "{'float':0.123456789}", "0.12345679"),
+        ("['float','int']", "16777217", "16777217"),
+    ] {
+        assert_eq!(round_trip(&parse(Avro, text), json), Ok(quoted(expected)), "{text}");
+    }
+}
+
+#[test]
 fn a_number_that_would_change_is_rejected() {
     let cases = [
-        ("'float'".into(), "16777217", "round this number to 16777216.0"),
-        ("'float'".into(), "3.14159265359", "round this number to 3.1415927"),
-        ("'double'".into(), "9007199254740993", "round this number to 9007199254740992.0"),
-        ("'double'".into(), "1e-400", "round this number to 0.0"),
-        ("'double'".into(), "1e400", "round this number to inf"),
+        ("'float'".into(), "1e39", "range of type float"),
+        ("'double'".into(), "-1e400", "range of type double"),
         ("'long'".into(), "9223372036854775808", "type long"),
         (format!("[{},'null']", decimal(64, 2)), "19.999", "precision 64 and scale 2"),
         (decimal(64, 2), "'abc'", "precision 64 and scale 2"),

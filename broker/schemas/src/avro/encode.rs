@@ -1,10 +1,9 @@
 //! Converts JSON to Avro's binary encoding.
 //!
 //! A union takes its value as it is, for the first branch that fits, or wrapped as in Avro's JSON
-//! encoding (`{"string": "a"}`). Missing fields get their defaults. A number fits only a type that
-//! keeps all its digits.
+//! encoding (`{"string": "a"}`). Missing fields get their defaults. A `float` or `double` takes the
+//! nearest value; other types take only a number whose digits they keep. A union prefers those.
 
-use std::fmt::LowerExp;
 use std::str::FromStr;
 
 use super::AvroJson;
@@ -14,7 +13,7 @@ use crate::error::RecordError;
 use crate::json_text::too_deep;
 use crate::json_value::{Json, Object, sorted};
 use crate::limits::{JSON_DEPTH_MAX, RECORD_BYTES_MAX};
-use crate::number::exact_float;
+use crate::number::{exact_float, nearest_float};
 use crate::wire::write_varint;
 
 /// Bounds nested defaults and the attempts at union branches, which can both multiply.
@@ -37,6 +36,15 @@ pub(crate) fn encode(
     }
 }
 
+/// How much a type changes a number that it takes: 0 if not at all.
+fn rounding(kind: &Kind, number: &str) -> u8 {
+    match kind {
+        Kind::Float if exact_float::<f32>(number).is_none() => 2,
+        Kind::Double if exact_float::<f64>(number).is_none() => 1,
+        _ => 0,
+    }
+}
+
 /// The index of the branch that a value such as `{"string": "a"}` names, and the value inside.
 pub(super) fn unwrap_branch<'v>(
     avro: &Avro,
@@ -53,7 +61,7 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     steps: usize,
     dialect: AvroJson,
-    /// The value is a default from the schema. Decimals are bytes there, and floats are rounded.
+    /// The value is a default from the schema. Decimals are bytes there.
     is_default: bool,
     /// The innermost field, for error messages.
     field: &'a str,
@@ -114,11 +122,11 @@ impl<'a> Encoder<'a> {
 
     fn float<F>(&self, value: &Json, narrow: fn(f64) -> F) -> Option<F>
     where
-        F: Copy + FromStr + Into<f64> + LowerExp,
+        F: Copy + FromStr + Into<f64>,
     {
         match value {
             Json::Number(text) if self.is_default => text.parse().ok().map(narrow),
-            Json::Number(text) => exact_float(text),
+            Json::Number(text) => nearest_float(text),
             _ => not_finite(value.as_str()?).map(narrow),
         }
     }
@@ -163,7 +171,13 @@ impl<'a> Encoder<'a> {
         let wrapped = unwrap_branch(self.avro, branches, value);
         let (start, field) = (self.out.len(), self.field);
         let mut cause = None;
-        for (index, value) in wrapped.into_iter().chain((0..branches.len()).map(|it| (it, value))) {
+        let mut order: Vec<usize> = (0..branches.len()).collect();
+        if let (Json::Number(text), false) = (value, self.is_default) {
+            order.sort_by_cached_key(|index| {
+                rounding(&self.avro.types[branches[*index]].kind, text)
+            });
+        }
+        for (index, value) in wrapped.into_iter().chain(order.into_iter().map(|it| (it, value))) {
             write_varint(self.out, index as i64);
             let is_null = matches!(self.avro.types[branches[index]].kind, Kind::Null);
             match self.value(branches[index], value, depth + 1) {
@@ -241,19 +255,13 @@ impl<'a> Encoder<'a> {
     }
 
     fn expected(&self, it: &Type, value: &Json) -> RecordError {
-        let rounded = |nearest: String| {
-            format!("a value of type {}, which would round this number to {nearest}", it.name)
-        };
         let wanted = match (self.decimal(it), &it.kind, value) {
             (Some(decimal), _, Json::String(_)) if self.dialect == AvroJson::Standard => {
                 format!("{decimal}, as a number without quotes or as bytes that do not read as one")
             }
             (Some(decimal), ..) => decimal.to_string(),
-            (_, Kind::Float, Json::Number(text)) => {
-                rounded(format!("{:?}", text.parse::<f32>().unwrap_or_default()))
-            }
-            (_, Kind::Double, Json::Number(text)) => {
-                rounded(format!("{:?}", text.parse::<f64>().unwrap_or_default()))
+            (_, Kind::Float | Kind::Double, Json::Number(_)) => {
+                format!("a number within the range of type {}", it.name)
             }
             _ if self.is_default => {
                 format!("a value of type {}, and its default is not one", it.name)

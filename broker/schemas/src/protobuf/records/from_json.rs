@@ -13,7 +13,7 @@ use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 use super::well_known::{Shape, any_type, is_null_value, is_wrapped_in_any, shape};
 use crate::error::RecordError;
 use crate::json_value::Json;
-use crate::number::{Exact, exact_float};
+use crate::number::{Exact, nearest_float};
 use crate::protobuf::slot::{Slot, Wire};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -175,11 +175,11 @@ fn number(kind: &Kind, text: &str) -> Option<Wire> {
     let is_word = !text.contains(|c: char| c.is_ascii_digit());
     match kind {
         Kind::Float => {
-            let value: f32 = if is_word { text.parse().ok() } else { exact_float(text) }?;
+            let value: f32 = if is_word { text.parse().ok() } else { nearest_float(text) }?;
             Some(Wire::Fixed32(value.to_bits()))
         }
         Kind::Double => {
-            let value: f64 = if is_word { text.parse().ok() } else { exact_float(text) }?;
+            let value: f64 = if is_word { text.parse().ok() } else { nearest_float(text) }?;
             Some(Wire::Fixed64(value.to_bits()))
         }
         _ => Wire::integer(kind, Exact::parse(text)?.to_integer()?),
