@@ -1,5 +1,7 @@
 //! The counters of the HTTP gateway, which its threads write and the metrics port reads.
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
 /// What the gateway of this node has done and is doing.
@@ -19,6 +21,8 @@ pub struct GatewayMetrics {
     pub streams: AtomicU64,
     /// Consumer instances of the REST Proxy's API.
     pub consumers: AtomicU64,
-    /// The bytes of decompressed bodies and of batches.
+    /// The bytes in use of the gateway's memory budget.
     pub memory_bytes: AtomicU64,
+    /// Failed requests and records, by topic and reason. The gateway bounds the entries.
+    pub rejections: Mutex<BTreeMap<(String, &'static str), u64>>,
 }

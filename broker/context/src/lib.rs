@@ -9,6 +9,7 @@ pub mod data_dir;
 mod descriptors;
 pub mod drives;
 mod gateway_metrics;
+mod http_drain;
 mod images;
 pub mod in_process;
 mod log_fields;
@@ -35,6 +36,7 @@ pub use data_dir::{
 };
 pub use descriptors::Descriptors;
 pub use gateway_metrics::GatewayMetrics;
+pub use http_drain::{AcceptedRequest, HttpDrain};
 pub use images::{ImageSubscriber, Images};
 pub use log_fields::{excerpt, partition_names};
 pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER, with_aliases};

@@ -33,6 +33,8 @@ pub struct NodeContext {
     pub problems: Problems,
     /// Set when every shard serves, cleared when the node stops.
     pub ready: Arc<AtomicBool>,
+    /// The HTTP requests that a shutdown waits for, before it clears `ready`.
+    pub http_drain: Arc<crate::HttpDrain>,
     /// The id in the data directory, or the one that the nodes of a new cluster have agreed on.
     pub cluster_id: OnceLock<String>,
     /// Name and bound address of each listener, in configuration order. Set once shard 0 listens.
@@ -75,6 +77,7 @@ impl NodeContext {
             metrics: NodeMetrics::new(shards),
             problems: Problems::default(),
             ready: Arc::default(),
+            http_drain: Arc::default(),
             cluster_id: OnceLock::new(),
             bound: OnceLock::new(),
             registry_address: OnceLock::new(),
@@ -110,5 +113,10 @@ impl NodeContext {
     /// True while the node serves.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
+    }
+
+    /// True while the node serves and has not begun to stop.
+    pub fn accepts_http(&self) -> bool {
+        self.is_ready() && !self.http_drain.has_begun()
     }
 }

@@ -1,6 +1,7 @@
-//! `POST /topics/{topic}/records`: one record per line of newline-delimited JSON.
+//! `POST /topics/{topic}/records`: one record per line of newline-delimited JSON, or per event of
+//! plain JSON.
 //!
-//! A line is validated and stored as it is, so numbers and the order of fields do not change.
+//! A line or event is validated and stored as it is, so numbers and the order of fields do not change.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,20 +16,24 @@ use serde_json::{Value, json};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::produce::{self, Batches};
-use crate::{response, text};
+use crate::{json, response, text};
 
-const NDJSON: &str = "application/x-ndjson";
-const MEDIA_TYPES: [&str; 4] =
-    [NDJSON, "application/ndjson", "application/jsonl", "application/x-jsonlines"];
+const EXPECTED: &str = "application/x-ndjson for one record per line, or application/json for an \
+                        array or a sequence of values";
+const LINES_MEDIA_TYPES: [&str; 4] =
+    ["application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines"];
 /// Each level of a key's path parses a part of the line again.
 const KEY_DEPTH_MAX: usize = 8;
 
 pub(crate) async fn produce(call: &Arc<Call>, topic: &str) -> Result<Response> {
-    if !MEDIA_TYPES.contains(&call.media_type().as_str()) {
-        return Err(GatewayError::MediaType { expected: NDJSON });
-    }
+    let has_lines = match call.media_type().as_str() {
+        response::JSON => false,
+        other if LINES_MEDIA_TYPES.contains(&other) => true,
+        _ => return Err(GatewayError::MediaType { expected: EXPECTED }),
+    };
     call.allow_query(&["key", "partition"])?;
-    let ((), outcome) = produce::produce(call, topic, fill).await?;
+    let ((), outcome) =
+        produce::produce(call, topic, move |call, to| fill(call, has_lines, to)).await?;
     outcome.all_stored()?;
     let (mut records, mut offsets) = (0, Vec::<Value>::new());
     for (partition, batch) in outcome.batches() {
@@ -43,7 +48,7 @@ pub(crate) async fn produce(call: &Arc<Call>, topic: &str) -> Result<Response> {
     Ok(outcome.report(response::of_json(response::JSON, &list)))
 }
 
-fn fill(call: &Call, batches: &mut Batches<'_>) -> Result<()> {
+fn fill(call: &Call, has_lines: bool, batches: &mut Batches<'_>) -> Result<()> {
     let partition = call.query("partition").map(str::parse).transpose();
     let partition = partition.map_err(|_| GatewayError::invalid("partition must be a number"))?;
     let key_path = call.query("key");
@@ -51,20 +56,46 @@ fn fill(call: &Call, batches: &mut Batches<'_>) -> Result<()> {
         return Err(GatewayError::Invalid(format!("key may name {KEY_DEPTH_MAX} nested fields")));
     }
     let timestamp_ms = runtime::time::wall_clock_ms();
-    for (number, line) in lines(call.body()?)? {
+    read_records(call.body(), has_lines, key_path, |key, value| {
+        let (key, value) = (key.map(str::as_bytes), Some(value.as_bytes()));
+        batches.push(&BorrowedRecord { partition, timestamp_ms, key, value, headers: &[] })
+    })
+}
+
+/// Passes the key and the value of each record in `body` to `push`.
+pub(crate) fn read_records(
+    body: &[u8],
+    has_lines: bool,
+    key_path: Option<&str>,
+    mut push: impl FnMut(Option<&str>, &str) -> Result<()>,
+) -> Result<()> {
+    let mut add = |number: usize, text: &str| {
         let key = match key_path {
-            Some(path) => key_of(line, path).map(Some),
-            None => serde_json::from_str::<IgnoredAny>(line).map(|_| None).map_err(describe),
+            Some(path) => key_of(text, path).map(Some),
+            None if has_lines => {
+                serde_json::from_str::<IgnoredAny>(text).map(|_| None).map_err(describe)
+            }
+            None => Ok(None),
         };
-        let key =
-            key.map_err(|reason| GatewayError::Invalid(format!("line {number}: {reason}")))?;
-        batches.push(&BorrowedRecord {
-            partition,
-            timestamp_ms,
-            key: key.as_deref().map(str::as_bytes),
-            value: Some(line.as_bytes()),
-            headers: &[],
-        })?;
+        let noun = if has_lines { "line" } else { "event" };
+        let key = key.map_err(|reason| GatewayError::Invalid(format!("{noun} {number}: {reason}")));
+        push(key?.as_deref(), text)
+    };
+    if has_lines {
+        return lines(body)?.try_for_each(|(number, line)| add(number, line));
+    }
+    let mut number = 0;
+    let mut add_event = |event: &RawValue| {
+        number += 1;
+        add(number, event.get())
+    };
+    for value in json::documents(text::of_body(body)?) {
+        match value? {
+            array if array.get().starts_with('[') => {
+                json::elements("the body", Some(array))?.try_for_each(&mut add_event)?;
+            }
+            event => add_event(event)?,
+        }
     }
     Ok(())
 }

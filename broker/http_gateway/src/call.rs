@@ -1,18 +1,20 @@
 //! One request of an authenticated user, and the state that all requests share.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use http_server::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use http_server::{Admission, Broker, Caller, Request, header_text, query_pairs};
+use http_server::{Admission, Body, Broker, Bytes, Request, Reservation, header_text, query_pairs};
 use registry::Registry;
+use tokio::time::Instant;
 
 use crate::consumers::Instances;
+use crate::content_coding::{self, Coding};
 use crate::error::{GatewayError, Result};
-use crate::gzip;
-use crate::memory::Reservation;
+use crate::memory::{Access, Memory};
+use crate::otlp::grpc;
 use crate::produce::Producer;
-use crate::slots::Slots;
+use crate::rejections::Rejections;
 use crate::user::User;
 
 /// The client id of the gateway's Kafka requests, and the API name of its audit events.
@@ -20,6 +22,8 @@ pub(crate) const NAME: &str = "millrace-gateway";
 /// A larger body makes its request a large one for [`Admission`].
 const SMALL_BODY_BYTES_MAX: usize = 128 << 10;
 const SMALL_COMPRESSED_BYTES_MAX: usize = 8 << 10;
+/// Work that has lacked memory is not started again after this long.
+const RESTART_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The state of a node's gateway.
 pub(crate) struct Gateway {
@@ -30,44 +34,62 @@ pub(crate) struct Gateway {
     pub consumers: Instances,
     /// For batches that decompress to megabytes, which must not take the permits of producers.
     pub large_reads: Admission,
-    /// How often a stream or a consumer has found no memory.
-    pub read_shortages: AtomicU64,
-    /// For responses that stay open.
-    pub streams: Arc<Slots>,
-    /// The limit of a body, compressed or not.
-    pub body_bytes_max: usize,
-    /// The limit of all [`Reservation`]s together.
-    pub memory_bytes_max: usize,
+    pub memory: Memory,
+    pub rejections: Rejections,
 }
 
-/// Everything that a route's handler needs. Handlers run on the listener's thread, and pass work
-/// that blocks or grows with the body to [`Call::blocking`].
+/// Everything that a route's handler needs. Handlers run on a thread of the port, and pass work that
+/// blocks or grows with the body to [`Call::blocking`].
 pub(crate) struct Call {
     pub user: User,
-    /// Its body may be compressed; see [`Call::body`].
+    /// Only the head.
     pub request: Request,
-    pub memory: Reservation,
+    pub upload: Body,
+    pub memory: Arc<Reservation>,
+    /// The partition of all records without a key, which thus keep their order.
+    pub keyless_partition: Arc<OnceLock<i32>>,
     query: Vec<(String, String)>,
-    is_compressed: bool,
-    decompressed: OnceLock<Vec<u8>>,
+    content: OnceLock<Content>,
+}
+
+/// A whole body, decompressed.
+struct Content {
+    bytes: Bytes,
+    was_compressed: bool,
 }
 
 impl Call {
-    pub fn new(gateway: &Arc<Gateway>, caller: Caller, request: Request) -> Result<Arc<Call>> {
-        let encoding = header_text(&request, CONTENT_ENCODING.as_str()).unwrap_or_default();
-        let is_compressed = match encoding.trim().to_ascii_lowercase().as_str() {
-            "" | "identity" => false,
-            "gzip" | "x-gzip" => true,
-            _ => return Err(GatewayError::Encoding),
-        };
-        let metrics = &gateway.broker.node().metrics.gateway;
+    /// Waits for the request's turn.
+    pub async fn admit(
+        user: User,
+        request: Request,
+        upload: Body,
+        access: Access<'_>,
+    ) -> Result<Arc<Call>> {
         Ok(Arc::new(Call {
-            user: User { gateway: gateway.clone(), caller },
             query: query_pairs(request.uri().query().unwrap_or_default())?,
+            memory: user.gateway.memory.admit(&user.caller, access).await?,
+            user,
             request,
-            memory: Reservation::new(metrics, gateway.memory_bytes_max),
-            is_compressed,
-            decompressed: OnceLock::new(),
+            upload,
+            keyless_partition: Arc::default(),
+            content: OnceLock::new(),
+        }))
+    }
+
+    /// A request of its own for some `bytes` of this one's stream to `topic`.
+    pub async fn part(&self, topic: &str, bytes: Bytes) -> Result<Arc<Call>> {
+        let memory = self.user.reservation(Access::Write(topic));
+        memory.await_input(bytes.len()).await?;
+        memory.grow_input(bytes.len())?;
+        Ok(Arc::new(Call {
+            user: self.user.clone(),
+            request: Request::default(),
+            upload: self.upload.clone(),
+            memory,
+            keyless_partition: self.keyless_partition.clone(),
+            query: Vec::new(),
+            content: Content { bytes, was_compressed: false }.into(),
         }))
     }
 
@@ -95,27 +117,79 @@ impl Call {
         text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
     }
 
-    /// The decompressed body. Call it on a worker.
-    pub fn body(&self) -> Result<&[u8]> {
-        if !self.is_compressed {
-            return Ok(self.request.body());
-        }
-        if let Some(plain) = self.decompressed.get() {
-            return Ok(plain);
-        }
-        let plain =
-            gzip::decompress(self.request.body(), self.user.gateway.body_bytes_max, &self.memory)?;
-        Ok(self.decompressed.get_or_init(|| plain))
+    /// The Content-Encoding.
+    pub fn coding(&self) -> Result<Option<Coding>> {
+        Coding::named(self.header(CONTENT_ENCODING.as_str()).unwrap_or_default())
     }
 
-    /// Runs `work` on a worker.
+    /// Reads the whole body, and decompresses it.
+    pub async fn load(self: &Arc<Self>) -> Result<()> {
+        if self.content.get().is_some() {
+            return Ok(());
+        }
+        let (mut coding, bytes_max) = (self.coding()?, self.user.gateway.memory.body_bytes_max);
+        let mut bytes = self.upload.collect(&self.memory, 0, bytes_max).await?;
+        if grpc::is_grpc(&self.request) {
+            (coding, bytes) = grpc::message_of(&self.request, bytes)?;
+        }
+        if let Some(coding) = coding {
+            let sent_bytes = bytes.len();
+            let decompress = move |call: &Call| {
+                content_coding::decompress(coding, &bytes, bytes_max, &call.memory)
+            };
+            bytes = self.run(sent_bytes > SMALL_COMPRESSED_BYTES_MAX, decompress).await?.into();
+            self.memory.shrink(sent_bytes);
+        }
+        let _ = self.content.set(Content { bytes, was_compressed: coding.is_some() });
+        Ok(())
+    }
+
+    /// # Panics
+    /// Before [`Call::load`].
+    pub fn body(&self) -> &[u8] {
+        &self.content.get().expect("a body is loaded before it is parsed").bytes
+    }
+
+    pub fn was_compressed(&self) -> bool {
+        self.content.get().is_some_and(|it| it.was_compressed)
+    }
+
+    /// Runs `work` on a worker. If it lacks memory, it runs again once there is more: a worker that
+    /// waited would keep those from ending that have the memory.
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl FnOnce(&Call) -> Result<T> + Send + 'static,
+        work: impl Fn(&Call) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        let small_max =
-            if self.is_compressed { SMALL_COMPRESSED_BYTES_MAX } else { SMALL_BODY_BYTES_MAX };
-        let (call, is_large) = (self.clone(), self.request.body().len() > small_max);
-        self.user.gateway.admission.run(self.user.name(), is_large, move || work(&call)).await
+        let is_large = self.content.get().is_some_and(|it| it.bytes.len() > SMALL_BODY_BYTES_MAX);
+        self.run(is_large, work).await
+    }
+
+    async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        is_large: bool,
+        work: impl Fn(&Call) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<T> {
+        let (work, held_bytes, mut first_shortage) = (Arc::new(work), self.memory.bytes(), None);
+        loop {
+            let (call, work, admission) =
+                (self.clone(), work.clone(), &self.user.gateway.admission);
+            match admission.run(self.user.name(), is_large, move || work(&call)).await {
+                Err(GatewayError::NoMemory(shortage))
+                    if first_shortage.get_or_insert_with(Instant::now).elapsed()
+                        < RESTART_TIME_MAX =>
+                {
+                    let reached = self.memory.bytes() - held_bytes;
+                    self.memory.shrink(reached);
+                    // Doubling keeps all attempts together within twice the work.
+                    self.memory.await_room(2 * reached + shortage.bytes).await?;
+                }
+                result => {
+                    if first_shortage.is_some() {
+                        self.memory.shrink(0);
+                    }
+                    return result;
+                }
+            }
+        }
     }
 }

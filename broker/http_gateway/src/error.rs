@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::ClientError;
-use http_server::{Denied, LoginError, MalformedUrl, StatusCode};
+use http_server::{BodyError, Denied, LoginError, MalformedUrl, Shortage, StatusCode};
 use protocol::ErrorCode;
 
 pub(crate) type Result<T, E = GatewayError> = std::result::Result<T, E>;
@@ -33,7 +33,7 @@ pub(crate) enum GatewayError {
     TooLarge(String),
     #[error("send the body with Content-Type: {expected}")]
     MediaType { expected: &'static str },
-    #[error("send the body without a Content-Encoding, or with gzip")]
+    #[error("send the body without a Content-Encoding, or with gzip, deflate, zstd, snappy or lz4")]
     Encoding,
     #[error("this user has exceeded its produce quota; nothing was stored")]
     Throttled { remaining: Duration },
@@ -41,6 +41,9 @@ pub(crate) enum GatewayError {
     UserLimit(&'static str),
     #[error("the gateway has too many {0}; try again")]
     Overloaded(&'static str),
+    #[error("{} requests hold the gateway's memory; try again",
+        if .0.is_self_inflicted { "this client's other" } else { "other" })]
+    NoMemory(Shortage),
     /// The cluster cannot serve the request now, and nothing has changed.
     #[error("{0}; try again")]
     Unavailable(String),
@@ -64,13 +67,12 @@ impl GatewayError {
         GatewayError::Coded { code, message: message.to_string() }
     }
 
-    /// For a body that the HTTP server has rejected with `status`.
-    pub fn of_unread_body(status: StatusCode, message: &str) -> GatewayError {
-        match status {
-            // Its cause is the load, and most clients would not repeat a 408.
-            StatusCode::REQUEST_TIMEOUT => GatewayError::Unavailable(message.to_owned()),
-            _ => GatewayError::coded(status.as_u16(), message),
-        }
+    pub fn stopping() -> GatewayError {
+        GatewayError::Unavailable("the node is stopping".to_owned())
+    }
+
+    pub fn login_ended() -> GatewayError {
+        GatewayError::coded(40101, "the login has ended; log in again")
     }
 
     /// The `error_code` of the response. Its first three digits are the HTTP status.
@@ -88,6 +90,8 @@ impl GatewayError {
             Self::MediaType { .. } | Self::Encoding => 415,
             Self::Throttled { .. } | Self::UserLimit(_) => 429,
             Self::Login(LoginError::NotReady) | Self::Overloaded(_) | Self::Unavailable(_) => 503,
+            Self::NoMemory(Shortage { is_self_inflicted: true, .. }) => 429,
+            Self::NoMemory(_) => 503,
             Self::Unacknowledged(_) => 504,
             Self::Kafka { code, .. } => kafka_code(*code),
             Self::Coded { code, .. } => *code,
@@ -117,6 +121,24 @@ fn kafka_code(code: ErrorCode) -> u16 {
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => 413,
         ErrorCode::UnknownServerError | ErrorCode::CorruptMessage => 50002,
         _ => 40002,
+    }
+}
+
+impl From<Shortage> for GatewayError {
+    fn from(shortage: Shortage) -> GatewayError {
+        GatewayError::NoMemory(shortage)
+    }
+}
+
+impl From<BodyError> for GatewayError {
+    fn from(error: BodyError) -> GatewayError {
+        match error {
+            BodyError::TooLarge(_) => GatewayError::TooLarge(error.to_string()),
+            BodyError::Incomplete => GatewayError::invalid(error),
+            // Its cause is the load, and most clients would not repeat a 408.
+            BodyError::TooSlow => GatewayError::Unavailable(error.to_string()),
+            BodyError::NoMemory(shortage) => shortage.into(),
+        }
     }
 }
 
@@ -157,10 +179,11 @@ mod tests {
 
     #[test]
     fn a_body_that_is_rejected_because_of_the_load_may_be_sent_again() {
-        let sent = [400, 408, 413, 503].map(|status| {
-            let error = GatewayError::of_unread_body(StatusCode::from_u16(status).unwrap(), "");
-            (error.status().as_u16(), error.retry_after_seconds())
-        });
+        let full = BodyError::NoMemory(Shortage { bytes: 1, is_self_inflicted: false });
+        let errors = [BodyError::Incomplete, BodyError::TooSlow, BodyError::TooLarge(1), full];
+        let sent = errors
+            .map(GatewayError::from)
+            .map(|error| (error.status().as_u16(), error.retry_after_seconds()));
         assert_eq!(sent, [(400, None), (503, Some(1)), (413, None), (503, Some(1))]);
     }
 }

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::error::GatewayError;
+use crate::rejections::Rejection;
 
 pub(crate) const JSON: &str = "application/json";
 
@@ -36,6 +37,7 @@ pub(crate) fn of_error(error: &GatewayError) -> Response {
 /// Gives `response` the status and the headers of `error`.
 pub(crate) fn with_status_of(error: &GatewayError, mut response: Response) -> Response {
     *response.status_mut() = error.status();
+    response.extensions_mut().insert(Rejection(error.clone()));
     if let Some(seconds) = error.retry_after_seconds() {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());
     }

@@ -1,10 +1,9 @@
 //! An authenticated user of the gateway. A stream or a consumer keeps it beyond its request.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use http_server::{Caller, LoginError};
+use http_server::{Caller, LoginError, Reservation};
 use metadata::{Image, NodeId, Topic};
 use protocol::ApiRequest;
 use security::{Operation, Resource};
@@ -12,7 +11,7 @@ use security::{Operation, Resource};
 use crate::call::{Gateway, NAME};
 use crate::error::{GatewayError, Result};
 use crate::kafka;
-use crate::memory::Reservation;
+use crate::memory::Access;
 
 /// Includes the wait of a fetch.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,13 +56,20 @@ impl User {
         self.image()?.topic(name).cloned().ok_or_else(|| GatewayError::NoTopic(name.to_owned()))
     }
 
-    /// Readers leave half of the gateway's memory to producers.
-    pub fn reserve_for_read(&self, bytes: usize) -> Result<Reservation> {
-        let metrics = &self.gateway.broker.node().metrics.gateway;
-        let memory = Reservation::new(metrics, self.gateway.memory_bytes_max / 2);
-        memory.grow(bytes).map(|()| memory).inspect_err(|_| {
-            self.gateway.read_shortages.fetch_add(1, Relaxed);
-        })
+    /// An empty reservation in this user's name.
+    pub fn reservation(&self, access: Access<'_>) -> Arc<Reservation> {
+        self.gateway.memory.reservation(&self.caller, access)
+    }
+
+    /// Whether the node is stopping. A request without an end of its own must end then.
+    pub fn is_draining(&self) -> bool {
+        !self.gateway.broker.node().accepts_http()
+    }
+
+    /// Counts and logs an error that the status of its response does not show.
+    pub fn record_rejection(&self, topic: &str, error: &GatewayError) {
+        let Gateway { broker, rejections, .. } = &*self.gateway;
+        rejections.record(broker.image(), topic, Some(self.caller.peer), error);
     }
 
     /// Sends `request` once. Returns the response and its throttle time.

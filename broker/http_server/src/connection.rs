@@ -1,245 +1,183 @@
-//! One HTTP/1 connection: its requests, their size limits and its deadline.
+//! One connection: its TLS handshake, its version of HTTP, and its deadline.
 
-use std::cell::Cell;
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::BodyExt;
-use hyper::StatusCode;
-use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
-use hyper::server::conn::http1;
+use futures_util::future::select;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{sleep, sleep_until};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use crate::Limits;
-use crate::bodies::{Bodies, BodyError, ConnectionTask, SMALL_BYTES_MAX, skip};
-use crate::presence::watching;
+use crate::activity::{Activity, Entered};
+use crate::exchange::Exchanges;
 use crate::rejected_certificates::log_failed_handshake;
+use crate::server::Site;
+use crate::service::{Peer, Service};
 use crate::socket::Socket;
-use crate::streaming::with_body;
 
-/// How long the rest of an oversized body is discarded. Most clients read the response only after
-/// they have sent everything, and would otherwise see a reset connection instead of the error.
-const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
+/// How a client begins that knows the port to speak HTTP/2 without TLS, as gRPC's do.
+const HTTP2_PREFACE: &[u8] = b"PRI *";
+const PREFACE_PAUSE: Duration = Duration::from_millis(20);
+const HTTP2_PROTOCOL: &[u8] = b"h2";
+/// The requests of one connection at a time. The specification advises at least this many.
+const HTTP2_STREAMS_MAX: u32 = 100;
+/// What a client may send before it is read. One request that waits leaves half to the others.
+const HTTP2_STREAM_WINDOW_BYTES: u32 = 128 << 10;
+const HTTP2_SEND_BUFFER_BYTES: usize = 32 << 10;
 
-/// The client of a connection.
-#[derive(Clone, Debug)]
-pub struct Peer {
-    /// Where it connects from.
-    pub address: SocketAddr,
-    /// The certificate that it has proven in the TLS handshake, followed by its chain.
-    pub certificate: Option<Arc<[CertificateDer<'static>]>>,
-}
-
-/// A request with its whole body. Its extensions are its [`Peer`] and its `Presence`.
-pub type Request = hyper::Request<Bytes>;
-/// A response with its whole body.
-pub type Response = hyper::Response<Bytes>;
-
-/// An extension of a response that reports a change. If its body finds no memory, this small one is
-/// sent with the same status. Status 503 would make the client repeat the change.
-#[derive(Clone)]
-pub struct ShortBody(pub Bytes);
-
-/// The routes of a listener. All its connections share one thread, so a handler must not block.
-pub trait Handler: Send + 'static {
-    /// The response to one request.
-    fn respond(&self, request: Request) -> impl Future<Output = Response>;
-
-    /// May reject a request by its head, before its large body takes memory that others need.
-    fn screen(&self, _head: &Request) -> impl Future<Output = Option<Response>> {
-        async { None }
-    }
-
-    /// The limit of a route that [`Handler::screen`] must leave open to anyone. Its bodies take
-    /// nothing from [`Limits::bodies_bytes_max`], so only this and the connections bound them.
-    fn own_body_bytes_max(&self, _head: &Request) -> Option<usize> {
-        None
-    }
-
-    /// The response to a request whose body is too large or incomplete, or finds no memory.
-    /// `head` is the request without its body.
-    fn reject(&self, _head: &Request, status: StatusCode, message: &str) -> Response {
-        let mut response = Response::new(format!("{message}\n").into());
-        *response.status_mut() = status;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-        response
-    }
-
-    /// The TLS configuration for the next connection, or `None` for plain HTTP.
-    fn tls(&self) -> Option<Arc<ServerConfig>> {
-        None
-    }
-}
-
-/// What decides the deadline of a connection, and whether it makes room for a new one.
-pub(crate) struct Activity {
-    /// When it was accepted, its last request head arrived, or it last sent a chunk of a stream.
-    pub(crate) since: Cell<Instant>,
-    pub(crate) stage: Cell<Stage>,
-}
-
-/// The stage of a connection's last request. Connections in earlier variants are closed first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stage {
-    /// The response fits into the socket's buffer.
-    Idle,
-    /// The client is to send its request, or to read a large response.
-    Transferring,
-    /// The handler has the whole request, or streams its response.
-    Handling,
-}
-
-impl Activity {
-    pub(crate) fn new() -> Activity {
-        Activity { since: Cell::new(Instant::now()), stage: Cell::new(Stage::Transferring) }
-    }
-}
-
-/// What serves the requests of one connection.
-pub(crate) struct Responder<H> {
-    pub(crate) handler: Rc<H>,
-    pub(crate) bodies: Rc<Bodies>,
-    pub(crate) task: ConnectionTask,
-}
-
-/// Serves requests until the client leaves, the connection fails or its deadline passes.
-pub(crate) async fn run(
+/// Serves requests until the client leaves, or the connection fails, expires or is evicted.
+/// `silent` keeps it in its stage until its first request.
+pub(crate) async fn run<S: Service>(
     stream: TcpStream,
-    responder: &Responder<impl Handler>,
-    limits: Limits,
-    activity: &Rc<Activity>,
+    service: Rc<S>,
+    site: Arc<Site>,
+    activity: Arc<Activity>,
+    silent: Entered,
+) {
+    let expired = async {
+        let deadline = || activity.since() + site.limits.connection_timeout;
+        while deadline().elapsed().is_zero() {
+            sleep_until(deadline()).await;
+        }
+    };
+    let served = pin!(negotiate(stream, service, &site, &activity, silent));
+    select(select(pin!(activity.close.notified()), served), pin!(expired)).await;
+}
+
+async fn negotiate<S: Service>(
+    stream: TcpStream,
+    service: Rc<S>,
+    site: &Arc<Site>,
+    activity: &Arc<Activity>,
+    silent: Entered,
 ) {
     let Ok(mut address) = stream.peer_addr() else { return };
     address.set_ip(address.ip().to_canonical());
     let _ = stream.set_nodelay(true);
+    let tls = (site.tls)();
+    let has_preface = site.has_http2 && tls.is_none() && begins_with_preface(&stream).await;
     let socket = Socket::new(stream);
-    let stream = socket.clone();
-    let mut peer = Peer { address, certificate: None };
-    let Some(config) = responder.handler.tls() else {
-        return serve_requests(stream, &socket, peer, responder, limits, activity).await;
+    let mut exchanges = Exchanges {
+        service,
+        site: site.clone(),
+        activity: activity.clone(),
+        socket: socket.clone(),
+        peer: Peer { address, certificate: None },
+        unflushed: Rc::default(),
+        pending: 0.into(),
     };
-    let deadline = activity.since.get() + limits.connection_timeout;
-    match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
-        Ok(Ok(stream)) => {
-            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            peer.certificate = (!chain.is_empty()).then(|| Arc::from(chain));
-            serve_requests(stream, &socket, peer, responder, limits, activity).await;
-        }
-        Ok(Err(error)) => log_failed_handshake(address, &error),
-        Err(_) => {}
+    let Some(mut config) = tls else {
+        return serve_requests(socket, exchanges, has_preface, silent).await;
+    };
+    if site.has_http2 {
+        let protocols = [HTTP2_PROTOCOL, b"http/1.1", b"http/1.0"];
+        Arc::make_mut(&mut config).alpn_protocols = protocols.map(Vec::from).into();
     }
-}
-
-async fn serve_requests(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    socket: &Socket,
-    peer: Peer,
-    responder: &Responder<impl Handler>,
-    limits: Limits,
-    activity: &Rc<Activity>,
-) {
-    let service = service_fn(|mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(peer.clone());
-        activity.since.set(Instant::now());
-        activity.stage.set(Stage::Transferring);
-        let response = watching(socket, move |presence| {
-            request.extensions_mut().insert(presence);
-            respond(request, responder, limits, activity)
-        });
-        async move {
-            let response: Response = response.await;
-            let is_large = response.body().len() > SMALL_BYTES_MAX;
-            activity.stage.set(if is_large { Stage::Transferring } else { Stage::Idle });
-            Ok::<_, Infallible>(with_body(response, activity))
+    // Boxed, so that connections without TLS do not pay for its state.
+    let secured = Box::pin(async {
+        match TlsAcceptor::from(config).accept(socket).await {
+            Ok(stream) => {
+                let session = stream.get_ref().1;
+                let chain = session.peer_certificates().unwrap_or_default();
+                exchanges.peer.certificate = (!chain.is_empty()).then(|| Arc::from(chain));
+                let is_http2 = session.alpn_protocol() == Some(HTTP2_PROTOCOL);
+                serve_requests(Box::new(stream), exchanges, is_http2, silent).await;
+            }
+            Err(error) => log_failed_handshake(address, &error),
         }
     });
-    let mut builder = http1::Builder::new();
-    // Some probes shut down their sending side as soon as the request is out.
-    builder.half_close(true).max_buf_size(limits.head_bytes_max).header_read_timeout(None);
-    let mut connection = builder.serve_connection(TokioIo::new(stream), service);
+    secured.await;
+}
+
+async fn begins_with_preface(stream: &TcpStream) -> bool {
+    let mut first = [0; HTTP2_PREFACE.len()];
     loop {
-        let since = activity.since.get();
-        match timeout_at(since + limits.connection_timeout, &mut connection).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => return tracing::debug!(%error, "HTTP connection failed"),
-            Err(_) if activity.since.get() == since => return,
-            Err(_) => {}
-        }
-    }
-}
-
-async fn respond(
-    request: hyper::Request<Incoming>,
-    responder: &Responder<impl Handler>,
-    limits: Limits,
-    activity: &Activity,
-) -> Response {
-    let Responder { handler, bodies, task } = responder;
-    let (head, mut body) = request.into_parts();
-    let head = Request::from_parts(head, Bytes::new());
-    let own_bytes_max = handler.own_body_bytes_max(&head);
-    let bytes_max = own_bytes_max.unwrap_or(limits.body_bytes_max);
-    let small_bytes_max = own_bytes_max.unwrap_or(SMALL_BYTES_MAX);
-    let is_large = body.size_hint().upper().is_none_or(|bytes| bytes > small_bytes_max as u64);
-    let rejection = if is_large { handler.screen(&head).await } else { None };
-    let read = match rejection {
-        // A client that logs in only after a 401 may hang or fail if that precedes its body's end.
-        Some(rejection) => match skip(&mut body, bytes_max).await {
-            Ok(()) => return rejection,
-            Err(error) => Err(error),
-        },
-        None => bodies.read(&mut body, small_bytes_max, bytes_max).await,
-    };
-    let error = match read {
-        Ok((body, _permit)) => {
-            activity.stage.set(Stage::Handling);
-            let (mut head, body) = handler.respond(head.map(|_| body)).await.into_parts();
-            let short = head.extensions.remove::<ShortBody>().map(|it| it.0);
-            let busy = "too many large responses are unsent; try again";
-            return match bodies.track(body, task).or(short) {
-                Some(body) => Response::from_parts(head, body),
-                None => handler.reject(&Request::default(), StatusCode::SERVICE_UNAVAILABLE, busy),
-            };
-        }
-        Err(error) => error,
-    };
-    match error {
-        BodyError::Incomplete => {
-            handler.reject(&head, StatusCode::BAD_REQUEST, "the body is incomplete")
-        }
-        BodyError::TooSlow => {
-            let message = "the body arrived too slowly while other requests waited for memory";
-            handler.reject(&head, StatusCode::REQUEST_TIMEOUT, message)
-        }
-        BodyError::NoMemory => {
-            discard(body).await;
-            let message = "other requests hold the memory for large bodies; try again";
-            handler.reject(&head, StatusCode::SERVICE_UNAVAILABLE, message)
-        }
-        BodyError::TooLarge => {
-            // Such a client sends its body only once that is read.
-            if !head.headers().contains_key(EXPECT) {
-                discard(body).await;
+        match stream.peek(&mut first).await {
+            Ok(read @ 1..) if HTTP2_PREFACE.starts_with(&first[..read]) => {
+                if read == first.len() {
+                    return true;
+                }
+                sleep(PREFACE_PAUSE).await;
             }
-            let message = format!("the body exceeds the limit of {bytes_max} bytes");
-            handler.reject(&head, StatusCode::PAYLOAD_TOO_LARGE, &message)
+            _ => return false,
         }
     }
 }
 
-async fn discard(mut body: Incoming) {
-    let rest = async { while let Some(Ok(_)) = body.frame().await {} };
-    let _ = timeout(DISCARD_TIME_MAX, rest).await;
+/// Runs the requests of an HTTP/2 connection on its thread.
+#[derive(Clone, Copy)]
+struct LocalExecutor;
+
+impl<F: Future + 'static> hyper::rt::Executor<F> for LocalExecutor {
+    fn execute(&self, future: F) {
+        tokio::task::spawn_local(future);
+    }
+}
+
+async fn serve_requests<S: Service>(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    exchanges: Exchanges<S>,
+    is_http2: bool,
+    silent: Entered,
+) {
+    let (exchanges, silent) = (Rc::new(exchanges), std::cell::Cell::new(Some(silent)));
+    let (shared, site, stream) = (exchanges.clone(), &exchanges.site, TokioIo::new(stream));
+    let service = service_fn(move |request| {
+        let (exchanges, silent) = (shared.clone(), silent.take());
+        // Boxed, so that an idle connection does not hold the state of a request.
+        Box::pin(async move {
+            drop(silent);
+            Ok::<_, Infallible>(exchanges.run(request).await)
+        })
+    });
+    let served = if is_http2 {
+        let mut builder = http2::Builder::new(LocalExecutor);
+        builder
+            .max_concurrent_streams(HTTP2_STREAMS_MAX)
+            .max_header_list_size(site.limits.head_bytes_max as u32)
+            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(2 * HTTP2_STREAM_WINDOW_BYTES)
+            .max_send_buf_size(HTTP2_SEND_BUFFER_BYTES);
+        let connection = Box::pin(builder.serve_connection(stream, service));
+        drive(connection, &exchanges, http2::Connection::graceful_shutdown).await
+    } else {
+        let mut builder = http1::Builder::new();
+        // Some probes shut down their sending side as soon as the request is out.
+        builder.half_close(true).max_buf_size(site.limits.head_bytes_max).header_read_timeout(None);
+        // Each response announces the end. Closing an idle connection would race with its client.
+        drive(Box::pin(builder.serve_connection(stream, service)), &exchanges, |_| ()).await
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "HTTP connection failed");
+    }
+    exchanges.unflushed.take();
+}
+
+/// Polls `connection`, and calls `announce_end` once the node stops.
+async fn drive<S, C: Future>(
+    mut connection: Pin<Box<C>>,
+    exchanges: &Exchanges<S>,
+    announce_end: fn(Pin<&mut C>),
+) -> C::Output {
+    let mut announce_end = Some(announce_end);
+    poll_fn(|cx| {
+        if let Some(announce) = announce_end.take_if(|_| exchanges.site.drain.has_begun()) {
+            announce(connection.as_mut());
+        }
+        let polled = connection.as_mut().poll(cx);
+        // hyper writes all it has before it returns, unless the socket is full.
+        if !exchanges.socket.is_full() {
+            exchanges.unflushed.borrow_mut().clear();
+        }
+        polled
+    })
+    .await
 }

@@ -20,13 +20,14 @@ pub struct Limits {
     pub head_bytes_max: usize,
     /// A larger body gets status 413.
     pub body_bytes_max: usize,
-    /// The large request bodies of all connections, though always one of `body_bytes_max`. Unsent
-    /// responses may take twice as much.
+    /// About what the large request bodies of all connections may take, besides one more body.
+    /// Together with unsent responses they may take twice as much.
     pub bodies_bytes_max: usize,
     /// A large body that has waited this long for its share of that gets status 503.
     pub body_wait_max: Duration,
-    /// A connection is closed this long after it was accepted or its last request head arrived.
-    /// That bounds slow requests, unread responses and idle connections alike.
+    /// A connection is closed this long after its accept, its last request head, or the last piece
+    /// of a stream or of an upload to the gateway.
+    /// That bounds stalled requests and idle connections alike.
     pub connection_timeout: Duration,
     /// Threads that run [`blocking`](crate::blocking) work at once. They start on demand.
     pub workers_max: usize,

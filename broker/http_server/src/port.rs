@@ -7,9 +7,10 @@ use std::sync::Arc;
 use config::Endpoint;
 use context::addresses::resolve_side_port;
 use runtime::net::listen_exclusively;
-use tokio_rustls::rustls::ServerConfig;
 
-use crate::{Broker, Handler, Limits, Request, Response, StatusCode};
+use crate::server::Site;
+use crate::service::WholeBodies;
+use crate::{Broker, Budget, Handler, Limits, Service};
 
 const BACKLOG: i32 = 1024;
 
@@ -67,45 +68,43 @@ impl Port {
         }
     }
 
-    /// Serves on a new thread, with the broker's TLS, until the process exits.
+    /// Serves HTTP/1 on a new thread, with the broker's TLS, until the process exits.
     ///
     /// # Errors
     /// If the operating system refuses the thread.
     pub fn serve(self, limits: Limits, handler: impl Handler) -> Result<(), String> {
         let limits = limits.within(&self.broker.node().memory);
-        crate::serve(self.listener, limits, Secured { handler, broker: self.broker })
-            .map_err(|e| format!("cannot start an HTTP thread: {e}"))
+        let service = WholeBodies::new(handler, &limits);
+        let site = Site::new(limits, &service.budget, Some(self.broker.node()));
+        self.start(site, vec![service])
+    }
+
+    /// Like [`Port::serve`], with HTTP/2 as well, and a thread for each CPU up to `threads_max`.
+    /// `budget` replaces the limits of bodies together and of their wait.
+    ///
+    /// # Errors
+    /// If the operating system refuses a thread.
+    pub fn serve_on_threads(
+        self,
+        threads_max: usize,
+        limits: Limits,
+        budget: &Arc<Budget>,
+        service: impl Service + Clone,
+    ) -> Result<(), String> {
+        let site = Site::new(limits, budget, Some(self.broker.node()));
+        let site = Site { has_http2: true, has_slow_bodies: true, ..site };
+        let services = vec![service; site.cpus.count().min(threads_max)];
+        self.start(site, services)
+    }
+
+    fn start(self, site: Site, services: Vec<impl Service>) -> Result<(), String> {
+        let Port { listener, broker, .. } = self;
+        let site = Site { tls: Box::new(move || broker.shared.logins.security.tls()), ..site };
+        site.serve(listener, services).map_err(|e| format!("cannot start an HTTP thread: {e}"))
     }
 }
 
 fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
     let is_shared = a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified();
     is_shared && a.port() == b.port() && a.port() != 0
-}
-
-struct Secured<H> {
-    handler: H,
-    broker: Broker,
-}
-
-impl<H: Handler> Handler for Secured<H> {
-    fn respond(&self, request: Request) -> impl Future<Output = Response> {
-        self.handler.respond(request)
-    }
-
-    fn screen(&self, head: &Request) -> impl Future<Output = Option<Response>> {
-        self.handler.screen(head)
-    }
-
-    fn own_body_bytes_max(&self, head: &Request) -> Option<usize> {
-        self.handler.own_body_bytes_max(head)
-    }
-
-    fn reject(&self, head: &Request, status: StatusCode, message: &str) -> Response {
-        self.handler.reject(head, status, message)
-    }
-
-    fn tls(&self) -> Option<Arc<ServerConfig>> {
-        self.broker.shared.logins.security.tls()
-    }
 }

@@ -7,10 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use context::NodeContext;
-use tokio_rustls::rustls::ServerConfig;
 
 use crate::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use crate::metrics::MetricsPages;
+use crate::server::Site;
+use crate::service::WholeBodies;
 use crate::{Handler, Limits, Request, Response, StatusCode, readiness};
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -29,12 +30,14 @@ pub fn serve_node(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), Str
         )
     })?;
     let _ = node.metrics_address.set(listener.local_addr().unwrap_or(address));
-    crate::serve(
-        listener,
-        Limits::default().within(&node.memory),
-        Routes { metrics: MetricsPages::new(node.clone()), node },
-    )
-    .map_err(|e| format!("cannot start the HTTP thread: {e}"))
+    let limits = Limits::default().within(&node.memory);
+    let routes = Routes { metrics: MetricsPages::new(node.clone()), node: node.clone() };
+    let service = WholeBodies::new(routes, &limits);
+    let site = Site::new(limits, &service.budget, Some(&node));
+    let tls = Box::new(move || node.authentication().http_tls());
+    Site { tls, serves_while_stopping: true, ..site }
+        .serve(listener, vec![service])
+        .map_err(|e| format!("cannot start the HTTP thread: {e}"))
 }
 
 struct Routes {
@@ -45,7 +48,7 @@ struct Routes {
 impl Handler for Routes {
     async fn respond(&self, request: Request) -> Response {
         let text = |status, body: &str| response(status, PLAIN_TEXT, body.to_owned());
-        let not_ready = || readiness::reasons(self.node.is_ready(), &self.node.metrics);
+        let not_ready = || readiness::reasons(self.node.accepts_http(), &self.node.metrics);
         let authentication = self.node.authentication();
         let credentials = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
         let is_probe = matches!(request.uri().path(), "/health" | "/ready");
@@ -66,10 +69,6 @@ impl Handler for Routes {
             },
             _ => text(StatusCode::NOT_FOUND, "try /metrics, /metrics/kafka, /health or /ready\n"),
         }
-    }
-
-    fn tls(&self) -> Option<Arc<ServerConfig>> {
-        self.node.authentication().http_tls()
     }
 }
 

@@ -1,25 +1,101 @@
-//! The side thread and its accept loop.
+//! The threads of a port. Each accepts connections, and passes them to the thread with the fewest.
 
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
-use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
+use context::{HttpDrain, NodeContext};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::sleep;
+use tokio_rustls::rustls::ServerConfig;
 
-use crate::bodies::{Bodies, ConnectionTask};
-use crate::connection::{self, Activity, Responder, Stage};
-use crate::{Handler, Limits, workers};
+use crate::activity::{Entered, Stage};
+use crate::budget::Budget;
+use crate::open_connections::{OpenConnection, OpenConnections};
+use crate::service::{Service, WholeBodies};
+use crate::side_cpus::SideCpus;
+use crate::workers::{self, Workers};
+use crate::{Handler, Limits, connection};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// How often a new connection that waits checks for room.
 const ROOM_INTERVAL: Duration = Duration::from_millis(5);
 
-type Open = Vec<(Rc<Activity>, JoinHandle<()>)>;
+type Tls = Box<dyn Fn() -> Option<Arc<ServerConfig>> + Send + Sync>;
+type Accepted = (std::net::TcpStream, OpenConnection, Entered);
 
-/// Serves `listener` on a new thread until the process exits.
+/// What all connections of a port share.
+pub(crate) struct Site {
+    pub limits: Limits,
+    pub budget: Arc<Budget>,
+    /// The TLS configuration for the next connection, or `None` for plain HTTP.
+    pub tls: Tls,
+    pub has_http2: bool,
+    /// Whether each piece of a body renews its connection's deadline. Only a port whose budget
+    /// bounds its requests may allow that, or dripping clients could keep all connections.
+    pub has_slow_bodies: bool,
+    pub drain: Arc<HttpDrain>,
+    /// Whether new requests are served during a drain, which then does not wait for them.
+    pub serves_while_stopping: bool,
+    pub cpus: SideCpus,
+}
+
+impl Site {
+    /// A port with plain HTTP/1. Without a `node` it is never drained.
+    pub fn new(limits: Limits, budget: &Arc<Budget>, node: Option<&NodeContext>) -> Site {
+        Site {
+            limits,
+            budget: budget.clone(),
+            tls: Box::new(|| None),
+            has_http2: false,
+            has_slow_bodies: false,
+            drain: node.map(|it| it.http_drain.clone()).unwrap_or_default(),
+            serves_while_stopping: false,
+            cpus: node.map(SideCpus::of).unwrap_or_default(),
+        }
+    }
+
+    /// Serves `listener` until the process exits, with a thread for each of `services`.
+    pub fn serve<S: Service>(
+        self,
+        listener: std::net::TcpListener,
+        services: Vec<S>,
+    ) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        let open = OpenConnections::new(self.limits, services.len());
+        let (workers, site) = (Workers::new(self.limits.workers_max), Arc::new(self));
+        // The limit of connections bounds these queues.
+        let (inboxes, queues): (Vec<_>, Vec<_>) =
+            services.iter().map(|_| unbounded_channel()).unzip();
+        for (index, (service, queue)) in services.into_iter().zip(queues).enumerate() {
+            let mut executor = tokio::runtime::Builder::new_current_thread();
+            executor.enable_all().thread_name("http-worker");
+            let executor = executor.thread_stack_size(workers::STACK_BYTES).build()?;
+            let listener = {
+                let _context = executor.enter();
+                TcpListener::from_std(listener.try_clone()?)?
+            };
+            let (site, workers) = (site.clone(), workers.clone());
+            let (open, inboxes) = (open.clone(), inboxes.clone());
+            let run = move || {
+                site.cpus.confine_thread();
+                workers.install();
+                let thread = Rc::new(Thread { index, service: Rc::new(service), site });
+                let tasks = LocalSet::new();
+                tasks.spawn_local(thread.clone().run_inbox_loop(queue));
+                tasks.block_on(&executor, thread.run_accept_loop(listener, open, inboxes));
+            };
+            std::thread::Builder::new().name("http".into()).spawn(run)?;
+        }
+        Ok(())
+    }
+}
+
+/// Serves `listener` with plain HTTP on a new thread until the process exits.
 ///
 /// # Errors
 /// If the operating system refuses the thread or its event loop.
@@ -28,63 +104,60 @@ pub fn serve(
     limits: Limits,
     handler: impl Handler,
 ) -> io::Result<()> {
-    let mut executor = tokio::runtime::Builder::new_current_thread();
-    executor.enable_all().thread_name("http-worker").thread_stack_size(workers::STACK_BYTES);
-    let executor = executor.build()?;
-    listener.set_nonblocking(true)?;
-    let listener = {
-        let _context = executor.enter();
-        TcpListener::from_std(listener)?
-    };
-    let run =
-        move || LocalSet::new().block_on(&executor, run_accept_loop(listener, limits, handler));
-    std::thread::Builder::new().name("http".into()).spawn(run).map(drop)
+    let service = WholeBodies::new(handler, &limits);
+    Site::new(limits, &service.budget, None).serve(listener, vec![service])
 }
 
-async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Handler) {
-    workers::set_limit(limits.workers_max);
-    let (handler, bodies) = (Rc::new(handler), Rc::new(Bodies::new(&limits)));
-    let mut open = Open::new();
-    loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::debug!(%error, "failed to accept an HTTP connection");
-                sleep(ACCEPT_BACKOFF).await;
-                continue;
+struct Thread<S> {
+    index: usize,
+    service: Rc<S>,
+    site: Arc<Site>,
+}
+
+impl<S: Service> Thread<S> {
+    async fn run_accept_loop(
+        &self,
+        listener: TcpListener,
+        open: Arc<OpenConnections>,
+        inboxes: Vec<UnboundedSender<Accepted>>,
+    ) {
+        loop {
+            let stream = match listener.accept().await.and_then(|it| it.0.into_std()) {
+                Ok(stream) => stream,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to accept an HTTP connection");
+                    sleep(ACCEPT_BACKOFF).await;
+                    continue;
+                }
+            };
+            let (entry, silent) = loop {
+                match open.add(self.index, |activity| activity.enter(Stage::Transferring)) {
+                    Some(added) => break added,
+                    None => sleep(ROOM_INTERVAL).await,
+                }
+            };
+            match entry.thread == self.index {
+                true => self.start((stream, entry, silent)),
+                false => drop(inboxes[entry.thread].send((stream, entry, silent))),
             }
-        };
-        while !make_room(&mut open, &limits) {
-            sleep(ROOM_INTERVAL).await;
+            // Requests that queued up while the process was paused are served before further
+            // accepts can evict their connections.
+            yield_now().await;
         }
-        let activity = Rc::new(Activity::new());
-        let (handler, active) = (handler.clone(), activity.clone());
-        let own_task = ConnectionTask::default();
-        let responder = Responder { handler, bodies: bodies.clone(), task: own_task.clone() };
-        let task =
-            spawn_local(async move { connection::run(stream, &responder, limits, &active).await });
-        own_task.get_or_init(|| task.abort_handle());
-        open.push((activity, task));
-        // Requests that queued up while the process was paused are served before further accepts
-        // can evict their connections.
-        yield_now().await;
     }
-}
 
-/// Closes a connection if there is no room for another, an idle one by preference. Returns false if
-/// all are too new for that: clients that connect together would otherwise close each other.
-fn make_room(open: &mut Open, limits: &Limits) -> bool {
-    open.retain(|(_, task)| !task.is_finished());
-    if open.len() < limits.connections_max {
-        return true;
+    async fn run_inbox_loop(self: Rc<Self>, mut queue: UnboundedReceiver<Accepted>) {
+        while let Some(accepted) = queue.recv().await {
+            self.start(accepted);
+        }
     }
-    let ranks = open.iter().enumerate().map(|(at, (it, _))| (it.stage.get(), it.since.get(), at));
-    let closable = ranks.filter(|(stage, since, _)| match stage {
-        Stage::Idle => true,
-        Stage::Transferring => since.elapsed() >= limits.transfer_eviction_delay,
-        Stage::Handling => since.elapsed() >= limits.handling_eviction_delay,
-    });
-    let Some((_, _, at)) = closable.min() else { return false };
-    open.remove(at).1.abort();
-    true
+
+    fn start(&self, (stream, entry, silent): Accepted) {
+        let Ok(stream) = TcpStream::from_std(stream) else { return };
+        let (service, site) = (self.service.clone(), self.site.clone());
+        spawn_local(async move {
+            connection::run(stream, service, site, entry.activity.clone(), silent).await;
+            drop(entry);
+        });
+    }
 }

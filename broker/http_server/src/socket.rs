@@ -1,8 +1,8 @@
 //! A connection's socket, which its handler can inspect while hyper and rustls own it.
 //!
-//! Lives on the listener's thread. A duplicate descriptor would do, but descriptors are limited.
+//! Lives on its connection's thread. A duplicate descriptor would do, but descriptors are limited.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::{IoSlice, Result};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -13,16 +13,29 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 #[derive(Clone)]
-pub(crate) struct Socket(Rc<RefCell<TcpStream>>);
+pub(crate) struct Socket {
+    stream: Rc<RefCell<TcpStream>>,
+    is_full: Rc<Cell<bool>>,
+}
 
 impl Socket {
     pub(crate) fn new(stream: TcpStream) -> Socket {
-        Socket(Rc::new(RefCell::new(stream)))
+        Socket { stream: Rc::new(RefCell::new(stream)), is_full: Rc::default() }
+    }
+
+    /// Whether the last write has found no room.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.get()
+    }
+
+    fn note(&self, written: Poll<Result<usize>>) -> Poll<Result<usize>> {
+        self.is_full.set(written.is_pending());
+        written
     }
 
     /// Whether the client has closed or reset the connection, even with unread bytes before that.
     pub(crate) fn is_closed(&self) -> bool {
-        let (stream, now) = (self.0.borrow(), Timespec { tv_sec: 0, tv_nsec: 0 });
+        let (stream, now) = (self.stream.borrow(), Timespec { tv_sec: 0, tv_nsec: 0 });
         let ready = poll(&mut [PollFd::new(&*stream, PollFlags::RDHUP)], Some(&now));
         ready.is_ok_and(|count| count > 0)
     }
@@ -34,13 +47,13 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<Result<()>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, to)
+        Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, to)
     }
 }
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_write(cx, bytes)
+        self.note(Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -48,7 +61,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<Result<usize>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_write_vectored(cx, slices)
+        self.note(Pin::new(&mut *self.stream.borrow_mut()).poll_write_vectored(cx, slices))
     }
 
     /// Otherwise hyper would copy each response body.
@@ -57,10 +70,10 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_flush(cx)
+        Pin::new(&mut *self.stream.borrow_mut()).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_shutdown(cx)
+        Pin::new(&mut *self.stream.borrow_mut()).poll_shutdown(cx)
     }
 }

@@ -1,22 +1,14 @@
-//! Response bodies that are written after their head has been sent. Lives on the listener's thread.
+//! Response bodies that are written after their head has been sent. Lives on a port's threads.
 //!
 //! A stream holds one chunk besides those in hyper's buffer. Each chunk that hyper takes renews the
 //! connection's deadline, so a stream ends when its client stops reading or its writer is silent.
 
-use std::convert::Infallible;
-use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http_body_util::{Either, Full};
-use hyper::body::{Body, Frame};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::Response;
-use crate::connection::{Activity, Stage};
 
 /// Writes the body of a [`streamed`] response. Dropping it ends the body.
 pub struct BodySender(mpsc::Sender<Bytes>);
@@ -45,39 +37,7 @@ pub fn streamed() -> (BodySender, Response) {
     (BodySender(sender), response)
 }
 
-pub(crate) struct Stream {
-    chunks: mpsc::Receiver<Bytes>,
-    activity: Rc<Activity>,
-}
-
-/// The response as hyper sends it.
-pub(crate) fn with_body(
-    mut response: Response,
-    activity: &Rc<Activity>,
-) -> hyper::Response<Either<Full<Bytes>, Stream>> {
-    let marked = response.extensions_mut().remove::<Chunks>();
-    match marked.and_then(|it| Arc::into_inner(it.0)?.into_inner().ok()) {
-        Some(chunks) => {
-            activity.stage.set(Stage::Handling);
-            response.map(|_| Either::Right(Stream { chunks, activity: activity.clone() }))
-        }
-        None => response.map(|body| Either::Left(Full::new(body))),
-    }
-}
-
-impl Body for Stream {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let chunk = std::task::ready!(self.chunks.poll_recv(cx));
-        self.activity.since.set(Instant::now());
-        if chunk.is_none() {
-            self.activity.stage.set(Stage::Idle);
-        }
-        Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
-    }
+/// The chunks of a [`streamed`] response.
+pub(crate) fn take_chunks(response: &mut Response) -> Option<mpsc::Receiver<Bytes>> {
+    Arc::into_inner(response.extensions_mut().remove::<Chunks>()?.0)?.into_inner().ok()
 }

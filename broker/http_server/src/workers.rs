@@ -17,10 +17,20 @@ thread_local! {
     static LOGIN_WORKERS: Pool = const { OnceCell::new() };
 }
 
-/// Sets the number of workers for the listener of this thread.
-pub(crate) fn set_limit(workers_max: usize) {
-    for pool in [&WORKERS, &LOGIN_WORKERS] {
-        pool.with(|workers| drop(workers.set(Arc::new(Semaphore::new(workers_max)))));
+/// The workers that all threads of a port share.
+#[derive(Clone)]
+pub(crate) struct Workers([Arc<Semaphore>; 2]);
+
+impl Workers {
+    pub fn new(workers_max: usize) -> Workers {
+        Workers([(); 2].map(|()| Arc::new(Semaphore::new(workers_max))))
+    }
+
+    /// Lets the handlers of this thread use them.
+    pub fn install(self) {
+        for (pool, permits) in [&WORKERS, &LOGIN_WORKERS].into_iter().zip(self.0) {
+            pool.with(|workers| drop(workers.set(permits)));
+        }
     }
 }
 
@@ -61,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_login_runs_while_requests_occupy_every_worker() {
-        set_limit(1);
+        Workers::new(1).install();
         let workers = WORKERS.with(|it| it.get().cloned()).unwrap();
         let _occupied = workers.try_acquire().unwrap();
         let executor = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

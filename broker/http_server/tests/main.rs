@@ -138,15 +138,33 @@ fn large_bodies_share_a_limit_and_one_that_stalls_gives_way() {
         send(address, &format!("{head}{}", "x".repeat(sent)))
     };
     let (ended, responses) = std::sync::mpsc::channel();
-    for stalled in [post(30_000), post(30_000)] {
+    for stalled in [(); 3].map(|()| post(49_000)) {
         let ended = ended.clone();
         std::thread::spawn(move || drop(ended.send(until_closed(stalled))));
     }
-    // One of the two has the memory, and loses it to the other.
+    // One fits and one overdraws the limit. One of them loses its memory to the third.
     assert!(responses.recv().unwrap().contains(" 408 "));
     assert_serves(address);
     assert!(until_closed(post(50_000)).ends_with("/ 50000"));
     assert!(responses.recv().unwrap().contains(" 408 "));
+}
+
+#[test]
+fn a_body_takes_the_memory_of_what_has_arrived_and_not_of_what_it_may_have() {
+    let limits = Limits {
+        body_bytes_max: 1 << 20,
+        bodies_bytes_max: 1 << 20,
+        body_wait_max: Duration::ZERO,
+        ..Limits::default()
+    };
+    let address = start(limits);
+    let head = "POST / HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let begun = [(); 10].map(|()| send(address, &format!("{head}8000\r\n{:32768}\r\n", "")));
+    assert_serves(address);
+    for mut stream in begun {
+        stream.write_all(b"0\r\n\r\n").unwrap();
+        assert!(until_closed(stream).ends_with("/ 32768"));
+    }
 }
 
 /// Streams chunks until the connection ends, and reports that.

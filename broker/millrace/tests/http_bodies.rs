@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use crate::gateway::http::padded;
 use crate::node::Node;
 use crate::node::console::{Console as Http, next_status};
 use crate::node::process::CapturedLog;
@@ -46,10 +47,6 @@ fn node_with_login(site: &Site) -> (Node, CapturedLog) {
     let users = "sasl.jaas.config=PlainLoginModule required user_bob=\"b\";";
     let settings = [PLAIN, users, "millrace.memory.bytes=268435456"];
     site.start("SASL_PLAINTEXT", &[PORTS, settings].concat())
-}
-
-fn padded(json: &str, bytes: usize) -> String {
-    json.to_owned() + &" ".repeat(bytes - json.len())
 }
 
 /// A body as it is sent, with the header that announces it.

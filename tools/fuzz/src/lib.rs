@@ -3,6 +3,7 @@
 //! `cargo xtask fuzz` runs them under libFuzzer (`tools/fuzz-runner`). This crate's test runs seeded
 //! mutations of the same seeds in every gate.
 
+mod bodies;
 mod languages;
 mod routes;
 mod security;

@@ -2,7 +2,7 @@
 
 use schemas::SchemaType::{Avro, Json, Protobuf};
 
-use crate::{languages, routes, security, wire};
+use crate::{bodies, languages, routes, security, wire};
 
 /// A parser under test.
 pub struct Target {
@@ -13,7 +13,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 16] = [
     Target { name: "guard", run: wire::guard, seeds: || wire::requests(None) },
     Target { name: "produce", run: wire::produce, seeds: || wire::requests(Some(0)) },
     Target { name: "fetch", run: wire::fetch, seeds: || wire::requests(Some(1)) },
@@ -39,6 +39,9 @@ pub const TARGETS: [Target; 13] = [
     },
     Target { name: "registry", run: routes::registry, seeds: routes::registry_seeds },
     Target { name: "console", run: routes::console, seeds: routes::console_seeds },
+    Target { name: "codings", run: http_gateway::decompress_arbitrary, seeds: bodies::compressed },
+    Target { name: "events", run: http_gateway::read_arbitrary_json, seeds: bodies::json },
+    Target { name: "otlp", run: http_gateway::read_arbitrary_otlp, seeds: bodies::otlp },
 ];
 
 #[cfg(test)]

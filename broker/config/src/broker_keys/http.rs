@@ -11,6 +11,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Address (host:port) of the schema registry, usually with port 8081; unset for none."),
     string("millrace.gateway.listen", V1).high()
         .applied("Address (host:port) of the HTTP gateway, usually with port 8082; unset for none."),
+    string("millrace.gateway.advertised.url", V1)
+        .applied("The URL under which clients reach the HTTP gateway of this very node, for the base_uri of its consumer instances; unset: the URL of the request."),
     list("millrace.gateway.origins", V1).default("")
         .applied("Origins, such as https://desk.example, whose pages may call the HTTP gateway; * allows any, but without the browser's stored credentials."),
     string("millrace.console.listen", V1).high()

@@ -74,7 +74,7 @@ where
     T: DeserializeOwned + Send + 'static,
 {
     let parse = |call: &Call| {
-        let body = call.body()?;
+        let body = call.body();
         if body.len() > BODY_BYTES_MAX {
             let message = format!("the body exceeds the limit of {BODY_BYTES_MAX} bytes");
             return Err(GatewayError::TooLarge(message));
@@ -88,6 +88,7 @@ where
             false => GatewayError::Invalid(format!("the body is not valid JSON: {error}")),
         })
     };
+    call.load().await?;
     call.blocking(parse).await
 }
 

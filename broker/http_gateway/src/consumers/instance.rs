@@ -15,8 +15,8 @@ use super::settings::Settings;
 use super::state::{State, Subscription};
 use crate::call::{Gateway, NAME};
 use crate::error::{GatewayError, Result};
+use crate::gauge::Counted;
 use crate::read::{Fetcher, offsets};
-use crate::slots::Slot;
 use crate::user::User;
 
 /// How long a request waits for a rebalance.
@@ -37,7 +37,7 @@ pub(super) struct Instance {
     membership: Arc<AsyncMutex<Membership>>,
     /// The login of the latest request.
     caller: Mutex<Caller>,
-    _slot: Slot,
+    _counted: Counted,
 }
 
 pub(super) fn rebalancing() -> GatewayError {
@@ -45,7 +45,7 @@ pub(super) fn rebalancing() -> GatewayError {
 }
 
 impl Instance {
-    pub fn new(group: &str, settings: Settings, caller: Caller, slot: Slot) -> Instance {
+    pub fn new(group: &str, settings: Settings, caller: Caller, counted: Counted) -> Instance {
         Instance {
             group: group.to_owned(),
             settings,
@@ -55,7 +55,7 @@ impl Instance {
             state: Mutex::new(State::new(Instant::now())),
             membership: Arc::new(AsyncMutex::new(Membership::new(group))),
             caller: Mutex::new(caller),
-            _slot: slot,
+            _counted: counted,
         }
     }
 

@@ -1,33 +1,37 @@
 //! The consumer instances of a node. Each user has a namespace of its own.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use context::GatewayMetrics;
 
 use super::instance::Instance;
 use super::settings::Settings;
 use super::state::not_found;
 use crate::error::{GatewayError, Result};
-use crate::slots::Slots;
+use crate::gauge::Counted;
 use crate::user::User;
 
+/// Instances are counted, not weighed: each may hold a thread while its group rebalances.
+const BUDGET_PER_INSTANCE: usize = 48 << 20;
 /// Even the smallest memory budget allows this many.
 const INSTANCES_LIMIT_MIN: usize = 64;
+const INSTANCES_MAX: usize = 256;
+const NOUN: &str = "consumer instances";
 
 /// The user, the group and the instance's name.
 type Key = (String, String, String);
 
 pub(crate) struct Instances {
-    slots: Arc<Slots>,
+    /// One user may have three quarters of them.
+    count_max: usize,
     all: Mutex<BTreeMap<Key, Arc<Instance>>>,
 }
 
 impl Instances {
-    pub fn new(count_max: usize, metrics: &Arc<GatewayMetrics>) -> Instances {
-        let count_max = count_max.max(INSTANCES_LIMIT_MIN);
-        let slots = Slots::new("consumer instances", count_max, metrics, |it| &it.consumers);
-        Instances { slots, all: Mutex::default() }
+    pub fn new(budget_bytes: usize) -> Instances {
+        let count_max =
+            (budget_bytes / BUDGET_PER_INSTANCE).clamp(INSTANCES_LIMIT_MIN, INSTANCES_MAX);
+        Instances { count_max, all: Mutex::default() }
     }
 
     /// Adds an instance, and starts its background task.
@@ -38,8 +42,16 @@ impl Instances {
             let message = "Consumer with specified consumer ID already exists in the specified consumer group.";
             return Err(GatewayError::coded(40902, message));
         }
-        let slot = self.slots.take(user.name())?;
-        let instance = Arc::new(Instance::new(group, settings, user.caller.clone(), slot));
+        // An instance that has ended counts until it has left its group, even without its name.
+        let count = user.gateway.broker.node().metrics.gateway.consumers.load(Relaxed) as usize;
+        if all.keys().filter(|it| it.0 == key.0).count() >= self.count_max - self.count_max / 4 {
+            return Err(GatewayError::UserLimit(NOUN));
+        }
+        if count >= self.count_max {
+            return Err(GatewayError::Overloaded(NOUN));
+        }
+        let counted = Counted::new(&user.gateway, |it| &it.consumers);
+        let instance = Arc::new(Instance::new(group, settings, user.caller.clone(), counted));
         all.insert(key.clone(), instance.clone());
         let gateway = user.gateway.clone();
         tokio::task::spawn_local(async move {

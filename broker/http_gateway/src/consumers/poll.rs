@@ -18,7 +18,7 @@ use super::state::{Subscription, illegal_state, not_found};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::read::offsets::{EARLIEST, OutOfRange};
-use crate::read::{Fetcher, Progress, Step, send_page};
+use crate::read::{Fetcher, Progress, Step, Text, send_page};
 use crate::response;
 use crate::topic_partition::Positions;
 use crate::user::User;
@@ -39,7 +39,7 @@ struct Poll {
 }
 
 /// Records as text, and the offsets that they cover.
-type Found = (Bytes, Vec<Step>);
+type Found = (Text, Vec<Step>);
 
 pub(super) async fn records(call: &Call, instance: Arc<Instance>) -> Result<Response> {
     call.allow_query(&["timeout", "max_bytes"])?;
@@ -69,8 +69,7 @@ fn positive(call: &Call, name: &str) -> Result<Option<u64>> {
 }
 
 fn is_latest(instance: &Instance, poll: u64) -> bool {
-    let state = instance.state();
-    state.polls == poll && !state.has_ended
+    instance.state().is_latest(poll)
 }
 
 impl Poll {
@@ -99,13 +98,14 @@ impl Poll {
             if !instance.is_alive(&instance.owner(&self.user.gateway)) {
                 return Err(not_found());
             }
-            if !is_latest(&self.instance, self.number) || !presence.has_client() {
+            let is_wanted = is_latest(&self.instance, self.number) && presence.has_client();
+            if !is_wanted || self.user.is_draining() {
                 return Ok(None);
             }
             if let Some((text, steps)) = found.take() {
                 let mut state = instance.state();
                 if state.rebalancing_since.is_none() && state.partitions.continue_with(&steps) {
-                    if !text.is_empty() {
+                    if !text.bytes.is_empty() {
                         return Ok(Some((text, steps)));
                     }
                     state.partitions.advance(&steps);
@@ -130,7 +130,7 @@ impl Poll {
                     let format = Arc::new(instance.settings.format);
                     let mut page = self.fetcher.page(&self.user, &format, bytes_max).await?;
                     let steps = std::mem::take(&mut page.steps);
-                    found = Some((page.into_bytes("", ""), steps));
+                    found = Some((page.into_text("", ""), steps));
                 }
             }
         }
@@ -177,7 +177,7 @@ impl Poll {
             // The first write to a closed connection succeeds, and only a later one fails.
             sender.send(Bytes::from_static(b"[")).await;
             // There is room for the space once the connection has taken all records.
-            send_page(&self.user, &mut self.fetcher, &sender, text).await
+            send_page(&mut self.fetcher, &sender, text).await
                 && sender.send(Bytes::from_static(b" ")).await
         };
         let superseded = async {
@@ -191,10 +191,19 @@ impl Poll {
         };
         let is_written =
             matches!(select(pin!(superseded), pin!(written)).await, Either::Right((true, _)));
-        if is_written && is_latest(&self.instance, self.number) && !sender.is_closed() {
-            self.instance.state().partitions.advance(&steps);
+        if is_written && !sender.is_closed() && self.advance_if_latest(&steps) {
             drop(self);
             sender.send(Bytes::from_static(b"]")).await;
         }
+    }
+
+    /// Under one lock, because the next poll may begin on another thread.
+    fn advance_if_latest(&self, steps: &[Step]) -> bool {
+        let mut state = self.instance.state();
+        let is_latest = state.is_latest(self.number);
+        if is_latest {
+            state.partitions.advance(steps);
+        }
+        is_latest
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use client::TopicOffsets;
 use encoding::percent;
 use http_server::Response;
-use http_server::header::HOST;
 use security::{Operation, Resource};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
@@ -23,6 +22,7 @@ use crate::error::{GatewayError, Result};
 use crate::read::offsets::{self, EARLIEST, LATEST, Timestamps};
 use crate::response::{self, no_content};
 use crate::topic_partition::{Positions, TopicPartition};
+use crate::urls;
 use crate::user::User;
 
 const V2: &str = "application/vnd.kafka.v2+json";
@@ -71,11 +71,13 @@ async fn create(call: &Arc<Call>, group: &str) -> Result<Response> {
     let user = &call.user;
     user.authorize(Operation::Read, Resource::group(group))?;
     let settings = Settings::of(bodies::optional(call).await?.unwrap_or_default())?;
-    let host = call.header(HOST.as_str()).filter(|host| !host.is_empty());
-    let host = host.ok_or_else(|| GatewayError::invalid("the request needs a Host header"))?;
-    let scheme = if user.gateway.broker.has_tls() { "https" } else { "http" };
+    // Only this node has the instance, so a load balancer's URL serves only if that is sticky.
+    let broker = &user.gateway.broker;
+    let advertised = urls::advertised(&broker.node().config).ok().flatten().map(str::to_owned);
+    let root = advertised.or_else(|| urls::of_request(&call.request, broker.has_tls()));
+    let root = root.ok_or_else(|| GatewayError::invalid("the request needs a Host header"))?;
     let (group_segment, name_segment) = (percent::encode(group), percent::encode(&settings.name));
-    let uri = format!("{scheme}://{host}/consumers/{group_segment}/instances/{name_segment}");
+    let uri = format!("{root}/consumers/{group_segment}/instances/{name_segment}");
     let body = json!({ "instance_id": settings.name, "base_uri": uri });
     user.gateway.consumers.create(user, group, settings)?;
     ok(&body)

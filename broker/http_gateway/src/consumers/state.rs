@@ -63,6 +63,11 @@ impl State {
         now >= self.last_request + IDLE_TIMEOUT
     }
 
+    /// Whether this poll may still move positions.
+    pub fn is_latest(&self, poll: u64) -> bool {
+        self.polls == poll && !self.has_ended
+    }
+
     pub fn is_member(&self) -> bool {
         matches!(self.subscription, Subscription::Topics | Subscription::Pattern(_))
     }

@@ -13,6 +13,7 @@ use super::reconnection::set_stream_headers;
 use super::stream::{Start, Stream, check_count};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::gauge::Counted;
 use crate::read::offsets::{self, EARLIEST, LATEST};
 use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
@@ -21,7 +22,6 @@ pub(crate) async fn stream(call: &Arc<Call>, topic: &str) -> Result<Response> {
     call.allow_query(&["from", "partition", "format", "where", "last_event_id"])?;
     let user = call.user.clone();
     let topic = user.readable(topic)?;
-    let slot = user.gateway.streams.take(user.name())?;
     let encoding = call.query("format").map_or(Ok(Encoding::Auto), Encoding::parse)?;
     let filter = match call.query("where").map(str::to_owned) {
         Some(text) => {
@@ -33,9 +33,10 @@ pub(crate) async fn stream(call: &Arc<Call>, topic: &str) -> Result<Response> {
     let start = start(call, &user, &topic).await?;
     let (sender, mut response) = streamed();
     let stream = Stream::new(user, start, EventFormat { encoding, filter });
+    let held = (call.memory.clone(), Counted::new(&call.user.gateway, |it| &it.streams));
     tokio::task::spawn_local(async move {
         stream.run(&sender).await;
-        drop(slot);
+        drop(held);
     });
     set_stream_headers(&mut response);
     Ok(response)

@@ -1,4 +1,4 @@
-//! The task of one open stream. Lives on the listener's thread.
+//! The task of one open stream. Lives on its connection's thread.
 //!
 //! The next event is not written before the connection has taken the last.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select;
-use http_server::{BodySender, Bytes, LoginError, StatusCode};
+use http_server::{BodySender, Bytes};
 use metadata::TopicId;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -17,11 +17,11 @@ use super::event_id::{self, PARTITIONS_MAX};
 use super::format::EventFormat;
 use crate::error::{GatewayError, Result};
 use crate::read::offsets::OutOfRange;
-use crate::read::{Fetcher, Progress, send_page};
+use crate::read::{Fetcher, Progress, Text, send_page};
 use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
 
-/// Also bounds how long a client that has left keeps its slot, because only a write notices that.
+/// Also bounds how long a client that has left keeps its memory, because only a write notices that.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often an idle stream checks its login, its ACLs and its leaders.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -103,15 +103,15 @@ impl Stream {
             match events {
                 Ok(Some(chunk)) => {
                     let _writing = writing.lock().await;
-                    if !send_page(&self.user, &mut self.fetcher, sender, chunk).await {
+                    if !send_page(&mut self.fetcher, sender, chunk).await {
                         // The client discards the partial event and resumes. Until it reads or
-                        // its connection ends, it keeps its slot.
+                        // its connection ends, it keeps its request's memory.
                         sender.send(Bytes::new()).await;
                         break;
                     }
                 }
                 Ok(None) => {}
-                Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                Err(error) if error.retry_after_seconds().is_some() => {
                     sleep(RETRY_PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -124,11 +124,11 @@ impl Stream {
     fn follow_metadata(&mut self) -> Result<()> {
         let Start { topic, topic_id, positions, follows_all, .. } = &mut self.source;
         // A node that stops denies everything, which must not look like a change of the ACLs.
-        if !self.user.gateway.broker.node().is_ready() {
-            return Err(LoginError::NotReady.into());
+        if self.user.is_draining() {
+            return Err(GatewayError::stopping());
         }
         if !self.user.is_logged_in() {
-            return Err(GatewayError::coded(40101, "the login has ended; log in again"));
+            return Err(GatewayError::login_ended());
         }
         let current = self.user.readable(topic)?;
         if current.id != *topic_id {
@@ -142,7 +142,7 @@ impl Stream {
         check_count(positions.len())
     }
 
-    async fn next_events(&mut self) -> Result<Option<Bytes>> {
+    async fn next_events(&mut self) -> Result<Option<Text>> {
         if self.unsent_since.is_some_and(|since| since.elapsed() >= POSITION_INTERVAL) {
             return Ok(Some(self.event("position", &json!({})).into()));
         }
@@ -154,14 +154,14 @@ impl Stream {
         }
     }
 
-    async fn records(&mut self) -> Result<Option<Bytes>> {
+    async fn records(&mut self) -> Result<Option<Text>> {
         let page = self.fetcher.page(&self.user, &self.format, EVENT_DATA_BYTES_MAX).await?;
         self.source.positions.extend(page.steps.iter().map(|it| (it.partition.clone(), it.to)));
         if page.is_empty() {
             self.unsent_since.get_or_insert_with(Instant::now);
             return Ok(None);
         }
-        Ok(Some(page.into_bytes("data: [", &format!("]\nid: {}\n\n", self.id()))))
+        Ok(Some(page.into_text("data: [", &format!("]\nid: {}\n\n", self.id()))))
     }
 
     /// Moves the positions to the nearest offsets of their logs, and reports that.

@@ -1,7 +1,7 @@
 //! The handler of an export request, and its responses.
 //!
-//! A request is accepted or rejected as a whole. OTLP's partial success is not used, because an SDK
-//! may ignore it and report the rejected items as delivered.
+//! A malformed request is rejected as a whole. An item that no record can hold costs only itself,
+//! because no SDK repeats a request after status 413.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,8 +11,10 @@ use http_server::header::CONTENT_TYPE;
 use http_server::{Request, Response, header_text};
 use serde_json::json;
 
-use super::schema::Message;
-use super::{json, messages, split, validate, wire};
+use super::schema::WireType;
+use super::signal::Signal;
+use super::split::Dropped;
+use super::{grpc, json, wire};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::produce::{self, Batches};
@@ -21,42 +23,10 @@ use crate::response::{self, JSON};
 const PROTOBUF: &str = "application/x-protobuf";
 /// The field `message` of `google.rpc.Status`. OTLP does not use its other fields.
 const STATUS_MESSAGE: u64 = 2;
-
-struct Signal {
-    /// The last segment of the route.
-    name: &'static str,
-    /// The default of the collector's Kafka receiver.
-    topic: &'static str,
-    /// Names another topic. Each signal has its own header, because an SDK sends the same headers
-    /// with all of them, and a topic must hold only one.
-    topic_header: &'static str,
-    request: &'static Message,
-    item: &'static Message,
-}
-
-static SIGNALS: [Signal; 3] = [
-    Signal {
-        name: "logs",
-        topic: "otlp_logs",
-        topic_header: "millrace-logs-topic",
-        request: &messages::LOGS_REQUEST,
-        item: &messages::LOG_RECORD,
-    },
-    Signal {
-        name: "metrics",
-        topic: "otlp_metrics",
-        topic_header: "millrace-metrics-topic",
-        request: &messages::METRICS_REQUEST,
-        item: &messages::METRIC,
-    },
-    Signal {
-        name: "traces",
-        topic: "otlp_spans",
-        topic_header: "millrace-traces-topic",
-        request: &messages::TRACES_REQUEST,
-        item: &messages::SPAN,
-    },
-];
+/// The field `partial_success` of a response, and the two of its own.
+const PARTIAL_SUCCESS: u64 = 1;
+const REJECTED_COUNT: u64 = 1;
+const ERROR_MESSAGE: u64 = 2;
 
 #[derive(Clone, Copy)]
 enum Encoding {
@@ -68,26 +38,47 @@ impl Encoding {
     fn of(request: &Request) -> Option<Encoding> {
         let media_type = header_text(request, CONTENT_TYPE.as_str())?.split(';').next()?;
         match media_type.trim().to_ascii_lowercase().as_str() {
-            PROTOBUF => Some(Encoding::Protobuf),
+            _ if grpc::is_grpc(request) => Some(Encoding::Protobuf),
+            PROTOBUF | "application/protobuf" => Some(Encoding::Protobuf),
             JSON => Some(Encoding::Json),
             _ => None,
         }
     }
 }
 
-pub(crate) async fn export(call: &Arc<Call>, signal: &str) -> Result<Response> {
-    let signal = SIGNALS.iter().find(|it| it.name == signal).ok_or(GatewayError::NoRoute)?;
-    let expected = "application/x-protobuf or application/json";
+pub(crate) async fn export(call: &Arc<Call>, signal: &'static Signal) -> Result<Response> {
+    let expected = "application/x-protobuf, application/json or application/grpc";
     let encoding = Encoding::of(&call.request).ok_or(GatewayError::MediaType { expected })?;
     let topic = topic_of(call, signal)?;
-    let ((), outcome) =
+    let (dropped, outcome) =
         produce::produce(call, topic, move |call, batches| fill(call, signal, encoding, batches))
             .await?;
     outcome.all_stored()?;
-    Ok(match encoding {
-        Encoding::Protobuf => response::of_bytes(PROTOBUF, ""),
-        Encoding::Json => response::of_bytes(JSON, "{}"),
+    if let Some(dropped) = &dropped {
+        call.user.record_rejection(topic, &dropped.error);
+    }
+    Ok(match (encoding, dropped) {
+        (Encoding::Protobuf, dropped) if grpc::is_grpc(&call.request) => {
+            grpc::success(&binary_response(dropped))
+        }
+        (Encoding::Protobuf, dropped) => response::of_bytes(PROTOBUF, binary_response(dropped)),
+        (Encoding::Json, None) => response::of_bytes(JSON, "{}"),
+        (Encoding::Json, Some(Dropped { items, error })) => {
+            let partial = json!({ signal.rejected_field: items.to_string(), "errorMessage": error.to_string() });
+            response::of_json(JSON, &json!({ "partialSuccess": partial }))
+        }
     })
+}
+
+fn binary_response(dropped: Option<Dropped>) -> Vec<u8> {
+    let (mut response, mut partial) = (Vec::new(), Vec::new());
+    if let Some(Dropped { items, error }) = dropped {
+        wire::put_key(&mut partial, REJECTED_COUNT, WireType::Varint);
+        wire::put_varint(&mut partial, items as u64);
+        wire::put_delimited(&mut partial, ERROR_MESSAGE, error.to_string().as_bytes());
+        wire::put_delimited(&mut response, PARTIAL_SUCCESS, &partial);
+    }
+    response
 }
 
 fn topic_of<'a>(call: &'a Call, signal: &Signal) -> Result<&'a str> {
@@ -96,26 +87,27 @@ fn topic_of<'a>(call: &'a Call, signal: &Signal) -> Result<&'a str> {
         let message = format!("this route has no parameters; the header {header} names a topic");
         return Err(GatewayError::Invalid(message));
     }
-    match call.header(header) {
-        Some("") => Err(GatewayError::Invalid(format!("the header {header} must name a topic"))),
-        named => Ok(named.unwrap_or(signal.topic)),
+    match signal.topic_of(&call.request) {
+        "" => Err(GatewayError::Invalid(format!("the header {header} must name a topic"))),
+        topic => Ok(topic),
     }
 }
 
-fn fill(call: &Call, signal: &Signal, encoding: Encoding, batches: &mut Batches<'_>) -> Result<()> {
-    let body = call.body()?;
+fn fill(
+    call: &Call,
+    signal: &Signal,
+    encoding: Encoding,
+    batches: &mut Batches<'_>,
+) -> Result<Option<Dropped>> {
     let request = match encoding {
-        Encoding::Protobuf => Cow::Borrowed(body),
+        Encoding::Protobuf => Cow::Borrowed(call.body()),
         Encoding::Json => {
-            call.memory.grow(json::estimate_protobuf_bytes(body))?;
-            Cow::Owned(json::to_protobuf(body, signal.request)?)
+            call.memory.grow(json::estimate_protobuf_bytes(call.body()))?;
+            Cow::Owned(signal.to_protobuf(call.body())?)
         }
     };
-    if validate::count_items(&request, signal.request, signal.item)? == 0 {
-        return Ok(());
-    }
     let timestamp_ms = runtime::time::wall_clock_ms();
-    split::split(&request, signal.request, batches.record_bytes_max(), &mut |piece| {
+    signal.read(&request, batches.record_bytes_max(), &mut |piece| {
         let value = Some(piece);
         batches.push(&BorrowedRecord {
             partition: None,

@@ -1,6 +1,6 @@
 //! Converts OTLP/JSON to binary Protobuf in one pass.
 //!
-//! It is Protobuf's JSON mapping, except that ids are hexadecimal and enums are integers. Unknown
+//! It is Protobuf's JSON mapping, except that ids are hexadecimal. Unknown
 //! fields are dropped, since they have no number. The parser bounds the recursion.
 
 use std::fmt;

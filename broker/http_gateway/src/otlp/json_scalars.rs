@@ -24,6 +24,14 @@ pub(super) fn put_number(out: &mut Vec<u8>, kind: Number, json: &str) -> Result<
     match kind {
         Number::Bool => out.push(json.parse::<bool>().map_err(|_| "true or false")?.into()),
         Number::Int32 => put_varint(out, i64::from(integer::<i32>(text)?).cast_unsigned()),
+        Number::Enum(prefix, words) => {
+            let named =
+                text.strip_prefix(prefix).and_then(|it| words.iter().position(|w| *w == it));
+            let value = named.map_or_else(|| integer::<i32>(text), |at| Ok(at as i32));
+            let value =
+                value.map_err(|number| format!("{number} or a name such as {prefix}{}", words[1]));
+            put_varint(out, i64::from(value?).cast_unsigned());
+        }
         Number::Uint32 => put_varint(out, integer::<u32>(text)?.into()),
         Number::Sint32 => varint::write_i32(out, integer(text)?),
         Number::Int64 => put_varint(out, integer::<i64>(text)?.cast_unsigned()),

@@ -8,6 +8,21 @@ use super::schema::{Message, Number, many, one, parts, variant};
 
 const BOOL: Kind = Kind::Number(Number::Bool);
 const INT32: Kind = Kind::Number(Number::Int32);
+const SPAN_KIND: Kind = Kind::Number(Number::Enum(
+    "SPAN_KIND_",
+    &["UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER"],
+));
+const STATUS_CODE: Kind =
+    Kind::Number(Number::Enum("STATUS_CODE_", &["UNSPECIFIED", "OK", "ERROR"]));
+const TEMPORALITY: Kind =
+    Kind::Number(Number::Enum("AGGREGATION_TEMPORALITY_", &["UNSPECIFIED", "DELTA", "CUMULATIVE"]));
+#[rustfmt::skip]
+const SEVERITY: Kind = Kind::Number(Number::Enum("SEVERITY_NUMBER_", &[
+    "UNSPECIFIED",
+    "TRACE", "TRACE2", "TRACE3", "TRACE4", "DEBUG", "DEBUG2", "DEBUG3", "DEBUG4",
+    "INFO", "INFO2", "INFO3", "INFO4", "WARN", "WARN2", "WARN3", "WARN4",
+    "ERROR", "ERROR2", "ERROR3", "ERROR4", "FATAL", "FATAL2", "FATAL3", "FATAL4",
+]));
 const UINT32: Kind = Kind::Number(Number::Uint32);
 const SINT32: Kind = Kind::Number(Number::Sint32);
 const INT64: Kind = Kind::Number(Number::Int64);
@@ -47,7 +62,7 @@ pub(super) static LOG_RECORD: Message = Message {
     name: "LogRecord",
     fields: &[
         one(1, "timeUnixNano", FIXED64),
-        one(2, "severityNumber", INT32),
+        one(2, "severityNumber", SEVERITY),
         one(3, "severityText", Text),
         one(5, "body", Nested(&ANY_VALUE)),
         many(6, "attributes", Nested(&KEY_VALUE)),
@@ -88,7 +103,7 @@ pub(super) static SPAN: Message = Message {
         one(3, "traceState", Text),
         one(4, "parentSpanId", SPAN_ID),
         one(5, "name", Text),
-        one(6, "kind", INT32),
+        one(6, "kind", SPAN_KIND),
         one(7, "startTimeUnixNano", FIXED64),
         one(8, "endTimeUnixNano", FIXED64),
         many(9, "attributes", Nested(&KEY_VALUE)),
@@ -125,7 +140,7 @@ static LINK: Message = Message {
 };
 
 static STATUS: Message =
-    Message { name: "Status", fields: &[one(2, "message", Text), one(3, "code", INT32)] };
+    Message { name: "Status", fields: &[one(2, "message", Text), one(3, "code", STATUS_CODE)] };
 
 pub(super) static METRICS_REQUEST: Message = Message {
     name: "ExportMetricsServiceRequest",
@@ -172,19 +187,25 @@ static SUM: Message = Message {
     name: "Sum",
     fields: &[
         parts(1, "dataPoints", &NUMBER_POINT),
-        one(2, "aggregationTemporality", INT32),
+        one(2, "aggregationTemporality", TEMPORALITY),
         one(3, "isMonotonic", BOOL),
     ],
 };
 
 static HISTOGRAM: Message = Message {
     name: "Histogram",
-    fields: &[parts(1, "dataPoints", &HISTOGRAM_POINT), one(2, "aggregationTemporality", INT32)],
+    fields: &[
+        parts(1, "dataPoints", &HISTOGRAM_POINT),
+        one(2, "aggregationTemporality", TEMPORALITY),
+    ],
 };
 
 static EXPONENTIAL_HISTOGRAM: Message = Message {
     name: "ExponentialHistogram",
-    fields: &[parts(1, "dataPoints", &EXPONENTIAL_POINT), one(2, "aggregationTemporality", INT32)],
+    fields: &[
+        parts(1, "dataPoints", &EXPONENTIAL_POINT),
+        one(2, "aggregationTemporality", TEMPORALITY),
+    ],
 };
 
 static SUMMARY: Message =

@@ -1,4 +1,4 @@
-//! OTLP over HTTP: `POST /v1/logs`, `/v1/metrics` and `/v1/traces`.
+//! OTLP over HTTP, `POST /v1/logs`, `/v1/metrics` and `/v1/traces`, and over gRPC.
 //!
 //! Each record is an export request in binary Protobuf, which the OpenTelemetry collector's Kafka
 //! receiver calls `otlp_proto`. A record that the collector cannot decode may block its partition,
@@ -8,12 +8,15 @@
 //! of the protocol's fields, `messages`, drives validation, conversion and splitting instead.
 
 mod export;
+pub(crate) mod grpc;
 mod json;
 mod json_scalars;
 mod messages;
 mod schema;
+mod signal;
 mod split;
 mod validate;
 mod wire;
 
 pub(crate) use export::{export, failure_format};
+pub(crate) use signal::{SIGNALS, Signal};

@@ -25,11 +25,13 @@ pub(super) enum Kind {
     Nested(&'static Message),
 }
 
-/// The types that a repeated field may pack. An enum is an `Int32`.
+/// The types that a repeated field may pack.
 #[derive(Clone, Copy)]
 pub(super) enum Number {
     Bool,
     Int32,
+    /// An `Int32` whose values from 0 on have a name in JSON: the prefix and one of the words.
+    Enum(&'static str, &'static [&'static str]),
     Uint32,
     Sint32,
     Int64,
@@ -59,7 +61,9 @@ impl Kind {
         use Number::*;
         match self {
             Kind::Text | Kind::Bytes | Kind::Id(_) | Kind::Nested(_) => WireType::Delimited,
-            Kind::Number(Bool | Int32 | Uint32 | Sint32 | Int64 | Uint64) => WireType::Varint,
+            Kind::Number(Bool | Int32 | Enum(..) | Uint32 | Sint32 | Int64 | Uint64) => {
+                WireType::Varint
+            }
             Kind::Number(Fixed32) => WireType::Fixed32,
             Kind::Number(Fixed64 | Sfixed64 | Double) => WireType::Fixed64,
         }

@@ -16,47 +16,80 @@ const GROWTH_MAX: usize = 4;
 
 type Emit<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
-/// Passes `body`, a valid `request`, to `emit` in pieces of at most `bytes_max`.
+/// What no record can hold.
+#[derive(Debug)]
+pub(crate) struct Dropped {
+    /// Log records, spans or data points.
+    pub items: usize,
+    /// About the first of them.
+    pub error: GatewayError,
+}
+
+/// Passes `body`, a valid `request`, to `emit` in pieces of at most `bytes_max`, and leaves out what
+/// does not fit. Fails if nothing does.
 pub(super) fn split(
     body: &[u8],
     request: &Message,
     bytes_max: usize,
     emit: Emit<'_>,
-) -> Result<()> {
+) -> Result<Option<Dropped>> {
     if body.len() <= bytes_max {
-        return emit(body);
+        return emit(body).map(|()| None);
     }
-    let mut emitted_bytes = 0;
-    split_message(body, request, bytes_max, &mut |piece| {
+    let (mut emitted_bytes, mut dropped) = (0, None);
+    split_message(body, request, bytes_max, &mut dropped, &mut |piece| {
         emitted_bytes += piece.len();
         if emitted_bytes > body.len() * GROWTH_MAX {
             return Err(too_large("a resource or scope leaves too little room for its items"));
         }
         emit(piece)
-    })
+    })?;
+    match dropped {
+        Some(Dropped { error, .. }) if emitted_bytes == 0 => Err(error),
+        dropped => Ok(dropped),
+    }
+}
+
+fn leave_out(content: &[u8], message: &Message, dropped: &mut Option<Dropped>) {
+    let first = || {
+        let reason = format!("{} of {} bytes does not fit", message.name, content.len());
+        Dropped { items: 0, error: too_large(&reason) }
+    };
+    dropped.get_or_insert_with(first).items += count_innermost(content, message);
+}
+
+fn count_innermost(content: &[u8], message: &Message) -> usize {
+    if !message.fields.iter().any(|field| field.is_part) {
+        return 1;
+    }
+    let parts = fields(content, message).filter_map(|it| it.1);
+    parts.map(|part| count_innermost(part.content, part.message)).sum()
 }
 
 fn split_message(
     content: &[u8],
     message: &Message,
     bytes_max: usize,
+    dropped: &mut Option<Dropped>,
     emit: Emit<'_>,
 ) -> Result<()> {
-    let indivisible =
-        || too_large(&format!("{} of {} bytes does not fit", message.name, content.len()));
     let (mut bytes, mut parts, mut has_variant) = (Vec::new(), 0, false);
     for (encoded, part) in fields(content, message) {
         match part {
             Some(part) => {
                 (parts, has_variant) = (parts + 1, has_variant || !part.field.is_repeated)
             }
-            None if bytes.len() + encoded.len() > bytes_max => return Err(indivisible()),
+            None if bytes.len() + encoded.len() > bytes_max => {
+                parts = 0;
+                break;
+            }
             None => bytes.extend_from_slice(encoded),
         }
     }
     // A later member of a `oneof` replaces an earlier one, but only within one piece.
     if parts == 0 || has_variant && parts > 1 {
-        return Err(indivisible());
+        leave_out(content, message, dropped);
+        return Ok(());
     }
     let room = bytes_max - bytes.len();
     let mut piece = Piece { repeated_bytes: bytes.len(), bytes, emit };
@@ -70,9 +103,8 @@ fn split_message(
             continue;
         }
         let number = part.field.number;
-        let inner_max =
-            room.checked_sub(wire::header_bytes(number, room)).ok_or_else(indivisible)?;
-        split_message(part.content, part.message, inner_max, &mut |inner| {
+        let inner_max = room.saturating_sub(wire::header_bytes(number, room));
+        split_message(part.content, part.message, inner_max, dropped, &mut |inner| {
             piece.flush()?;
             wire::put_delimited(&mut piece.bytes, number, inner);
             Ok(())
@@ -82,9 +114,7 @@ fn split_message(
 }
 
 fn too_large(reason: &str) -> GatewayError {
-    GatewayError::TooLarge(format!(
-        "the request cannot be split into records: {reason}; raise max.message.bytes of the topic"
-    ))
+    GatewayError::TooLarge(format!("{reason} in a record; raise max.message.bytes of the topic"))
 }
 
 /// The copy of a message that is being filled with parts.
@@ -200,10 +230,24 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_nothing_fits_in_is_an_error() {
-        for bytes_max in 0..60 {
-            assert_eq!(pieces(&metrics(), &METRICS_REQUEST, bytes_max).unwrap_err().code(), 413);
+    fn at_lower_limits_each_data_point_is_kept_or_counted_and_keeping_none_is_an_error() {
+        let (body, mut partial_successes) = (metrics(), 0);
+        for bytes_max in 0..90 {
+            let mut kept = 0;
+            let result = split(&body, &METRICS_REQUEST, bytes_max, &mut |piece| {
+                assert!(piece.len() <= bytes_max);
+                kept += leaves(piece, &METRICS_REQUEST, b"").len();
+                Ok(())
+            });
+            match result.map(|dropped| dropped.map_or(0, |it| it.items)) {
+                Ok(dropped) => {
+                    assert!(kept > 0 && kept + dropped == 140, "{bytes_max}: {kept} + {dropped}");
+                    partial_successes += usize::from(dropped > 0);
+                }
+                Err(error) => assert_eq!((error.code(), kept), (413, 0), "{bytes_max}"),
+            }
         }
+        assert!(partial_successes > 10, "{partial_successes}");
     }
 
     #[test]

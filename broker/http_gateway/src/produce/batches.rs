@@ -1,15 +1,17 @@
 //! Collects the records of a request in batches, and rejects those that the broker would.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use client::BorrowedRecord;
-use config::TimestampType;
-use metadata::{Image, Topic};
+use config::{CompressionType, TimestampType};
+use metadata::Topic;
 use record::BatchBuilder;
 use runtime::time::wall_clock_ms;
 
+use super::sealed::SealedBatch;
+use crate::call::Call;
 use crate::error::{GatewayError, Result};
-use crate::memory::Reservation;
 use crate::topic_partition::check_partition;
 
 /// A shard validates a batch in one piece, and other clients' requests wait meanwhile.
@@ -22,11 +24,11 @@ const OVERHEAD_BYTES_MAX: usize = 128;
 const RESERVATION_BYTES: usize = 32 << 10;
 
 /// What a topic demands of its records.
+#[derive(Clone)]
 pub(super) struct Destination {
     name: String,
-    partitions: i32,
-    /// The partition of all records without a key, which thus keep their order.
-    keyless: i32,
+    /// `None` if it does not exist yet.
+    topic: Option<Arc<Topic>>,
     batch_bytes_max: usize,
     needs_keys: bool,
     /// `None` if the topic replaces timestamps.
@@ -34,6 +36,7 @@ pub(super) struct Destination {
 }
 
 /// The timestamps that a topic accepts.
+#[derive(Clone)]
 struct TimeLimits {
     /// When the request began.
     start_ms: i64,
@@ -54,16 +57,10 @@ impl TimeLimits {
 }
 
 impl Destination {
-    /// `turn` picks the partition for records without a key, among those that have a leader.
-    pub fn of(image: &Image, topic: &Topic, turn: usize) -> Destination {
-        let count = topic.partitions.len();
-        let mut candidates = (0..count).map(|step| ((turn % count + step) % count) as i32);
-        let is_led =
-            |index: &i32| image.placement(topic, *index).is_some_and(|it| it.leader.is_some());
+    pub fn of(topic: &Arc<Topic>) -> Destination {
         Destination {
             name: topic.name.to_string(),
-            partitions: count as i32,
-            keyless: candidates.find(is_led).unwrap_or(0),
+            topic: Some(topic.clone()),
             batch_bytes_max: topic.config.max_message_bytes,
             needs_keys: topic.config.cleanup_policy.compact,
             times: (topic.config.timestamp_type == TimestampType::CreateTime).then(|| TimeLimits {
@@ -79,8 +76,7 @@ impl Destination {
         let name = name.to_owned();
         Destination {
             name,
-            partitions: 0,
-            keyless: 0,
+            topic: None,
             batch_bytes_max: usize::MAX,
             needs_keys: false,
             times: None,
@@ -98,8 +94,21 @@ pub(super) struct Placement {
 /// The batches of one partition, in order.
 #[derive(Default)]
 pub(super) struct Queue {
-    pub batches: VecDeque<BatchBuilder>,
+    pub batches: VecDeque<SealedBatch>,
+    /// The last batch, while it takes records.
+    open: Option<BatchBuilder>,
     records: u32,
+}
+
+impl Queue {
+    /// Ends the open batch, and returns the bytes that its compression has saved.
+    fn seal(&mut self, compresses: bool) -> usize {
+        let Some(builder) = self.open.take() else { return 0 };
+        let (plain_bytes, batch) = (builder.size(), SealedBatch::of(builder, compresses));
+        let saved_bytes = plain_bytes - batch.size();
+        self.batches.push_back(batch);
+        saved_bytes
+    }
 }
 
 /// The records of a request, ready to be sent.
@@ -114,13 +123,20 @@ pub(super) struct Filled {
 pub(crate) struct Batches<'a> {
     destination: Destination,
     filled: Filled,
-    memory: &'a Reservation,
-    unreserved_bytes: usize,
+    call: &'a Call,
+    /// A body that came compressed is stored so, unless the topic has a codec of its own.
+    compresses: bool,
+    /// Of `filled`.
+    used_bytes: usize,
+    reserved_bytes: usize,
 }
 
 impl<'a> Batches<'a> {
-    pub(super) fn new(destination: Destination, memory: &'a Reservation) -> Batches<'a> {
-        Batches { destination, filled: Filled::default(), memory, unreserved_bytes: 0 }
+    pub(super) fn new(destination: Destination, call: &'a Call) -> Batches<'a> {
+        let codec = destination.topic.as_ref().map(|topic| topic.config.compression);
+        let compresses = call.was_compressed() && codec == Some(CompressionType::Producer);
+        let filled = Filled::default();
+        Batches { destination, filled, call, compresses, used_bytes: 0, reserved_bytes: 0 }
     }
 
     /// The largest key and value that a record without headers may have together.
@@ -130,19 +146,18 @@ impl<'a> Batches<'a> {
 
     /// Whether the records are only checked and then dropped, because the topic does not exist yet.
     pub fn is_trial(&self) -> bool {
-        self.destination.partitions == 0
+        self.destination.topic.is_none()
     }
 
     /// Drops the records that have been added.
     pub fn clear(&mut self) {
-        self.filled = Filled::default();
+        (self.filled, self.used_bytes) = Default::default();
     }
 
     /// Adds a record. Unless it names a partition, its key picks one as in Kafka's clients.
     pub fn push(&mut self, record: &BorrowedRecord<'_>) -> Result<()> {
         let BorrowedRecord { timestamp_ms: time, key, value, headers, .. } = *record;
-        let Destination { ref name, partitions, batch_bytes_max, needs_keys, .. } =
-            self.destination;
+        let Destination { ref name, ref topic, batch_bytes_max, needs_keys, .. } = self.destination;
         let number = self.filled.placements.len() + 1;
         if number > RECORDS_MAX {
             return Err(GatewayError::TooLarge(format!(
@@ -158,15 +173,15 @@ impl<'a> Batches<'a> {
                 format!("the timestamp of record {number} exceeds {limit} of topic {name}");
             return Err(GatewayError::Invalid(message));
         }
-        if partitions == 0 {
+        let Some(topic) = topic else {
             self.filled.placements.push(Placement { partition: 0, position: 0 });
             return Ok(());
-        }
-        let partition = self.partition_of(record)?;
+        };
+        let partition = self.partition_of(topic, record)?;
         let queue = self.filled.queues.entry(partition).or_default();
         let size_with =
             |batch: &BatchBuilder| batch.size() + batch.record_size(time, key, value, headers);
-        if queue.batches.back().is_none_or(|it| size_with(it) > BATCH_BYTES.min(batch_bytes_max)) {
+        if queue.open.as_ref().is_none_or(|it| size_with(it) > BATCH_BYTES.min(batch_bytes_max)) {
             let batch = BatchBuilder::new();
             let bytes = size_with(&batch);
             if bytes > batch_bytes_max {
@@ -175,31 +190,42 @@ impl<'a> Batches<'a> {
                      {batch_bytes_max}"
                 )));
             }
-            self.unreserved_bytes += size_of::<BatchBuilder>() + batch.size();
-            queue.batches.push_back(batch);
+            self.used_bytes += size_of::<BatchBuilder>() + batch.size();
+            self.used_bytes -= queue.seal(self.compresses);
+            queue.open = Some(batch);
         }
-        let batch = queue.batches.back_mut().expect("a batch is open");
+        let batch = queue.open.as_mut().expect("a batch is open");
         let before = batch.size();
         batch.push(time, key, value, headers).map_err(|e| GatewayError::TooLarge(e.to_string()))?;
         self.filled.placements.push(Placement { partition, position: queue.records });
         queue.records += 1;
-        self.unreserved_bytes += batch.size() - before + size_of::<Placement>();
-        if self.unreserved_bytes >= RESERVATION_BYTES {
-            self.memory.grow(std::mem::take(&mut self.unreserved_bytes))?;
+        self.used_bytes += batch.size() - before + size_of::<Placement>();
+        if self.used_bytes >= self.reserved_bytes + RESERVATION_BYTES {
+            self.call.memory.grow(self.used_bytes - self.reserved_bytes)?;
+            self.reserved_bytes = self.used_bytes;
         }
         Ok(())
     }
 
-    fn partition_of(&self, record: &BorrowedRecord<'_>) -> Result<i32> {
-        let Destination { ref name, partitions: count, keyless, .. } = self.destination;
-        match (record.partition, record.key) {
-            (Some(partition), _) => check_partition(name, partition, count).map(|()| partition),
-            (None, Some(key)) => Ok(record::partition_of_key(key, count)),
-            (None, None) => Ok(keyless),
-        }
+    fn partition_of(&self, topic: &Topic, record: &BorrowedRecord<'_>) -> Result<i32> {
+        let (count, Call { user, keyless_partition, .. }) =
+            (topic.partitions.len() as i32, self.call);
+        let partition = match (record.partition, record.key, keyless_partition.get()) {
+            (None, Some(key), _) => record::partition_of_key(key, count),
+            (Some(partition), ..) | (None, None, Some(&partition)) => partition,
+            (None, None, None) => {
+                let image = user.image()?;
+                *keyless_partition.get_or_init(|| user.gateway.producer.turns.take(&image, topic))
+            }
+        };
+        check_partition(&topic.name, partition, count).map(|()| partition)
     }
 
-    pub(super) fn finish(self) -> Filled {
-        self.filled
+    pub(super) fn finish(mut self) -> Result<Filled> {
+        for queue in self.filled.queues.values_mut() {
+            self.used_bytes -= queue.seal(self.compresses);
+        }
+        self.call.memory.grow(self.used_bytes.saturating_sub(self.reserved_bytes))?;
+        Ok(self.filled)
     }
 }

@@ -153,9 +153,8 @@ impl Lane<'_> {
     }
 
     fn next_batch(&mut self) -> Bytes {
-        let batch = self.queue.batches.front_mut().expect("the lane is open");
-        batch.set_producer(self.lease.as_mut().expect("a lane is sent with a lease").begin());
-        Bytes::copy_from_slice(batch.finish().expect("the batch is not compressed"))
+        let batch = self.queue.batches.front().expect("the lane is open");
+        batch.sent_by(self.lease.as_mut().expect("a lane is sent with a lease").begin())
     }
 
     /// Applies the leader's response to the current batch.
@@ -202,7 +201,7 @@ impl Lane<'_> {
     }
 
     fn acknowledge(&mut self, result: &PartitionProduceResponse) {
-        let records = self.queue.batches.pop_front().expect("the lane is open").len();
+        let records = self.queue.batches.pop_front().expect("the lane is open").records;
         self.lease.as_mut().expect("a lane is sent with a lease").acknowledge(records);
         let position = self.outcome.stored.last().map_or(0, |last| last.position + last.records);
         self.outcome.stored.push(StoredBatch {
@@ -236,6 +235,7 @@ impl Lane<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::sealed::SealedBatch;
     use super::*;
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
         let gap = ErrorCode::OutOfOrderSequenceNumber.code();
         let gap = PartitionProduceResponse::default().with_error_code(gap);
         let mut lane = Lane::default();
-        lane.queue.batches.push_back(record::BatchBuilder::new());
+        lane.queue.batches.push_back(SealedBatch::of(record::BatchBuilder::new(), false));
         lane.settle("t", Some(&gap));
         assert!(lane.is_open(), "the loss of another request's batch is no reason to fail");
 

@@ -5,7 +5,9 @@ mod delivery;
 mod outcome;
 mod quotas;
 mod request;
+mod sealed;
 mod sequences;
+mod turns;
 
 pub(crate) use batches::Batches;
 pub(crate) use outcome::Outcome;

@@ -1,7 +1,6 @@
 //! The steps from a request's body to acknowledged records.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use client::ClientError;
 use metadata::Topic;
@@ -16,6 +15,7 @@ use super::delivery::{RETRY_PAUSE, RETRY_TIMEOUT, deliver};
 use super::outcome::Outcome;
 use super::quotas::Throttles;
 use super::sequences::Sequences;
+use super::turns::Turns;
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::kafka;
@@ -28,8 +28,7 @@ const METADATA_VERSION: i16 = 12;
 pub(crate) struct Producer {
     pub(super) sequences: Sequences,
     pub(super) throttles: Throttles,
-    /// Spreads the requests without keys over the partitions.
-    requests: AtomicUsize,
+    pub(super) turns: Turns,
 }
 
 /// Has `fill` turn the body into records on a worker, and then writes them to `topic`. An error
@@ -44,24 +43,26 @@ pub(crate) async fn produce<T: Send + 'static>(
     call.user.authorize(Operation::Write, Resource::topic(topic))?;
     let producer = &call.user.gateway.producer;
     producer.throttles.wait(call.user.name()).await?;
+    call.load().await?;
     let fill = Arc::new(fill);
     let build = |destination: Destination| {
         let fill = fill.clone();
         call.blocking(move |call| {
-            let mut batches = Batches::new(destination, &call.memory);
-            Ok((fill(call, &mut batches)?, batches.finish()))
+            let mut batches = Batches::new(destination.clone(), call);
+            Ok((fill(call, &mut batches)?, batches.finish()?))
         })
     };
     let known = call.user.image()?.topic(topic).cloned();
     let topic = match known {
         Some(topic) => topic,
         None => {
+            let held_bytes = call.memory.bytes();
             build(Destination::absent(topic)).await?;
+            call.memory.shrink(call.memory.bytes() - held_bytes);
             create(&call.user, topic).await?
         }
     };
-    let turn = producer.requests.fetch_add(1, Relaxed);
-    let (result, filled) = build(Destination::of(&*call.user.image()?, &topic, turn)).await?;
+    let (result, filled) = build(Destination::of(&topic)).await?;
     Ok((result, deliver(&call.user, &topic, filled).await))
 }
 

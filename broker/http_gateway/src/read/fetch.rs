@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ClientError, Isolation};
-use http_server::Bytes;
+use http_server::{Bytes, Charge};
 use metadata::NodeId;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -13,13 +13,14 @@ use protocol::{ErrorCode, Uuid};
 
 use super::offsets::{self, OutOfRange};
 use crate::error::{GatewayError, Result};
-use crate::memory::Reservation;
+use crate::memory::Access;
 use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
 
 /// Names topics by id, so that a recreated topic is not read at the old one's offsets.
 const FETCH_VERSION: i16 = 13;
 const WAIT_MS: i32 = 1_000;
+const BYTES_MAX: i32 = 512 << 10;
 /// A fetch with an error returns at once, so the next one is delayed.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -33,7 +34,7 @@ pub(super) struct Buffer {
     /// Producer ids and first offsets.
     pub aborted: Vec<(i64, i64)>,
     /// For the whole response, which `batches` keeps in memory.
-    _memory: Arc<Reservation>,
+    pub memory: Arc<Charge>,
 }
 
 #[derive(Default)]
@@ -58,27 +59,27 @@ impl Fetched {
     }
 }
 
-/// Waits for records at these positions. The earlier partitions get the bytes first.
+/// Reads at these positions, and `may_wait` for records. The earlier partitions get the bytes first.
 pub(super) async fn fetch(
     user: &User,
     leader: NodeId,
     wanted: &[(TopicPartition, i64)],
-    bytes_max: i32,
+    may_wait: bool,
 ) -> Fetched {
     let mut fetched = Fetched::default();
-    if let Err(error) = fill(&mut fetched, user, leader, wanted, bytes_max).await {
+    if let Err(error) = fill(&mut fetched, user, leader, wanted, may_wait).await {
         fetched.fail(error);
     }
     fetched
 }
 
-fn request(wanted: &[(TopicPartition, i64)], bytes_max: i32) -> FetchRequest {
+fn request(wanted: &[(TopicPartition, i64)], may_wait: bool) -> FetchRequest {
     let topics = wanted.chunk_by(|a, b| a.0.id == b.0.id).map(|own| {
         let partitions = own.iter().map(|(partition, offset)| {
             FetchPartition::default()
                 .with_partition(partition.index)
                 .with_fetch_offset(*offset)
-                .with_partition_max_bytes(bytes_max)
+                .with_partition_max_bytes(BYTES_MAX)
         });
         FetchTopic::default()
             .with_topic_id(Uuid::from_bytes(own[0].0.id.0))
@@ -86,9 +87,9 @@ fn request(wanted: &[(TopicPartition, i64)], bytes_max: i32) -> FetchRequest {
     });
     FetchRequest::default()
         .with_isolation_level(Isolation::ReadCommitted as i8)
-        .with_max_wait_ms(WAIT_MS)
+        .with_max_wait_ms(if may_wait { WAIT_MS } else { 0 })
         .with_min_bytes(1)
-        .with_max_bytes(bytes_max)
+        .with_max_bytes(BYTES_MAX)
         .with_session_epoch(-1)
         .with_topics(topics.collect())
 }
@@ -98,15 +99,25 @@ async fn fill(
     user: &User,
     leader: NodeId,
     wanted: &[(TopicPartition, i64)],
-    bytes_max: i32,
+    may_wait: bool,
 ) -> Result<()> {
-    let request = request(wanted, bytes_max);
-    let (response, throttle) = user.call(leader, FETCH_VERSION, &request).await?;
-    fetched.pause = throttle;
-    ClientError::check(|| format!("fetch from node {}", leader.0), response.error_code, None)?;
-    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let bytes = all.filter_map(|found| found.records.as_ref()).map(Bytes::len).sum();
-    let memory = Arc::new(user.reserve_for_read(bytes)?);
+    let request = request(wanted, may_wait);
+    let reservation = user.reservation(Access::Read(&wanted[0].0.topic));
+    // A response that finds no memory is dropped, and fetched again when there is room for it.
+    let (response, memory) = loop {
+        let (response, throttle) = user.call(leader, FETCH_VERSION, &request).await?;
+        fetched.pause = throttle;
+        ClientError::check(|| format!("fetch from node {}", leader.0), response.error_code, None)?;
+        let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes: usize = all.filter_map(|found| found.records.as_ref()).map(Bytes::len).sum();
+        match reservation.charge_input(bytes) {
+            Ok(memory) => break (response, Arc::new(memory)),
+            Err(shortage) if !throttle.is_zero() => return Err(shortage.into()),
+            Err(_) => drop(response),
+        }
+        reservation.await_input(bytes.max(BYTES_MAX as usize)).await?;
+    };
+    reservation.shrink(0);
     let by_id: BTreeMap<_, _> = wanted.iter().map(|it| ((it.0.id.0, it.0.index), it)).collect();
     let mut outside = Positions::new();
     for topic in response.responses {
@@ -122,7 +133,7 @@ async fn fill(
                     next: *offset,
                     batches,
                     aborted: aborted.map(|it| (it.producer_id.0, it.first_offset)).collect(),
-                    _memory: memory.clone(),
+                    memory: memory.clone(),
                 }),
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                     outside.insert(partition.clone(), *offset);

@@ -1,10 +1,13 @@
-//! Keeps one fetch waiting at each leader, and buffers what they return. Lives on the listener's
-//! thread, and takes a worker only to write a page.
+//! Keeps one fetch waiting at each leader, and buffers what they return. Lives on the port's
+//! threads, and takes a worker only to write a page.
 //!
 //! The caller owns the positions. A fetch or a buffer that does not begin at the caller's current
 //! position is discarded, so dropping a page or this whole value never skips a record.
+//!
+//! No partition starves, however rarely or little the caller reads: the first fetches after a pause
+//! are awaited together, and the partitions that were served longest ago come first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,9 +23,8 @@ use crate::error::{GatewayError, Result};
 use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
 
-const FETCH_BYTES_MAX: i32 = 512 << 10;
-/// After a lack of memory. A reservation of this size never fails, but one batch may be larger.
-const SMALL_FETCH_BYTES_MAX: i32 = 32 << 10;
+/// How long the records of one leader wait for the first response of the others.
+const GATHER_TIME_MAX: Duration = Duration::from_secs(1);
 /// Outlasts an election.
 const STALE_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -33,7 +35,9 @@ pub(crate) struct Fetcher {
     /// Numbers the fetches, because an aborted one may have finished already.
     fetches: u64,
     buffers: Vec<Buffer>,
-    lacks_memory: bool,
+    /// Numbers the steps of all pages, and has the last of each partition.
+    steps: u64,
+    last_steps: BTreeMap<TopicPartition, u64>,
     /// Since when this node has been unable to read a partition, and may be cut off.
     stale_since: Option<Instant>,
 }
@@ -43,8 +47,8 @@ struct Leader {
     pending: Option<Pending>,
     /// The end of a throttle time, or of the pause after a failure.
     not_before: Option<Instant>,
-    /// The next fetch begins after this partition, so that a busy one does not starve the others.
-    last_served: Option<TopicPartition>,
+    /// Whether it has responded since the last pause. Until then a fetch does not wait for records.
+    has_responded: bool,
     /// The last fetch did not reach the leader of each partition.
     is_unavailable: bool,
 }
@@ -53,6 +57,8 @@ struct Pending {
     number: u64,
     wanted: Vec<(TopicPartition, i64)>,
     task: AbortHandle,
+    /// Set for the first fetch after a pause.
+    awaited_until: Option<Instant>,
 }
 
 pub(crate) enum Progress {
@@ -64,7 +70,8 @@ pub(crate) enum Progress {
 }
 
 impl Fetcher {
-    /// Waits for a fetch to return, at most until `deadline`. Cancelling it loses nothing.
+    /// Waits for a fetch to return, at most until `deadline`, except for the first fetches after a
+    /// pause. Cancelling it loses nothing.
     pub async fn wait(
         &mut self,
         user: &User,
@@ -74,18 +81,37 @@ impl Fetcher {
         self.buffers.retain(|it| {
             positions.get(&it.partition) == Some(&it.next) && user.may_read(&it.partition.topic)
         });
-        if !self.buffers.is_empty() {
-            return Ok(Progress::Buffered);
+        if self.buffers.is_empty() {
+            self.send(user, positions)?;
         }
-        self.send(user, positions)?;
-        match timeout_at(deadline, self.tasks.join_next()).await {
-            Ok(Some(Ok((leader, number, fetched)))) => self.receive(leader, number, fetched),
-            Ok(Some(Err(_))) | Err(_) => Ok(Progress::Idle),
-            Ok(None) => {
-                sleep_until(deadline).await;
-                Ok(Progress::Idle)
+        loop {
+            let joined = match self.gathers_until().or(self.buffers.is_empty().then_some(deadline))
+            {
+                Some(until) if self.tasks.is_empty() => {
+                    sleep_until(until).await;
+                    None
+                }
+                Some(until) => timeout_at(until, self.tasks.join_next()).await.ok().flatten(),
+                None => self.tasks.try_join_next(),
+            };
+            let Some(joined) = joined else { break };
+            let Ok((leader, number, fetched)) = joined else { continue };
+            let out_of_range = self.receive(leader, number, fetched, positions)?;
+            if !out_of_range.is_empty() {
+                return Ok(Progress::OutOfRange(out_of_range));
+            }
+            if self.buffers.is_empty() && self.gathers_until().is_none() {
+                break;
             }
         }
+        self.buffers.retain(|it| user.may_read(&it.partition.topic));
+        self.buffers.sort_by_key(|it| self.last_steps.get(&it.partition));
+        Ok(if self.buffers.is_empty() { Progress::Idle } else { Progress::Buffered })
+    }
+
+    fn gathers_until(&self) -> Option<Instant> {
+        let awaited = self.leaders.values().filter_map(|it| it.pending.as_ref()?.awaited_until);
+        awaited.max().filter(|until| *until > Instant::now())
     }
 
     /// Writes buffered records with about `data_bytes_max` of keys and values, and at least one.
@@ -96,10 +122,23 @@ impl Fetcher {
         format: &Arc<F>,
         data_bytes_max: usize,
     ) -> Result<Page> {
-        let mut page = page::write(user, format, &self.buffers, data_bytes_max).await;
+        let mut page = loop {
+            let mut page = page::write(user, format, &self.buffers, data_bytes_max).await;
+            // With the memory of its buffers, a page cannot wait for what only it would free.
+            let (mut reservations, bytes) =
+                (self.buffers.iter().map(|it| it.memory.reservation()), page.text.len());
+            page.memory = reservations.find_map(|it| it.charge(bytes).ok());
+            if page.memory.is_some() {
+                break page;
+            }
+            drop(page);
+            let first = self.buffers[0].memory.reservation().clone();
+            first.await_room(bytes).await.inspect_err(|_| self.release())?;
+        };
         self.buffers.drain(..page.finished_buffers);
         if let Some(error) = page.failure.take() {
-            self.buffers.remove(0);
+            let failed = self.buffers.remove(0);
+            self.note_served(failed.partition);
             return Err(error);
         }
         if let (Some(buffer), Some(step)) = (self.buffers.first_mut(), page.steps.last())
@@ -107,14 +146,13 @@ impl Fetcher {
         {
             buffer.next = step.to;
         }
-        // A reader that is alone must not fail for the memory of its own buffers.
-        let reserved = user.reserve_for_read(page.text.len()).or_else(|_| {
-            self.release();
-            self.lacks_memory = true;
-            user.reserve_for_read(page.text.len())
-        });
-        page.memory = Some(reserved?);
+        page.steps.iter().for_each(|step| self.note_served(step.partition.clone()));
         Ok(page)
+    }
+
+    fn note_served(&mut self, partition: TopicPartition) {
+        self.steps += 1;
+        self.last_steps.insert(partition, self.steps);
     }
 
     /// Fails at intervals while other nodes may serve records that this one cannot reach. Its
@@ -132,7 +170,9 @@ impl Fetcher {
     pub fn release(&mut self) {
         self.buffers.clear();
         self.tasks = JoinSet::new();
-        self.leaders.values_mut().for_each(|leader| leader.pending = None);
+        for leader in self.leaders.values_mut() {
+            (leader.pending, leader.has_responded) = (None, false);
+        }
     }
 
     /// Replaces each fetch whose leader has other partitions or positions by now.
@@ -156,7 +196,8 @@ impl Fetcher {
                 stale.task.abort();
             }
         }
-        let bytes_max = if self.lacks_memory { SMALL_FETCH_BYTES_MAX } else { FETCH_BYTES_MAX };
+        self.last_steps
+            .retain(|partition, _| positions.is_empty() || positions.contains_key(partition));
         for (node, wanted) in by_leader {
             let leader = self.leaders.entry(node).or_default();
             if leader.pending.is_some() {
@@ -164,39 +205,41 @@ impl Fetcher {
             }
             self.fetches += 1;
             let (user, number, not_before) = (user.clone(), self.fetches, leader.not_before);
-            let mut rotated = wanted.clone();
-            let last = leader.last_served.as_ref();
-            rotated.rotate_left(wanted.partition_point(|it| Some(&it.0) <= last));
+            let (mut ordered, may_wait) = (wanted.clone(), leader.has_responded);
+            ordered.sort_by_key(|it| self.last_steps.get(&it.0));
             let task = self.tasks.spawn_local(async move {
                 if let Some(time) = not_before {
                     sleep_until(time).await;
                 }
-                (node, number, fetch(&user, node, &rotated, bytes_max).await)
+                (node, number, fetch(&user, node, &ordered, may_wait).await)
             });
-            leader.pending = Some(Pending { number, wanted, task });
+            let awaited_until = (!may_wait).then(|| Instant::now() + GATHER_TIME_MAX);
+            leader.pending = Some(Pending { number, wanted, task, awaited_until });
         }
         Ok(())
     }
 
-    fn receive(&mut self, node: NodeId, number: u64, fetched: Fetched) -> Result<Progress> {
+    fn receive(
+        &mut self,
+        node: NodeId,
+        number: u64,
+        fetched: Fetched,
+        positions: &Positions,
+    ) -> Result<Vec<OutOfRange>> {
         let leader = self.leaders.entry(node).or_default();
         if leader.pending.take_if(|it| it.number == number).is_none() {
-            return Ok(Progress::Idle);
+            return Ok(Vec::new());
         }
-        let Fetched { buffers, out_of_range, failure, is_unavailable, pause } = fetched;
-        leader.is_unavailable = is_unavailable;
+        let Fetched { mut buffers, mut out_of_range, failure, is_unavailable, pause } = fetched;
+        (leader.has_responded, leader.is_unavailable) = (true, is_unavailable);
         leader.not_before = (!pause.is_zero()).then(|| Instant::now() + pause);
-        // Later buffers may hold only a part of a batch, so only the first is sure to be read.
-        if let Some(first) = buffers.first() {
-            leader.last_served = Some(first.partition.clone());
-        }
-        self.buffers = buffers;
-        let was_small = self.lacks_memory;
-        self.lacks_memory = matches!(failure, Some(GatewayError::Overloaded(_)));
-        match failure {
-            _ if !out_of_range.is_empty() => Ok(Progress::OutOfRange(out_of_range)),
-            Some(error) if was_small || !self.lacks_memory => Err(error),
-            _ => Ok(Progress::Idle),
-        }
+        // Positions may have changed since the fetch was sent, and so may a partition's leader.
+        let buffered: BTreeSet<_> = self.buffers.iter().map(|it| &it.partition).collect();
+        buffers.retain(|it| {
+            positions.get(&it.partition) == Some(&it.next) && !buffered.contains(&it.partition)
+        });
+        out_of_range.retain(|it| positions.get(&it.partition) == Some(&it.offset));
+        self.buffers.extend(buffers);
+        failure.filter(|_| out_of_range.is_empty()).map_or(Ok(out_of_range), Err)
     }
 }

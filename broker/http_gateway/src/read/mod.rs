@@ -13,4 +13,4 @@ mod sending;
 pub(crate) use fetcher::{Fetcher, Progress};
 pub(crate) use json::{push_base64, push_json, push_string};
 pub(crate) use page::{Field, Format, Shown, Step};
-pub(crate) use sending::send_page;
+pub(crate) use sending::{Text, send_page};

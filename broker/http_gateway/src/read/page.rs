@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use http_server::Bytes;
+use http_server::{Bytes, Charge};
 use record::codec::DECOMPRESSED_BYTES_MAX;
 use record::{
     BatchError, BatchHeader, CodecError, Decompressor, FetchedBatch, FetchedBatches, Headers,
@@ -14,8 +14,8 @@ use registry::AvroJson;
 
 use super::fetch::Buffer;
 use super::schemas::Decoded;
+use super::sending::Text;
 use crate::error::{GatewayError, Result};
-use crate::memory::Reservation;
 use crate::topic_partition::TopicPartition;
 use crate::user::User;
 
@@ -71,7 +71,7 @@ pub(crate) struct Step {
 pub(crate) struct Page {
     pub steps: Vec<Step>,
     pub(super) text: Vec<u8>,
-    pub(super) memory: Option<Reservation>,
+    pub(super) memory: Option<Charge>,
     /// The number of leading buffers that have been read to their end.
     pub(super) finished_buffers: usize,
     /// Why the next buffer cannot be read. Set only if the page has no steps.
@@ -87,15 +87,9 @@ impl Page {
     }
 
     /// The text between a prefix and a suffix. Its memory is reserved until it has been sent.
-    pub fn into_bytes(mut self, prefix: &str, suffix: &str) -> Bytes {
-        self.text = [prefix.as_bytes(), &self.text, suffix.as_bytes()].concat();
-        Bytes::from_owner(self)
-    }
-}
-
-impl AsRef<[u8]> for Page {
-    fn as_ref(&self) -> &[u8] {
-        &self.text
+    pub fn into_text(self, prefix: &str, suffix: &str) -> Text {
+        let bytes = Bytes::from([prefix.as_bytes(), &self.text, suffix.as_bytes()].concat());
+        Text { bytes, memory: self.memory }
     }
 }
 
@@ -206,7 +200,7 @@ impl<F: Format> Writer<F> {
                 }
             }
         }
-        let bytes_max = self.user.gateway.body_bytes_max;
+        let bytes_max = self.user.gateway.memory.body_bytes_max;
         let is_oversized = |record: &Record<'_>| weight(record) > bytes_max;
         let decodes = |record: &Record<'_>| self.format.decodes_schemas() && !is_oversized(record);
         let decode = |is_key| {

@@ -1,13 +1,12 @@
 //! `GET /v3/clusters[/{id}]`, from which a client learns the cluster id. As in Kafka, every user may.
 
 use http_server::Response;
-use http_server::header::HOST;
 use metadata::Image;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
-use crate::response;
+use crate::{response, urls};
 
 /// The gateway does not serve these, but clients that are generated from Confluent's OpenAPI
 /// document reject a cluster without them.
@@ -62,7 +61,6 @@ fn view(call: &Call, image: &Image) -> Value {
 }
 
 fn clusters_url(call: &Call) -> String {
-    let scheme = if call.user.gateway.broker.has_tls() { "https" } else { "http" };
-    let origin = call.header(HOST.as_str()).map(|host| format!("{scheme}://{host}"));
+    let origin = urls::of_request(&call.request, call.user.gateway.broker.has_tls());
     format!("{}/v3/clusters", origin.unwrap_or_default())
 }

@@ -6,13 +6,15 @@
 
 mod cluster;
 mod formats;
-mod json;
+mod object_ends;
 mod produce_v2;
 mod produce_v3;
 mod records_v3;
 mod routes;
 mod sink;
+mod stream_v3;
 mod topics;
 mod writer_schemas;
 
-pub(crate) use routes::{route_v2, route_v3};
+pub(crate) use object_ends::ObjectEnds;
+pub(crate) use routes::{route_root, route_v2, route_v3};

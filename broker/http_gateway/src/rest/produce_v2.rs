@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::formats::{Datum, Encoding, Format, Plain};
-use super::json::{self, Integer};
 use super::routes::V2_JSON;
 use super::sink::{self, Draft, Produced, SIDES, Sink};
 use super::writer_schemas::subject_of_topic;
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::json::{self, Integer};
 use crate::produce::Outcome;
 use crate::response;
 

@@ -6,10 +6,10 @@ use http_server::{Response, StatusCode};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::cluster;
 use super::formats::{Encoding, Format};
 use super::records_v3::{Receipt, read_batch, read_stream};
 use super::sink::{self, Produced};
+use super::{cluster, stream_v3};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::response;
@@ -19,7 +19,38 @@ const RESULT_BYTES: usize = 512;
 /// Follows each result outside a batch, as in Confluent's streaming mode.
 const SEPARATOR: &[u8] = b"\r\n";
 
+/// A body without a length is in Confluent's streaming mode.
 pub(super) async fn produce(call: &Arc<Call>, cluster: &str, topic: &str) -> Result<Response> {
+    let is_stream = call.upload.length().is_none() && call.coding()?.is_none();
+    if is_stream {
+        call.upload.abandon();
+    }
+    check(call, cluster)?;
+    match is_stream {
+        true => stream_v3::produce(call, cluster, topic).await,
+        false => produce_whole(call, cluster, topic).await,
+    }
+}
+
+fn check(call: &Call, cluster: &str) -> Result<()> {
+    cluster::check_id(call, cluster)?;
+    match call.media_type() == response::JSON {
+        true => Ok(()),
+        false => Err(GatewayError::MediaType { expected: response::JSON }),
+    }
+}
+
+/// The result of a record that was not sent.
+pub(super) fn failure_line(error: &GatewayError) -> Vec<u8> {
+    [&response::of_error(error).body()[..], SEPARATOR].concat()
+}
+
+/// Responds with one line for each record. An error means that none was sent.
+pub(super) async fn produce_whole(
+    call: &Arc<Call>,
+    cluster: &str,
+    topic: &str,
+) -> Result<Response> {
     let report = Report::of(call, cluster, topic, false).await?;
     call.blocking(move |_| {
         let mut body = Vec::new();
@@ -41,6 +72,7 @@ pub(super) async fn produce_batch(
     cluster: &str,
     topic: &str,
 ) -> Result<Response> {
+    check(call, cluster)?;
     let report = Report::of(call, cluster, topic, true).await?;
     call.blocking(move |_| {
         let mut results = BatchResults::default();
@@ -111,10 +143,6 @@ struct PartView<'a> {
 impl Report {
     /// Writes the records of the request.
     async fn of(call: &Arc<Call>, cluster: &str, topic: &str, is_batch: bool) -> Result<Report> {
-        cluster::check_id(call, cluster)?;
-        if call.media_type() != response::JSON {
-            return Err(GatewayError::MediaType { expected: response::JSON });
-        }
         let (name, result_bytes) = (topic.to_owned(), RESULT_BYTES + 3 * topic.len());
         let produced = sink::produce(call, topic, result_bytes, move |text, sink| match is_batch {
             true => read_batch(&name, text, sink),

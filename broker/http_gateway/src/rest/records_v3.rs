@@ -9,13 +9,13 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::formats::{self, Datum, Encoding, Format};
-use super::json::{self, Integer};
 use super::sink::{Draft, Header, Sink};
 use super::writer_schemas::subject_of_topic;
 use crate::error::{GatewayError, Result};
+use crate::json::{self, Integer};
 
 /// The result of a record can be fifty times as long as the record.
-const RECORDS_MAX: usize = 10_000;
+pub(super) const RECORDS_MAX: usize = 10_000;
 /// A parsed header takes many times its text.
 const HEADERS_MAX: usize = 1_000;
 const ID_BYTES_MAX: usize = 80;

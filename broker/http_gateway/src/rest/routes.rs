@@ -1,15 +1,28 @@
-//! Which handler serves which path below `/topics` and `/v3`.
+//! Which handler serves which path of the proxy's metadata and produce routes.
 
 use std::sync::Arc;
 
 use http_server::{Method, Response};
 
+use serde_json::json;
+
 use super::{cluster, produce_v2, produce_v3, topics};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::response;
 
 /// The media type of the responses of version 2.
 pub(super) const V2_JSON: &str = "application/vnd.kafka.v2+json";
+
+/// `GET /`, which health checks of the proxy call, and `GET /brokers`. As in Kafka, every user may.
+pub(crate) fn route_root(call: &Call, path: &[&str]) -> Result<Response> {
+    if path.is_empty() {
+        return Ok(response::of_json(V2_JSON, &json!({})));
+    }
+    let image = call.user.image()?;
+    let ids: Vec<i32> = image.brokers().filter(|it| !it.1.fenced).map(|it| it.0.0).collect();
+    Ok(response::of_json(V2_JSON, &json!({ "brokers": ids })))
+}
 
 pub(crate) async fn route_v2(call: &Arc<Call>, path: &[&str]) -> Result<Response> {
     let method = call.request.method();
@@ -23,7 +36,12 @@ pub(crate) async fn route_v2(call: &Arc<Call>, path: &[&str]) -> Result<Response
         [topic, "partitions", index] if is_post => {
             produce_v2::produce(call, topic, Some(number(index)?)).await
         }
-        [] | [_] | [_, "partitions"] | [_, "partitions", _] => Err(GatewayError::Method),
+        [topic, "partitions", index, "offsets"] if is_get => {
+            topics::offsets(call, topic, number(index)?).await
+        }
+        [] | [_] | [_, "partitions"] | [_, "partitions", _] | [_, "partitions", _, "offsets"] => {
+            Err(GatewayError::Method)
+        }
         _ => Err(GatewayError::NoRoute),
     }
 }

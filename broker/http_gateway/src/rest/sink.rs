@@ -8,12 +8,11 @@ use std::sync::Arc;
 use client::BorrowedRecord;
 
 use super::formats::Datum;
-use super::json;
 use super::writer_schemas::{Registered, WriterSchemas};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::produce::{self, Batches, Outcome};
-use crate::text;
+use crate::{json, text};
 
 /// Records are encoded once they take this much. Other users' jobs wait for one such chunk.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -63,7 +62,7 @@ pub(super) async fn produce<T: Send + 'static>(
     read: impl for<'a, 'b> Fn(&'a str, &mut Sink<'a, 'b>) -> Result<T> + Send + Sync + 'static,
 ) -> Result<Produced<T>> {
     let ((read, schemas, sizes), outcome) = produce::produce(call, topic, move |call, batches| {
-        let (text, mut sink) = (text::of_body(call.body()?)?, Sink::new(call, batches));
+        let (text, mut sink) = (text::of_body(call.body())?, Sink::new(call, batches));
         loop {
             let result = read(text, &mut sink)?;
             sink.flush()?;
@@ -124,7 +123,10 @@ impl<'a, 'b> Sink<'a, 'b> {
         self.chunk_bytes += bytes;
         let missing = self.chunk_bytes.saturating_sub(self.reserved_bytes);
         self.reserved_bytes += missing;
-        if missing > 0 { self.call.memory.grow(missing) } else { Ok(()) }
+        if missing > 0 {
+            self.call.memory.grow(missing)?;
+        }
+        Ok(())
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -172,7 +174,7 @@ impl<'a, 'b> Sink<'a, 'b> {
     }
 
     fn count_encoded(&mut self, bytes: usize) -> Result<()> {
-        let bytes_max = EXPANSION_MAX * self.call.user.gateway.body_bytes_max;
+        let bytes_max = EXPANSION_MAX * self.call.user.gateway.memory.body_bytes_max;
         self.encoded_bytes += bytes;
         if self.encoded_bytes > bytes_max {
             let message = format!("the encoded records exceed the limit of {bytes_max} bytes");

@@ -8,11 +8,14 @@ use http_server::Response;
 use metadata::{Image, NodeId, Topic};
 use security::{Operation, Resource};
 use serde::Serialize;
+use serde_json::json;
 
 use super::routes::V2_JSON;
 use crate::call::{Call, NAME};
 use crate::error::{GatewayError, Result};
+use crate::read::offsets::{EARLIEST, LATEST, find_all};
 use crate::response;
+use crate::topic_partition::TopicPartition;
 
 /// A partition with three replicas, as a view and as text.
 const PARTITION_BYTES: usize = 256;
@@ -85,6 +88,16 @@ pub(super) fn partition(call: &Call, name: &str, partition: i32) -> Result<Respo
         Some(view) => Ok(response::of_json(V2_JSON, &view)),
         None => Err(GatewayError::NoPartition { topic: name.to_owned(), partition, count }),
     }
+}
+
+/// The end is where a consumer of the gateway stops: before the first open transaction.
+pub(super) async fn offsets(call: &Call, name: &str, index: i32) -> Result<Response> {
+    let partition = TopicPartition::existing(&find(call, name)?.1, index)?;
+    let at = |timestamp| find_all(&call.user, [(partition.clone(), timestamp)].into());
+    let (beginning, end) = (at(EARLIEST).await?, at(LATEST).await?);
+    let view =
+        json!({ "beginning_offset": beginning.get(&partition), "end_offset": end.get(&partition) });
+    Ok(response::of_json(V2_JSON, &view))
 }
 
 /// The ACLs come first, so that the error does not reveal whether the topic exists.

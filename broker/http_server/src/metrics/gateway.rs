@@ -1,5 +1,6 @@
 //! The families of `/metrics` about the HTTP gateway.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 
 use context::GatewayMetrics;
@@ -18,6 +19,7 @@ pub(super) fn register(registry: &mut Registry, metrics: &GatewayMetrics) {
         streams,
         consumers,
         memory_bytes,
+        rejections,
     } = metrics;
     let responses = Family::<[(&str, &str); 1], Counter>::default();
     for (outcome, count) in [
@@ -31,15 +33,19 @@ pub(super) fn register(registry: &mut Registry, metrics: &GatewayMetrics) {
     let help = "Responses of the HTTP gateway: succeeded, deferred (429 and 503), rejected (other \
                 4xx) or failed (other 5xx)";
     registry.register("gateway_responses", help, responses);
+    let by_cause = Family::<[(&str, String); 2], Counter>::default();
+    for ((topic, reason), count) in &*rejections.lock().unwrap_or_else(PoisonError::into_inner) {
+        let labels = [("topic", topic.clone()), ("reason", (*reason).to_owned())];
+        by_cause.get_or_create(&labels).inc_by(*count);
+    }
+    let help = "Requests that the HTTP gateway has failed in whole or in part; the topic is empty \
+                if it does not exist, and beyond 1,000 series";
+    registry.register("gateway_rejections", help, by_cause);
     for (name, help, value) in [
         ("gateway_requests", "Requests that the HTTP gateway is serving", requests),
         ("gateway_streams", "Open event streams of the HTTP gateway", streams),
         ("gateway_consumers", "Consumer instances of the HTTP gateway", consumers),
-        (
-            "gateway_memory_bytes",
-            "Memory of the HTTP gateway's batches and decompressed bodies",
-            memory_bytes,
-        ),
+        ("gateway_memory_bytes", "Memory in use of the HTTP gateway's budget", memory_bytes),
     ] {
         registry.register(name, help, ConstGauge::new(value.load(Relaxed) as i64));
     }

@@ -46,7 +46,7 @@ impl MetricsPages {
         memory::write(&mut page, node);
         process::write(&mut page, self.started_ms);
         node.metrics.client_series.render(wall_clock_ms(), &mut page.0);
-        let is_ready = readiness::reasons(node.is_ready(), &node.metrics).is_empty();
+        let is_ready = readiness::reasons(node.accepts_http(), &node.metrics).is_empty();
         page.0 + &totals::render(&node.metrics, is_ready, &node.authentication().expiries())
     }
 

@@ -181,13 +181,23 @@ pub fn stop_requested() -> impl Future<Output = ()> {
     }
 }
 
-/// Shuts the node down gracefully once `requested` resolves: transfers leadership, stops accepting
-/// requests, responds to the accepted ones, flushes everything to segments and ends the shards.
+/// HTTP requests are clients of the shards, so they end while everything else still serves.
+async fn drain_http(node: &NodeContext) {
+    let requests = node.http_drain.run(node.config.stop_timeout).await;
+    if requests > 0 {
+        tracing::warn!(requests, "HTTP requests outlast millrace.stop.timeout.ms; closing them");
+    }
+}
+
+/// Shuts the node down gracefully once `requested` resolves: drains the HTTP ports, transfers
+/// leadership, stops accepting requests, responds to the accepted ones, flushes everything to
+/// segments and ends the shards.
 pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
     let stop =
         async move {
             requested.await;
+            drain_http(&shard.node).await;
             shard.node.set_ready(false);
             shard.flush_features().await;
             join_all(shard.shards().map(|to| {

@@ -1,10 +1,12 @@
-//! Newline-delimited JSON.
+//! Newline-delimited and plain JSON.
 
+use record::Codec;
 use serde_json::json;
 
 use super::http::{NDJSON, gateway, gzip, stored, values};
 use crate::node::Node;
 use crate::node::records::create;
+use crate::node::segments::{fetch_batches, headers};
 
 #[test]
 fn lines_are_stored_unchanged_and_in_order_and_survive_a_crash() {
@@ -91,6 +93,68 @@ fn a_missing_topic_is_not_found_unless_it_can_be_created_and_a_recreated_one_sta
         create(&node, "t", 1, &[]);
         http.call("POST /topics/t/records", value);
         assert_eq!(values(&stored(node.client(), "t")), [value]);
+        node.client().delete_topic("t").unwrap();
+    }
+}
+
+#[test]
+fn a_sender_that_writes_topics_in_turn_uses_all_partitions_of_each() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &["num.partitions=2"]);
+    let http = gateway(&node, NDJSON);
+    for target in ["a/records", "b/records", "b/records?partition=1", "b/records?key=k"].repeat(2) {
+        http.call(&format!("POST /topics/{target}"), json!({ "k": target.contains('?') }));
+    }
+    for topic in ["a", "b"] {
+        let keyless = stored(node.client(), topic).into_iter();
+        let keyless = keyless.filter(|it| it.value.as_deref() == Some(br#"{"k":false}"#));
+        assert_eq!(keyless.map(|it| it.partition).collect::<Vec<_>>(), [0, 1], "{topic}");
+    }
+}
+
+#[test]
+fn plain_json_is_one_record_per_event_and_a_line_stays_one_record() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let http = gateway(&node, "application/json; charset=utf-8");
+    let events = [r#"{"n": 1.10}"#, "{\n \"n\": \"}{\"\n}", r#"{"n":3,"a":[1,2]}"#];
+    let [a, b, c] = events;
+    let bodies = [format!("[{a}, {b},{c}]"), events.concat(), format!("[{a}]\n[]{b}\r\n{c}\n")];
+    for (topic, body) in ["array", "joined", "mixed"].into_iter().zip(bodies) {
+        http.call(&format!("POST /topics/{topic}/records?key=n"), body);
+        let records = stored(node.client(), topic);
+        assert_eq!(
+            (values(&records), records[1].key.as_deref()),
+            (events.into(), Some(&b"}{"[..]))
+        );
+    }
+    for body in [format!("[{a},{b}"), format!("{a},{b}"), format!("[{a},{{}}]")] {
+        assert_eq!(http.send("POST /topics/array/records?key=n", body).status, 400);
+    }
+    gateway(&node, NDJSON).call("POST /topics/array/records", "[1,2]");
+    assert_eq!(values(&stored(node.client(), "array"))[3..], ["[1,2]"]);
+}
+
+#[test]
+fn a_compressed_body_is_stored_in_gzip_unless_the_topic_has_a_codec() {
+    let lines = "{\"level\":\"info\"}\n".repeat(1000);
+    let mut zstd = Vec::new();
+    record::Compressor::default().compress(Codec::Zstd, lines.as_bytes(), &mut zstd).unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    for (of_topic, coding, body, expected) in [
+        ("producer", "gzip", gzip(lines.as_bytes()), Codec::Gzip),
+        ("producer", "zstd", zstd, Codec::Gzip),
+        ("producer", "identity", lines.clone().into(), Codec::None),
+        ("uncompressed", "gzip", gzip(lines.as_bytes()), Codec::None),
+        ("lz4", "gzip", gzip(lines.as_bytes()), Codec::Lz4),
+    ] {
+        create(&node, "t", 1, &[("compression.type", of_topic)]);
+        let http = gateway(&node, NDJSON).with("Content-Encoding", coding);
+        assert_eq!(http.send_bytes("POST /topics/t/records", &body).status, 200, "{coding}");
+        let batches = headers(&fetch_batches(&mut node.connect(), 0).unwrap());
+        assert_eq!(batches[0].attributes.codec().unwrap(), expected, "{of_topic} {coding}");
+        assert_eq!(values(&stored(node.client(), "t")), lines.lines().collect::<Vec<_>>());
         node.client().delete_topic("t").unwrap();
     }
 }

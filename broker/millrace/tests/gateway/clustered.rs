@@ -1,9 +1,13 @@
 //! The gateway of one node writes to the leaders on all, through failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
-use super::http::{Http, NDJSON, stored, values};
+use serde_json::json;
+
+use super::consumers::fixture::{Instance, V2};
+use super::http::{Http, NDJSON, padded, stored, values};
+use super::upload::Upload;
 use crate::node::cluster::Cluster;
 use crate::node::eventually;
 
@@ -97,7 +101,7 @@ fn without_a_majority_no_request_succeeds_and_the_excess_gets_retry_after() {
     cluster.kill(1);
     cluster.kill(2);
     let replies: Vec<_> = std::thread::scope(|scope| {
-        let send = |_| scope.spawn(|| http.send("POST /topics/t/records", "1"));
+        let send = |_| scope.spawn(|| http.send("POST /topics/t/records", padded("1", 2_000_000)));
         let senders: Vec<_> = (0..30).map(send).collect();
         senders.into_iter().map(|sender| sender.join().unwrap()).collect()
     });
@@ -106,4 +110,49 @@ fn without_a_majority_no_request_succeeds_and_the_excess_gets_retry_after() {
         assert_eq!(reply.head.contains("retry-after: "), reply.status != 504, "{}", reply.head);
     }
     assert!(replies.iter().any(|reply| reply.status == 429));
+}
+
+#[test]
+fn a_poll_after_a_pause_reads_all_leaders_and_small_polls_serve_them_in_turn() {
+    let cluster = start();
+    cluster.create_with("t", 3, 1);
+    let http = gateway_of(&cluster, 0);
+    for partition in 0..3 {
+        http.call(&format!("POST /topics/t/records?partition={partition}"), "1\n".repeat(10));
+    }
+    let assigned = || {
+        let instance = Instance::create(&http.with("Content-Type", V2), json!({}));
+        let all = [0, 1, 2].map(|it| json!({ "topic": "t", "partition": it }));
+        eventually("the group's coordinator", || {
+            (instance.send("POST /assignments", json!({ "partitions": all })).status == 204)
+                .then_some(())
+        });
+        instance
+    };
+    assert_eq!(assigned().poll("timeout=25000").len(), 30);
+    let instance = assigned();
+    let partition = |_| instance.poll("timeout=25000&max_bytes=1")[0]["partition"].as_i64();
+    assert_eq!((0..3).map(partition).collect::<BTreeSet<_>>().len(), 3);
+}
+
+#[test]
+fn requests_for_a_topic_that_is_down_leave_room_for_a_healthy_one() {
+    let mut cluster = Cluster::start_with(|_| {
+        "millrace.gateway.listen=127.0.0.1:0\nmillrace.memory.bytes=268435456\n".to_owned()
+    });
+    cluster.create("healthy", 1);
+    cluster.create_with("down", 1, 1);
+    let victim = cluster.leader("down", 0);
+    let http = gateway_of(&cluster, (victim + 1) % 3);
+    cluster.kill(victim);
+    let write = || http.send("POST /topics/healthy/records", "1").status;
+    eventually("a leader", || (write() == 200).then_some(()));
+    let begin = |_| {
+        let mut upload = Upload::begin(&http, "POST /topics/down/records");
+        upload.send("1");
+        upload.send("");
+        upload
+    };
+    let _waiting: Vec<_> = (0..60).map(begin).collect();
+    assert_eq!([(); 5].map(|()| write()), [200; 5]);
 }

@@ -36,3 +36,8 @@ pub fn stored(mut client: Client, topic: &str) -> Vec<ReadRecord> {
 pub fn values(records: &[ReadRecord]) -> Vec<&str> {
     records.iter().map(|it| std::str::from_utf8(it.value.as_deref().unwrap()).unwrap()).collect()
 }
+
+/// `text`, followed by spaces up to `bytes`.
+pub fn padded(text: &str, bytes: usize) -> String {
+    text.to_owned() + &" ".repeat(bytes - text.len())
+}

@@ -18,7 +18,7 @@ fn start() -> (TempDir, Node) {
 }
 
 /// `content` inside embedded messages with these field numbers, the outermost first.
-fn nested(path: &[u8], content: &[u8]) -> Vec<u8> {
+pub fn nested(path: &[u8], content: &[u8]) -> Vec<u8> {
     path.iter().rev().fold(content.to_vec(), |inner, number| {
         let (mut field, mut length) = (vec![(number << 3) | 2], inner.len());
         while length >= 0x80 {
@@ -31,7 +31,7 @@ fn nested(path: &[u8], content: &[u8]) -> Vec<u8> {
 }
 
 /// A request of one resource and one scope, with a log record for each of these bodies.
-fn logs(bodies: &[String]) -> Vec<u8> {
+pub fn logs(bodies: &[String]) -> Vec<u8> {
     let records: Vec<u8> = bodies.iter().flat_map(|it| nested(&[2, 5, 1], it.as_bytes())).collect();
     nested(&[1], &[nested(&[1, 1, 1], b"service.name"), nested(&[2], &records)].concat())
 }
@@ -79,7 +79,7 @@ fn json_is_stored_as_protobuf_in_the_topic_that_the_header_of_its_signal_names()
 }
 
 #[test]
-fn a_request_beyond_the_message_size_is_split_unless_one_item_exceeds_it() {
+fn a_request_beyond_the_message_size_is_split_and_loses_only_the_items_that_exceed_it() {
     let (_data, node) = start();
     create(&node, "otlp_logs", 3, &[("max.message.bytes", "2000")]);
     let http = gateway(&node, PROTOBUF);
@@ -88,11 +88,34 @@ fn a_request_beyond_the_message_size_is_split_unless_one_item_exceeds_it() {
     let expected: Vec<_> = bodies.chunks(3).map(logs).collect();
     assert_eq!(requests(&node, "otlp_logs"), expected);
 
-    bodies.push("a".repeat(2000));
-    let reply = http.send_bytes("POST /v1/logs", &logs(&bodies));
+    let oversized = ["a".repeat(2000)];
+    let reply = http.send_bytes("POST /v1/logs", &logs(&oversized));
     assert_eq!(reply.status, 413);
-    assert!(status_message(&reply).contains("LogRecord of 2006 bytes does not fit"));
+    let message = status_message(&reply);
+    assert!(message.contains("LogRecord of 2006 bytes does not fit"));
     assert_eq!(requests(&node, "otlp_logs"), expected);
+
+    create(&node, "partial", 1, &[("max.message.bytes", "2000")]);
+    bodies.splice(4..4, [oversized.clone(), oversized].concat());
+    let reply =
+        http.with("millrace-logs-topic", "partial").send_bytes("POST /v1/logs", &logs(&bodies));
+    let partial = [&b"\x08\x02"[..], &nested(&[2], message.as_bytes())].concat();
+    assert_eq!((reply.status, reply.body), (200, nested(&[1], &partial)));
+    assert_eq!(requests(&node, "partial"), expected);
+}
+
+#[test]
+fn json_may_name_its_enums_and_gets_its_partial_success_in_json() {
+    let (_data, node) = start();
+    create(&node, "otlp_spans", 1, &[("max.message.bytes", "2000")]);
+    let spans = json!([
+        { "kind": "SPAN_KIND_CONSUMER", "status": { "code": "STATUS_CODE_ERROR" } },
+        { "name": "x".repeat(2000) },
+    ]);
+    let request = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
+    let response = gateway(&node, JSON).call("POST /v1/traces", request);
+    assert_eq!(response["partialSuccess"]["rejectedSpans"], "1");
+    assert_eq!(requests(&node, "otlp_spans"), [nested(&[1, 2, 2], b"\x30\x05\x7a\x02\x18\x02")]);
 }
 
 #[test]

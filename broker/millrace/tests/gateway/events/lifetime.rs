@@ -5,6 +5,7 @@ use security::{QuotaEntity, Resource};
 use super::source::Source;
 use crate::gateway::consumers::fixture::*;
 use crate::gateway::http::{NDJSON, gateway};
+use crate::node::address::free_port;
 use crate::node::eventually;
 use crate::node::records::{self, create};
 use crate::node::segments::metric;
@@ -31,8 +32,10 @@ fn a_stream_ends_with_its_acl_and_with_its_login() {
 }
 
 #[test]
-fn idle_streams_get_comments_take_a_slot_each_and_no_worker() {
-    let (_data, node, metrics) = start_with_metrics();
+fn idle_streams_get_comments_take_little_memory_and_leave_room_for_producers() {
+    let metrics = format!("127.0.0.1:{}", free_port());
+    let (_data, node) =
+        start(&[&format!("millrace.metrics.listen={metrics}"), "millrace.memory.bytes=268435456"]);
     create(&node, "t", 1, &[]);
     let (url, mut sources) = (node.http_url("gateway"), Vec::new());
     let rejected = loop {
@@ -43,12 +46,15 @@ fn idle_streams_get_comments_take_a_slot_each_and_no_worker() {
         sources.push(source.started());
         assert!(sources.len() <= 512, "there is a limit");
     };
+    assert!(sources.len() >= 80, "{}", sources.len());
     assert!(rejected.contains(" 429 ") && rejected.contains("retry-after"), "{rejected}");
     assert_eq!(sources[0].line().unwrap(), ": keep-alive");
     gateway(&node, NDJSON).call("POST /topics/t/records", "7");
     sources.iter_mut().for_each(|source| assert_eq!(source.texts(1), ["7"]));
     drop(sources);
-    eventually("free slots", || (metric(&metrics, "gateway_streams") == 0.0).then_some(()));
+    eventually("the end of the streams", || {
+        (metric(&metrics, "gateway_streams") == 0.0).then_some(())
+    });
 }
 
 #[test]

@@ -3,4 +3,4 @@
 mod content;
 mod lifetime;
 mod resumption;
-mod source;
+pub mod source;

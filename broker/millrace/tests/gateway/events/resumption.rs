@@ -52,9 +52,10 @@ fn a_browser_that_reconnects_to_a_full_node_is_told_to_try_again() {
     let (_data, node) = start(&["millrace.memory.bytes=268435456"]);
     create(&node, "t", 1, &[]);
     let (url, first) = (node.http_url("gateway"), Source::open(&node, ""));
+    let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", &first.last_id)];
+    assert!(Source::connect(&url, "format=x&other", &headers).head.contains(" 400 "));
     let others = (0..512).map(|_| Source::connect(&url, "", &[]));
     let _held: Vec<_> = others.take_while(|it| !it.head.contains(" 429 ")).collect();
-    let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", &first.last_id)];
     let mut deferred = Source::connect(&url, "", &headers);
     assert!(deferred.head.contains(" 200 "), "{}", deferred.head);
     assert!(deferred.head.contains("text/event-stream"), "{}", deferred.head);
@@ -62,7 +63,6 @@ fn a_browser_that_reconnects_to_a_full_node_is_told_to_try_again() {
     assert!(deferred.line().unwrap().starts_with(r#": {"error_code":429"#));
     assert_eq!(deferred.line(), None, "an event could clear the last id");
     assert!(Source::connect(&url, "", &headers[..1]).head.contains(" 429 "));
-    assert!(Source::connect(&url, "format=x&other", &headers).head.contains(" 400 "));
 }
 
 #[test]

@@ -25,6 +25,11 @@ fn topics_partitions_and_the_cluster_are_described_as_by_the_proxy() {
     assert_eq!(get("/topics/t/partitions"), json!([partition(0), partition(1), partition(2)]));
     assert_eq!(get("/topics/t/partitions/2"), partition(2));
 
+    assert_eq!([get("/"), get("/brokers")], [json!({}), json!({ "brokers": [node] })]);
+    proxy.v2("json").call("POST /topics/t/partitions/1", json!({ "records": [{}, {}] }));
+    let offsets = get("/topics/t/partitions/1/offsets");
+    assert_eq!(offsets, json!({ "beginning_offset": 0, "end_offset": 2 }));
+
     let (id, list) = (proxy.cluster_id(), get("/v3/clusters"));
     let cluster = get(&format!("/v3/clusters/{id}"));
     assert_eq!((&list["kind"], &list["data"]), (&json!("KafkaClusterList"), &json!([cluster])));
@@ -34,6 +39,7 @@ fn topics_partitions_and_the_cluster_are_described_as_by_the_proxy() {
         ("GET /topics/missing", 40401),
         ("GET /topics/missing/partitions", 40401),
         ("GET /topics/t/partitions/3", 40402),
+        ("GET /topics/t/partitions/3/offsets", 40402),
         ("GET /v3/clusters/other", 404),
         ("GET /topics/t/other", 404),
         ("DELETE /topics/t", 405),
@@ -68,7 +74,14 @@ fn topics_and_schemas_have_the_acls_of_the_user() {
     grant(Operation::Write, "own");
     assert_eq!(bob.call("GET /topics", ""), json!(["own"]));
     assert_eq!(bob.call("GET /topics/own/partitions/0", "")["partition"], 0);
-    for path in ["own", "secret", "missing", "secret/partitions", "secret/partitions/0"] {
+    for path in [
+        "own",
+        "secret",
+        "missing",
+        "secret/partitions",
+        "secret/partitions/0",
+        "secret/partitions/0/offsets",
+    ] {
         assert_eq!(error_code(&bob, &format!("GET /topics/{path}"), ""), 40301, "{path}");
     }
     grant(Operation::DescribeConfigs, "own");

@@ -2,6 +2,7 @@
 
 mod metadata;
 mod proxy;
+mod streaming;
 mod v2;
 mod v3;
 mod with_schemas;

@@ -11,7 +11,7 @@ const MESSAGE_CHARS_MAX: usize = 300;
 
 /// An integer. Confluent's proxy also accepts one in quotes, which scripts rely on.
 #[derive(Clone, Copy)]
-pub(super) struct Integer(pub i32);
+pub(crate) struct Integer(pub i32);
 
 impl<'de> Deserialize<'de> for Integer {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Integer, D::Error> {
@@ -22,17 +22,17 @@ impl<'de> Deserialize<'de> for Integer {
 }
 
 /// The only value of a body.
-pub(super) fn document(text: &str) -> Result<&RawValue> {
+pub(crate) fn document(text: &str) -> Result<&RawValue> {
     serde_json::from_str(text).map_err(not_json)
 }
 
 /// The values of a body that has one after the other.
-pub(super) fn documents(text: &str) -> impl Iterator<Item = Result<&RawValue>> {
+pub(crate) fn documents(text: &str) -> impl Iterator<Item = Result<&RawValue>> {
     serde_json::Deserializer::from_str(text).into_iter::<&RawValue>().map(|it| it.map_err(not_json))
 }
 
 /// The fields of an object. serde alone would also take them from an array, by position.
-pub(super) fn object<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Result<T> {
+pub(crate) fn object<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Result<T> {
     if !value.get().starts_with('{') {
         return Err(GatewayError::invalid("expected a JSON object"));
     }
@@ -45,7 +45,7 @@ pub(super) fn object<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Result<T> {
 }
 
 /// The elements of the array in the field `name`; none if that is missing.
-pub(super) fn elements<'a>(
+pub(crate) fn elements<'a>(
     name: &str,
     array: Option<&'a RawValue>,
 ) -> Result<impl Iterator<Item = &'a RawValue> + use<'a>> {
@@ -61,7 +61,7 @@ pub(super) fn elements<'a>(
 }
 
 /// Says where in the body an error is.
-pub(super) fn within(place: impl std::fmt::Display, error: GatewayError) -> GatewayError {
+pub(crate) fn within(place: impl std::fmt::Display, error: GatewayError) -> GatewayError {
     match error {
         GatewayError::Invalid(reason) => GatewayError::Invalid(format!("{place}: {reason}")),
         other => other,

@@ -1,0 +1,251 @@
+//! The one reader of request bodies. It reserves memory for each piece as that arrives, and delivers
+//! a body in parts or as a whole.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use http_body_util::BodyExt;
+use hyper::StatusCode;
+use hyper::body::{Body as _, Incoming};
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::activity::{Activity, Stage};
+use crate::budget::{Reservation, Shortage};
+
+/// How long the rest of an oversized body is discarded. Most clients read the response only after
+/// they have sent everything, and would otherwise see a reset connection instead of the error.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Why a request has no body.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum BodyError {
+    /// It has more than this many bytes.
+    #[error("the body exceeds the limit of {0} bytes")]
+    TooLarge(usize),
+    /// The client has left, has been silent for too long, or has sent malformed chunks.
+    #[error("the body is incomplete")]
+    Incomplete,
+    /// It has lost its memory to other requests.
+    #[error("the body arrived too slowly while other requests waited for memory")]
+    TooSlow,
+    /// It has waited in vain.
+    #[error("other requests hold the memory for large bodies; try again")]
+    NoMemory(Shortage),
+}
+
+impl BodyError {
+    /// The status of the response.
+    pub fn status(self) -> StatusCode {
+        match self {
+            BodyError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::Incomplete => StatusCode::BAD_REQUEST,
+            BodyError::TooSlow => StatusCode::REQUEST_TIMEOUT,
+            BodyError::NoMemory(_) => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+/// The unread body of a request. The server discards what its handler leaves.
+#[derive(Clone)]
+pub struct Body(Arc<Shared>);
+
+struct Shared {
+    incoming: Mutex<Incoming>,
+    length: Option<u64>,
+    activity: Arc<Activity>,
+    /// Set if a body may take any time, as long as it pauses for less than this.
+    silence_max: Option<Duration>,
+    has_begun: AtomicBool,
+    is_abandoned: AtomicBool,
+}
+
+impl Body {
+    pub(crate) fn new(
+        incoming: Incoming,
+        activity: &Arc<Activity>,
+        silence_max: Option<Duration>,
+    ) -> Body {
+        Body(Arc::new(Shared {
+            length: incoming.size_hint().exact(),
+            incoming: Mutex::new(incoming),
+            activity: activity.clone(),
+            silence_max,
+            has_begun: false.into(),
+            is_abandoned: false.into(),
+        }))
+    }
+
+    /// The length that the request has declared.
+    pub fn length(&self) -> Option<u64> {
+        self.0.length
+    }
+
+    /// A reader that holds up to `bytes_max` at a time, and adds them to `memory`.
+    pub fn reader(&self, memory: &Arc<Reservation>, bytes_max: usize) -> BodyReader {
+        BodyReader {
+            body: self.clone(),
+            memory: memory.clone(),
+            bytes: Vec::new(),
+            free_bytes: 0,
+            bytes_max,
+            began: Instant::now(),
+            last_piece: Instant::now(),
+            evicted: Arc::default(),
+        }
+    }
+
+    /// Reads the whole body. All but its first `free_bytes` are added to `memory`.
+    pub async fn collect(
+        &self,
+        memory: &Arc<Reservation>,
+        free_bytes: usize,
+        bytes_max: usize,
+    ) -> Result<Bytes, BodyError> {
+        if self.length().is_some_and(|length| length > bytes_max as u64) {
+            self.abandon();
+            return Err(BodyError::TooLarge(bytes_max));
+        }
+        let _transferring = self.0.activity.enter(Stage::Transferring);
+        let mut reader = BodyReader { free_bytes, ..self.reader(memory, bytes_max) };
+        while reader.read(None).await? != Arrival::End {}
+        reader.bytes.shrink_to_fit();
+        Ok(reader.bytes.into())
+    }
+
+    /// The response is not to wait for the end of this body, which may never come.
+    pub fn abandon(&self) {
+        self.0.is_abandoned.store(true, Relaxed);
+    }
+
+    /// Reads what is left without keeping it. A client may hang or fail if a response precedes its
+    /// body's end, for example one that logs in only after a 401.
+    pub(crate) async fn discard_rest(&self, bytes_max: usize, awaits_continue: bool) {
+        let is_oversized = self.length().is_some_and(|length| length > bytes_max as u64);
+        // Such a client sends its body only once that is read.
+        if is_oversized && awaits_continue && !self.0.has_begun.load(Relaxed) {
+            return;
+        }
+        let _transferring = self.0.activity.enter(Stage::Transferring);
+        let mut skipped = 0;
+        while !is_oversized && !self.0.is_abandoned.load(Relaxed) && skipped <= bytes_max {
+            let Ok(Some(piece)) = self.receive().await else { return };
+            skipped += piece.len();
+        }
+        let rest = async { while let Ok(Some(_)) = self.receive().await {} };
+        let _ = timeout(DISCARD_TIME_MAX, rest).await;
+    }
+
+    async fn receive(&self) -> Result<Option<Bytes>, BodyError> {
+        self.0.has_begun.store(true, Relaxed);
+        let frame = self.0.incoming.lock().await.frame().await.transpose();
+        Ok(frame.map_err(|_| BodyError::Incomplete)?.map(|it| it.into_data().unwrap_or_default()))
+    }
+}
+
+/// What [`BodyReader::read`] has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// The reader has more bytes.
+    Piece,
+    /// Nothing has arrived in time.
+    Pause,
+    /// The body is complete.
+    End,
+}
+
+/// The bytes of a body that have arrived and have not been taken.
+pub struct BodyReader {
+    body: Body,
+    memory: Arc<Reservation>,
+    bytes: Vec<u8>,
+    free_bytes: usize,
+    bytes_max: usize,
+    /// When the client began to send `bytes`, less the time that it was made to wait.
+    began: Instant,
+    last_piece: Instant,
+    evicted: Arc<Notify>,
+}
+
+impl BodyReader {
+    /// What has arrived and has not been taken.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Removes the first `count` bytes, which no longer count as this reader's memory.
+    pub fn take(&mut self, count: usize) -> Bytes {
+        let rest = self.bytes.split_off(count);
+        self.memory.shrink(count);
+        self.began = Instant::now();
+        std::mem::replace(&mut self.bytes, rest).into()
+    }
+
+    /// Waits for the next piece. With `until` the body is a stream, whose client does not count as
+    /// stalled while the reader is empty.
+    pub async fn read(&mut self, until: Option<Instant>) -> Result<Arrival, BodyError> {
+        let is_at_rest = until.is_some() && self.bytes.is_empty();
+        if !is_at_rest && self.memory.bytes() > 0 {
+            self.memory.depend_on_client(self.began, self.bytes.len(), &self.evicted);
+        }
+        let piece = self.next_piece(until).await;
+        self.memory.end_dependence();
+        if is_at_rest {
+            self.began = Instant::now();
+        }
+        let arrival = match piece {
+            Ok(Ok(piece)) => self.append(&piece).await.map(|()| Arrival::Piece),
+            Ok(Err(arrival)) => Ok(arrival),
+            Err(error) => Err(error),
+        };
+        if !matches!(arrival, Ok(_) | Err(BodyError::NoMemory(_))) {
+            self.body.abandon();
+        }
+        arrival
+    }
+
+    async fn next_piece(
+        &self,
+        until: Option<Instant>,
+    ) -> Result<Result<Bytes, Arrival>, BodyError> {
+        let silent = self.body.0.silence_max.map(|silence| self.last_piece + silence);
+        let received = async {
+            match until.into_iter().chain(silent).min() {
+                Some(deadline) => timeout_at(deadline, self.body.receive()).await.ok(),
+                None => Some(self.body.receive().await),
+            }
+        };
+        match select(pin!(self.evicted.notified()), pin!(received)).await {
+            Either::Left(_) => Err(BodyError::TooSlow),
+            Either::Right((Some(piece), _)) => Ok(piece?.ok_or(Arrival::End)),
+            Either::Right(_) if silent.is_some_and(|it| it <= Instant::now()) => {
+                Err(BodyError::Incomplete)
+            }
+            Either::Right(_) => Ok(Err(Arrival::Pause)),
+        }
+    }
+
+    async fn append(&mut self, piece: &[u8]) -> Result<(), BodyError> {
+        let length = self.bytes.len() + piece.len();
+        if length > self.bytes_max {
+            return Err(BodyError::TooLarge(self.bytes_max));
+        }
+        let counted = length.saturating_sub(self.bytes.len().max(self.free_bytes));
+        while self.memory.grow_input(counted).is_err() {
+            let waiting_since = Instant::now();
+            self.memory.await_input(counted).await.map_err(BodyError::NoMemory)?;
+            self.began += waiting_since.elapsed();
+        }
+        // Copied, because each piece, however small, would keep a read buffer in memory.
+        self.bytes.extend_from_slice(piece);
+        self.last_piece = Instant::now();
+        if self.body.0.silence_max.is_some() {
+            self.body.0.activity.renew();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! The connections of a port, on all its threads: their limit, and which one gives way.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::time::Instant;
+
+use crate::Limits;
+use crate::activity::{Activity, Stage};
+
+pub(crate) struct OpenConnections {
+    limits: Limits,
+    table: Mutex<Table>,
+}
+
+struct Table {
+    next_id: u64,
+    all: HashMap<u64, Arc<Activity>>,
+    by_thread: Vec<usize>,
+}
+
+/// Counts a connection until it is dropped.
+pub(crate) struct OpenConnection {
+    pub activity: Arc<Activity>,
+    /// The thread that is to serve it.
+    pub thread: usize,
+    id: u64,
+    open: Arc<OpenConnections>,
+}
+
+impl OpenConnections {
+    pub fn new(limits: Limits, threads: usize) -> Arc<OpenConnections> {
+        let table = Table { next_id: 0, all: HashMap::new(), by_thread: vec![0; threads] };
+        Arc::new(OpenConnections { limits, table: Mutex::new(table) })
+    }
+
+    /// Adds a connection that `acceptor` has accepted. `begin` runs before others can evict it.
+    ///
+    /// Closes one if there is no room, an idle one by preference. Returns `None` if all are too new
+    /// for that: clients that connect together would otherwise close each other.
+    pub fn add<T>(
+        self: &Arc<Self>,
+        acceptor: usize,
+        begin: impl FnOnce(&Arc<Activity>) -> T,
+    ) -> Option<(OpenConnection, T)> {
+        let mut table = self.table();
+        if table.all.len() >= self.limits.connections_max {
+            let victim = self.closable(&table)?;
+            table.all.remove(&victim)?.close.notify_one();
+        }
+        let threads = 0..table.by_thread.len();
+        let thread = threads.min_by_key(|it| (table.by_thread[*it], *it != acceptor))?;
+        let (id, activity) = (table.next_id, Arc::new(Activity::default()));
+        activity.renew();
+        let begun = begin(&activity);
+        table.next_id += 1;
+        table.by_thread[thread] += 1;
+        table.all.insert(id, activity.clone());
+        Some((OpenConnection { activity, thread, id, open: self.clone() }, begun))
+    }
+
+    fn closable(&self, table: &Table) -> Option<u64> {
+        let now = Instant::now();
+        let ranks = table.all.iter().map(|(id, it)| (it.stage(), it.since(), *id));
+        let closable = ranks.filter(|(stage, since, _)| match stage {
+            Stage::Idle => true,
+            Stage::Transferring => now - *since >= self.limits.transfer_eviction_delay,
+            Stage::Handling => now - *since >= self.limits.handling_eviction_delay,
+        });
+        closable.min().map(|it| it.2)
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        let mut table = self.open.table();
+        table.all.remove(&self.id);
+        table.by_thread[self.thread] -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_goes_to_the_thread_with_the_fewest_and_else_stays_with_its_acceptor() {
+        let open = OpenConnections::new(Limits::default(), 3);
+        let add = || open.add(1, |_| ()).unwrap().0;
+        let mut all: Vec<_> = (0..6).map(|_| add()).collect();
+        assert_eq!(all.iter().map(|it| it.thread).collect::<Vec<_>>(), [1, 0, 2, 1, 0, 2]);
+        all.pop();
+        assert_eq!(add().thread, 2);
+    }
+}
