@@ -95,6 +95,7 @@ impl Body {
             bytes_max,
             began: Instant::now(),
             last_piece: Instant::now(),
+            wait_left: memory.wait_max(),
             evicted: Arc::default(),
         }
     }
@@ -168,6 +169,8 @@ pub struct BodyReader {
     /// When the client began to send `bytes`, less the time that it was made to wait.
     began: Instant,
     last_piece: Instant,
+    /// For all pieces of `bytes` together, or their waits would add up without a bound.
+    wait_left: Duration,
     evicted: Arc<Notify>,
 }
 
@@ -181,6 +184,7 @@ impl BodyReader {
     pub fn take(&mut self, count: usize) -> Bytes {
         let rest = self.bytes.split_off(count);
         self.memory.shrink(count);
+        self.wait_left = self.memory.wait_max();
         self.began = Instant::now();
         std::mem::replace(&mut self.bytes, rest).into()
     }
@@ -235,10 +239,12 @@ impl BodyReader {
             return Err(BodyError::TooLarge(self.bytes_max));
         }
         let counted = length.saturating_sub(self.bytes.len().max(self.free_bytes));
-        while self.memory.grow_input(counted).is_err() {
+        while let Err(shortage) = self.memory.grow_input(counted) {
             let waiting_since = Instant::now();
-            self.memory.await_input(counted).await.map_err(BodyError::NoMemory)?;
+            let room = timeout(self.wait_left, self.memory.await_input(counted)).await;
+            room.unwrap_or(Err(shortage)).map_err(BodyError::NoMemory)?;
             self.began += waiting_since.elapsed();
+            self.wait_left = self.wait_left.saturating_sub(waiting_since.elapsed());
         }
         // Copied, because each piece, however small, would keep a read buffer in memory.
         self.bytes.extend_from_slice(piece);

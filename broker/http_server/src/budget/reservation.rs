@@ -94,6 +94,10 @@ impl Reservation {
         self.grow_input(bytes).map(|()| Charge { reservation: self.clone(), bytes })
     }
 
+    pub(crate) fn wait_max(&self) -> Duration {
+        self.budget.wait_max
+    }
+
     /// The bytes in use.
     pub fn bytes(&self) -> usize {
         self.budget.change(|it| it.holder(self.id).used)
