@@ -33,6 +33,7 @@ use crate::lifecycle::{IllegalTransition, Lifecycle};
 use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
 use crate::producer_state::{Eviction, MissingBatch, ProducerStates};
 use crate::purge::Purge;
+use crate::stored_log::StoredLog;
 use crate::tail_cache::{TailBatch, TailCache};
 use crate::transactions::Transactions;
 use crate::wake::Wake;
@@ -49,27 +50,6 @@ pub enum AppendOutcome {
     },
     /// The batch is already in the log.
     Duplicate(BatchSequence),
-}
-
-/// The state of a partition as stored in its segments.
-#[derive(Debug, Default)]
-pub struct StoredLog {
-    /// Leader epoch of the newest batch.
-    pub leader_epoch: i32,
-    /// First offset that may be read.
-    pub log_start_offset: i64,
-    /// Offset of the next batch.
-    pub end: i64,
-    /// The start offset of each leader epoch.
-    pub epochs: LeaderEpochs,
-    /// Idempotent producers at `end`.
-    pub producers: ProducerStates,
-    /// The records before the local log.
-    pub cold_log: Option<Box<dyn ColdLog>>,
-    /// How often the replica has moved between shards of this node.
-    pub handovers: u64,
-    /// How far tombstones may be missing.
-    pub purge: Purge,
 }
 
 /// Where a read of a partition finds its bytes.
