@@ -3,6 +3,7 @@
 use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
 use crate::run::Run;
+use millrace::node::NodeContext;
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
