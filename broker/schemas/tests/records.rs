@@ -101,7 +101,7 @@ fn json_that_does_not_match_is_rejected() {
         (Avro, &avro, "{", "not valid JSON"),
         (Avro, money, "'1000.00'", "a decimal with precision 5 and scale 2"),
         (Avro, money, "'1.234'", "a decimal with precision 5 and scale 2"),
-        (Avro, "'float'", "1e300", "a value of type float"),
+        (Avro, "'float'", "1e300", "a number within the range of type float"),
         (Protobuf, "message M {}", "{'a':1}", "'a'"),
         (Json, "{'properties':{'a':{'pattern':'^x'}}}", "{'a':'y'}", "#/a"),
     ];
