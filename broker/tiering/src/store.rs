@@ -5,15 +5,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use context::{Images, LogRateLimiter, Router, ShardContext, Sharded};
+use context::{Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded};
 use metadata::PartitionId;
 use remote_log::ObjectStore;
 use runtime::time::Instant;
 
 use crate::bucket::Bucket;
 
-/// The client of a node's object store, which its shards share.
-pub type StoreClient = Arc<dyn ObjectStore>;
+/// Gives a node its object store. Call it before the shards start.
+pub fn attach_store(node: &NodeContext, store: Arc<dyn ObjectStore>) {
+    let _ = node.cold_store.set(Box::new(store));
+}
 
 /// What a shard has seen of the store.
 #[derive(Default)]
@@ -46,12 +48,14 @@ pub(crate) struct Store {
     pub shard: ShardContext,
     pub images: Images,
     /// `None` if tiered storage is off on this node.
-    pub client: Option<StoreClient>,
+    pub client: Option<Arc<dyn ObjectStore>>,
     pub health: Health,
 }
 
 impl Store {
-    pub fn new(shard: &ShardContext, images: &Images, client: Option<StoreClient>) -> Rc<Store> {
+    pub fn new(shard: &ShardContext, images: &Images) -> Rc<Store> {
+        let attached = shard.node.cold_store.get();
+        let client = attached.map(|it| it.downcast_ref().cloned().expect("set by `attach_store`"));
         let (images, health) = (images.clone(), Health::default());
         shard.router.register(Store { shard: shard.clone(), images, client, health })
     }

@@ -6,13 +6,11 @@
 //!
 //! - `negotiation` turns a connection into such a stream, or leaves it as it is.
 //! - `channel` is the stream: two rings, and the rules for sleeping.
-//! - `region` is the memory, and `layout` its sizes.
+//! - `region` is the memory.
 
 mod channel;
-mod layout;
 mod negotiation;
 mod region;
 
 pub use channel::{Channel, Interest, drain_wake_ups};
-pub use layout::Traffic;
-pub use negotiation::{Negotiation, Offer, accept, offered};
+pub use negotiation::{Negotiation, Offer, accept, is_offer};

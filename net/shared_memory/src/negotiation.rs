@@ -1,10 +1,9 @@
-//! Turns an idle connection on a Unix socket into a stream through shared memory.
+//! Turns a new connection on a Unix socket into a stream through shared memory.
 //!
 //! The offer is a valid ApiVersions request with a fixed client id. A node that accepts responds
 //! with only the correlation id, and passes the memory's file along. Any other broker, and a node
-//! that declines, responds as usual, and the connection continues on the socket. The client id
-//! names the layout of the memory. A node of release 0.3 knows only that of [`Traffic::Both`], so
-//! that offer follows any other that is declined.
+//! that declines, responds as usual, and the connection continues on the socket. A new layout of
+//! the memory needs a new client id.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -15,39 +14,25 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, send, sendmsg};
 
 use crate::channel::Channel;
-use crate::layout::Traffic;
 use crate::region::Region;
 
-/// The length, API key 18, version 0, a correlation id and the client id without its last letter.
-const OFFER: &[u8] = b"\0\0\0\x22\0\x12\0\0shm1\0\x18millrace-shared-memory-";
+/// The length, API key 18, version 0, a correlation id and the client id.
+const OFFER: &[u8] = b"\0\0\0\x22\0\x12\0\0shm1\0\x18millrace-shared-memory-1";
 const ACCEPTANCE: &[u8] = b"\0\0\0\x04shm1";
 const LENGTH_BYTES: usize = 4;
 /// Far more than any list of API versions.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const SEND: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
-/// The last letter of the client id.
-fn letter(traffic: Traffic) -> u8 {
-    match traffic {
-        Traffic::Both => b'1',
-        Traffic::Neither => b'2',
-        Traffic::Requests => b'3',
-        Traffic::Responses => b'4',
-    }
-}
-
-/// The traffic that a request, without its length, announces if it is an offer.
+/// Whether a request, without its length, is the offer.
 #[inline]
-pub fn offered(frame: &[u8]) -> Option<Traffic> {
-    let rest = frame.strip_prefix(&OFFER[LENGTH_BYTES..])?;
-    let all = [Traffic::Both, Traffic::Neither, Traffic::Requests, Traffic::Responses];
-    all.into_iter().find(|traffic| rest == [letter(*traffic)])
+pub fn is_offer(frame: &[u8]) -> bool {
+    frame == &OFFER[LENGTH_BYTES..]
 }
 
-/// Responds to an offer with new memory of a [size for its traffic](Traffic::region_bytes). After
-/// an error, the node can still decline.
-pub fn accept(socket: BorrowedFd<'_>, traffic: Traffic, bytes: usize) -> io::Result<Channel> {
-    let (region, file) = Region::create(traffic, bytes)?;
+/// Responds to the offer with new memory. After an error, the node can still decline.
+pub fn accept(socket: BorrowedFd<'_>) -> io::Result<Channel> {
+    let (region, file) = Region::create()?;
     let (files, mut space) =
         ([file.as_fd()], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
     let mut control = SendAncillaryBuffer::new(&mut space);
@@ -69,16 +54,15 @@ pub enum Negotiation {
 
 /// An offer that a client has sent.
 pub struct Offer {
-    traffic: Traffic,
     response: Vec<u8>,
     file: Option<OwnedFd>,
 }
 
 impl Offer {
-    /// Sends the offer while no response is due. Send nothing else while it is pending.
-    pub fn send(socket: BorrowedFd<'_>, traffic: Traffic) -> io::Result<Offer> {
-        send(socket, &[OFFER, &[letter(traffic)]].concat(), SEND)?;
-        Ok(Offer { traffic, response: Vec::new(), file: None })
+    /// Sends the offer on a new connection. Send nothing else while it is pending.
+    pub fn send(socket: BorrowedFd<'_>) -> io::Result<Offer> {
+        send(socket, OFFER, SEND)?;
+        Ok(Offer { response: Vec::new(), file: None })
     }
 
     /// Reads what has arrived of the response, and nothing after it.
@@ -90,12 +74,7 @@ impl Offer {
                 return Err(invalid(format!("it announces a response of {length} bytes")));
             }
             match LENGTH_BYTES + length - self.response.len() {
-                0 => match self.conclude()? {
-                    Negotiation::Declined if self.traffic != Traffic::Both => {
-                        *self = Offer::send(socket, Traffic::Both)?;
-                    }
-                    outcome => return Ok(outcome),
-                },
+                0 => return self.conclude(),
                 missing if !self.receive_part(socket, missing)? => return Ok(Negotiation::Pending),
                 _ => {}
             }
@@ -130,7 +109,7 @@ impl Offer {
         if self.response == ACCEPTANCE {
             let lost = "its file did not arrive, because of a proxy or the limit of open files";
             let file = self.file.take().ok_or_else(|| io::Error::other(lost));
-            return match file.and_then(|file| Region::open(&file, self.traffic)) {
+            return match file.and_then(|file| Region::open(&file)) {
                 Ok(region) => Ok(Negotiation::Accepted(Channel::new(region))),
                 Err(error) => Ok(Negotiation::Unusable(error)),
             };
@@ -153,20 +132,21 @@ mod tests {
 
     use super::*;
 
-    const RELEASED_OFFER: &[u8] = b"\0\0\0\x22\0\x12\0\0shm1\0\x18millrace-shared-memory-1";
-
     /// The offer, the client's socket and the node's.
-    fn send_offer(traffic: Traffic) -> (Offer, UnixStream, UnixStream) {
+    fn offered() -> (Offer, UnixStream, UnixStream) {
         let (client, mut node) = UnixStream::pair().unwrap();
-        let offer = Offer::send(client.as_fd(), traffic).unwrap();
-        let mut frame = [0; RELEASED_OFFER.len()];
-        node.read_exact(&mut frame).unwrap();
-        assert_eq!(offered(&frame[LENGTH_BYTES..]), Some(traffic));
+        let (offer, mut length) = (Offer::send(client.as_fd()).unwrap(), [0; LENGTH_BYTES]);
+        node.read_exact(&mut length).unwrap();
+        let mut frame = [0; 99];
+        let count = node.read(&mut frame).unwrap();
+        assert!(count == u32::from_be_bytes(length) as usize && is_offer(&frame[..count]));
         (offer, client, node)
     }
 
-    fn assert_accepted(mut offer: Offer, client: &UnixStream, node: &UnixStream, traffic: Traffic) {
-        let channel = accept(node.as_fd(), traffic, traffic.region_bytes(5 << 20)).unwrap();
+    #[test]
+    fn an_accepted_offer_connects_both_sides() {
+        let (mut offer, client, node) = offered();
+        let channel = accept(node.as_fd()).unwrap();
         channel.write(node.as_fd(), &[b"hello"]).unwrap();
         let Ok(Negotiation::Accepted(accepted)) = offer.receive(client.as_fd()) else { panic!() };
         let mut bytes = Vec::new();
@@ -175,27 +155,8 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_offer_connects_both_sides() {
-        for traffic in [Traffic::Both, Traffic::Neither, Traffic::Requests, Traffic::Responses] {
-            let (offer, client, node) = send_offer(traffic);
-            assert_accepted(offer, &client, &node, traffic);
-        }
-    }
-
-    #[test]
-    fn the_offer_of_release_0_3_follows_one_that_is_declined() {
-        let (mut offer, client, mut node) = send_offer(Traffic::Requests);
-        node.write_all(b"\0\0\0\x0ashm1\0\0\0\0\0\0").unwrap();
-        assert!(matches!(offer.receive(client.as_fd()), Ok(Negotiation::Pending)));
-        let mut frame = [0; RELEASED_OFFER.len()];
-        node.read_exact(&mut frame).unwrap();
-        assert_eq!(frame, RELEASED_OFFER);
-        assert_accepted(offer, &client, &node, Traffic::Both);
-    }
-
-    #[test]
     fn an_ordinary_response_declines_however_it_is_divided() {
-        let (mut offer, mut client, mut node) = send_offer(Traffic::Both);
+        let (mut offer, mut client, mut node) = offered();
         for byte in b"\0\0\0\x0ashm1\0\0\0\0\0" {
             node.write_all(&[*byte]).unwrap();
             assert!(matches!(offer.receive(client.as_fd()), Ok(Negotiation::Pending)));
@@ -209,7 +170,7 @@ mod tests {
 
     #[test]
     fn an_acceptance_without_its_file_is_unusable() {
-        let (mut offer, client, mut node) = send_offer(Traffic::Both);
+        let (mut offer, client, mut node) = offered();
         node.write_all(ACCEPTANCE).unwrap();
         assert!(matches!(offer.receive(client.as_fd()), Ok(Negotiation::Unusable(_))));
     }
@@ -222,7 +183,7 @@ mod tests {
             (b"\0\0\0\x06\0\0\0\x01\0\0", ErrorKind::InvalidData),
             (b"\0\0\0\x04sh", ErrorKind::UnexpectedEof),
         ] {
-            let (mut offer, client, mut node) = send_offer(Traffic::Both);
+            let (mut offer, client, mut node) = offered();
             node.write_all(response).unwrap();
             drop(node);
             assert_eq!(offer.receive(client.as_fd()).err().unwrap().kind(), kind, "{response:?}");

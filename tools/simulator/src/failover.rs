@@ -6,7 +6,8 @@
 use crate::shared::topic_name;
 use crate::wire::Connection;
 use crate::workload::{of_size, send_once};
-use millrace::node::NodeContext;
+use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use runtime::sim::{DiskFaults, NodeHandle, World};
@@ -74,8 +75,9 @@ impl Trio {
              millrace.wal.file.bytes=2097152\nmillrace.memory.bytes=68719476736\n{}",
             self.settings
         );
-        let context = crate::incarnation::start(&self.nodes[index], &text, 2);
-        self.contexts.borrow_mut()[index] = Some(context);
+        let context = NodeContext::new(NodeConfig::from_properties(&text).unwrap().0, 2, |_| ());
+        self.contexts.borrow_mut()[index] = Some(context.clone());
+        self.nodes[index].start(2, move |shard| shard_main(shard, context.clone()));
     }
 
     /// Waits until every node knows that all replicas are in sync.

@@ -3,7 +3,8 @@
 use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
 use crate::run::Run;
-use millrace::node::NodeContext;
+use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
@@ -19,8 +20,11 @@ pub fn start(run: &Run) {
 /// Starts the node with this number of shards.
 pub fn start_with(run: &Run, shards: usize) {
     let text = run.plan.properties(run.address, shards) + run.settings.get();
+    let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
     check_last_exit(run);
-    run.context.replace(Some(crate::incarnation::start(&run.node, &text, shards)));
+    let context = NodeContext::new(config, shards, |_| ());
+    run.context.replace(Some(context.clone()));
+    run.node.start(shards, move |shard| shard_main(shard, context.clone()));
 }
 
 /// Reports a violation if the last incarnation exited with an error. Faults that justify an exit

@@ -6,7 +6,8 @@
 
 use crate::shared::topic_name;
 use crate::wire::Connection;
-use millrace::node::NodeContext;
+use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
 use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -16,6 +17,7 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const CLIENT_PORT: u16 = 9092;
@@ -167,13 +169,13 @@ impl Cluster {
             index + 1,
             voters.join(","),
         );
-        let context =
-            crate::incarnation::start_with(&self.nodes[index], &text, shards, None, |setup| {
-                if self.size.direct {
-                    setup.relay_nodes_min = usize::MAX;
-                }
-            });
-        self.contexts.borrow_mut()[index] = Some(context);
+        let (config, _) = NodeConfig::from_properties(&text).expect("a valid configuration");
+        let context = NodeContext::new(config, shards, |_| ());
+        if self.size.direct {
+            context.relay_nodes_min.store(usize::MAX, Ordering::Relaxed);
+        }
+        self.contexts.borrow_mut()[index] = Some(context.clone());
+        self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
     }
 
     fn running(&self) -> Vec<Arc<NodeContext>> {

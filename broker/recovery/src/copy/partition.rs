@@ -15,7 +15,7 @@ use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use record::BatchHeader;
 use replica::{
-    Backlog, DiskState, HandoverStages, Hook, Obsolete, Partition, Partitions, ProducerLimiter,
+    Backlog, DiskState, HandoverStages, Hook, Partition, Partitions, ProducerLimiter,
     ReassignedReplicas, ReplicaShard, without_records,
 };
 use rpc::PeerId;
@@ -126,14 +126,16 @@ impl PartitionCopier {
             }
             None => LeaderEpochs::default(),
         };
-        if partition.state().high_watermark() < copy.log_start {
+        if partition.state.borrow().high_watermark() < copy.log_start {
             let begin = self.begin_of_copy(peer, copy).await?;
-            if partition.state().high_watermark() < begin {
+            if partition.state.borrow().high_watermark() < begin {
                 partition = self.reassigned.reset_partition(&partition, begin).await?;
             }
         }
-        partition.merge_epochs(&remote_epochs);
-        let mut copied = CopyBuffer::after(&partition.state());
+        if remote_epochs.latest().is_some() && !partition.state.borrow().leads() {
+            partition.state.borrow_mut().merge_epochs(&remote_epochs);
+        }
+        let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
         self.writer.store_copied(&partition, &mut copied).await?;
@@ -144,14 +146,16 @@ impl PartitionCopier {
             }
             fetched => fetched?,
         }
-        // The replica that has taken its place lacks what was copied.
-        partition.check_owned()?;
+        let mut state = partition.state.borrow_mut();
         if !Mutant::CopyForgetsProducers.is_on() {
             let producers = self.producers.restore(&copy.producers);
-            partition.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
+            state.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
         }
-        partition.delete_records(Obsolete::DeletedByPeer(copy.log_start));
-        partition.wake(partition.state().announce());
+        if copy.log_start > state.log_start_offset() {
+            state.advance_log_start(copy.log_start);
+            partition.log.delete_before(copy.log_start);
+        }
+        partition.wake(state.announce());
         Ok(())
     }
 
@@ -172,7 +176,7 @@ impl PartitionCopier {
             if can_wait && round.elapsed() >= ROUND_MAX {
                 return Err(CopyError::Paused);
             }
-            if partition.state().high_watermark() > copied.written {
+            if partition.state.borrow().high_watermark() > copied.written {
                 return Err(CopyError::NotNeeded);
             }
             if can_wait && !self.throttle.may_copy(id, Side::Follower) {

@@ -16,14 +16,13 @@ use std::path::Path;
 use bytes::Bytes;
 use record::BatchHeader;
 use runtime::Mutant;
-use runtime::fs::{File, OpenOptions};
+use runtime::fs::{self, File, OpenOptions};
 
 use super::active_segment::PendingIndexes;
-use super::config::LogConfig;
 use super::error::LogError;
 use super::file_names::{FileKind, segment_path};
 use super::partition_log::{Inner, Log};
-use super::state::{ActiveState, LogState};
+use super::state::ActiveState;
 
 /// Earlier batches are gathered without yielding, at most about this many bytes per write.
 const EARLIER_WRITE_BYTES: usize = 4 << 20;
@@ -36,25 +35,14 @@ pub struct SegmentPosition {
     pub position: u32,
 }
 
-/// What a log has written past the end of its active segment.
-#[derive(Default)]
-pub(super) struct Extents {
-    ahead: Option<Box<WrittenAhead>>,
-    /// The file may continue with extents that nothing needs.
-    has_discarded: bool,
-    /// An extent did not fit into the segment.
-    is_full: bool,
-    is_name_synced: bool,
-}
-
 /// The durable bytes after the end of a log that a WAL entry refers to.
 #[derive(Clone, Copy, Debug)]
-struct WrittenAhead {
+pub(super) struct WrittenAhead {
     /// The active segment once they are appended. After a restart only `log_bytes` is exact.
-    active: ActiveState,
-    end_offset: i64,
+    pub active: ActiveState,
+    pub end_offset: i64,
     /// False if the file may lack the batches, so that appends must write them.
-    is_in_file: bool,
+    pub is_in_file: bool,
     /// False if `log_bytes` is only an upper bound. No extent can follow then.
     is_exact: bool,
     uncommitted: Option<UncommittedExtents>,
@@ -78,10 +66,10 @@ impl Log {
     pub fn accepts_extents(&self) -> bool {
         let inner = self.inner.borrow();
         !self.extents_await_checkpoint()
-            && !inner.extents.is_full
-            && !inner.segments.needs_roll()
-            && self.dir.check().is_ok()
-            && inner.extents.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
+            && !inner.is_full_for_extents
+            && !inner.needs_roll
+            && inner.failed.is_none()
+            && inner.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
     }
 
     /// Whether a batch directly follows uncommitted extents of its own leader epoch.
@@ -93,8 +81,8 @@ impl Log {
 
     /// Must be called for each batch when it is committed. Discards the extents that it replaces.
     pub fn batch_committed(&self, batch: &BatchHeader) {
-        let Inner { extents, segments, .. } = &mut *self.inner.borrow_mut();
-        let Some(ahead) = &mut extents.ahead else { return };
+        let mut inner = self.inner.borrow_mut();
+        let Some(ahead) = &mut inner.ahead else { return };
         let next_offset = batch.next_offset();
         let Some(next) = ahead.uncommitted.filter(|it| it.base_offset < next_offset) else {
             return;
@@ -104,23 +92,24 @@ impl Log {
             let rest = UncommittedExtents { base_offset: next_offset, ..next };
             ahead.uncommitted = (next_offset < ahead.end_offset).then_some(rest);
         } else {
-            extents.discard_from(next.base_offset.min(batch.base_offset), segments.state());
+            inner.discard_ahead_from(next.base_offset.min(batch.base_offset));
         }
     }
 
     /// Discards the uncommitted extents, which can no longer be committed.
     pub fn discard_uncommitted_extents(&self) {
-        let Inner { extents, segments, .. } = &mut *self.inner.borrow_mut();
-        if let Some(uncommitted) = extents.ahead.as_ref().and_then(|ahead| ahead.uncommitted)
+        let mut inner = self.inner.borrow_mut();
+        if let Some(uncommitted) = inner.written_end().uncommitted
             && !Mutant::ReplacedExtentKept.is_on()
         {
-            extents.discard_from(uncommitted.base_offset, segments.state());
+            inner.discard_ahead_from(uncommitted.base_offset);
         }
     }
 
     /// Whether the active segment is newer than the last checkpoint.
     pub fn extents_await_checkpoint(&self) -> bool {
-        self.inner.borrow().checkpointed.active_base() != self.state().active.base_offset
+        let inner = self.inner.borrow();
+        inner.checkpointed_base != inner.state.active.base_offset
     }
 
     /// Writes and syncs `extent`, which holds whole stamped batches. `earlier` are the committed
@@ -139,7 +128,8 @@ impl Log {
         extent: Bytes,
         refer: impl FnOnce(SegmentPosition) -> bool,
     ) -> Result<bool, LogError> {
-        let _permit = self.lock_prepared().await?;
+        let _permit = self.lock().await?;
+        self.prepare().await?;
         let start = self.inner.borrow().written_end();
         let first = BatchHeader::parse(&extent)
             .map_err(|source| LogError::BadBatch { offset: start.end_offset, source })?;
@@ -153,16 +143,15 @@ impl Log {
             BatchHeader::parse(batch).is_ok_and(|it| it.base_offset < start.end_offset)
         };
         let earlier = &earlier[earlier.partition_point(is_written)..];
-        let Some(end) = start.followed_by(earlier, &extent, &self.config())? else {
-            self.inner.borrow_mut().extents.is_full = true;
+        let Some(end) = self.plan_extent(start, earlier, &extent)? else {
+            self.inner.borrow_mut().is_full_for_extents = true;
             return Ok(false);
         };
         let segment = start.active.base_offset;
         let position = end.active.log_bytes - extent.len() as u32;
-        let had_discarded =
-            std::mem::replace(&mut self.inner.borrow_mut().extents.has_discarded, true);
+        let had_discarded = std::mem::replace(&mut self.inner.borrow_mut().has_discarded, true);
         self.write_and_sync_extent(segment, start.active.log_bytes, earlier, extent).await?;
-        self.dir.check()?;
+        self.check()?;
         // The extents before it may have been committed or discarded meanwhile.
         let before = self.inner.borrow().written_end();
         let is_kept = before.is_exact
@@ -172,10 +161,39 @@ impl Log {
             let own = UncommittedExtents { base_offset, leader_epoch };
             let uncommitted = before.uncommitted.or(Some(own));
             let mut inner = self.inner.borrow_mut();
-            inner.extents.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
-            inner.extents.has_discarded = had_discarded;
+            inner.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
+            inner.has_discarded = had_discarded;
         }
         Ok(is_kept)
+    }
+
+    /// The end after these batches; `None` if one of them belongs into the next segment.
+    fn plan_extent(
+        &self,
+        mut end: WrittenAhead,
+        earlier: &[Bytes],
+        extent: &Bytes,
+    ) -> Result<Option<WrittenAhead>, LogError> {
+        let (config, now_ms) = (self.config(), runtime::time::wall_clock_ms());
+        let mut indexes = PendingIndexes::default();
+        for bytes in earlier.iter().chain([extent]) {
+            let mut rest = &bytes[..];
+            while !rest.is_empty() {
+                let expected = end.end_offset;
+                let header = BatchHeader::parse(rest)
+                    .map_err(|source| LogError::BadBatch { offset: expected, source })?;
+                if header.base_offset != expected {
+                    return Err(LogError::Gap { expected, found: header.base_offset });
+                }
+                if end.active.should_roll(&header, &config, now_ms) {
+                    return Ok(None);
+                }
+                end.active.add_batch(&header, config.index_interval_bytes, &mut indexes);
+                end.end_offset = header.next_offset();
+                rest = &rest[header.size..];
+            }
+        }
+        Ok(Some(end))
     }
 
     async fn write_and_sync_extent(
@@ -185,7 +203,8 @@ impl Log {
         mut earlier: &[Bytes],
         extent: Bytes,
     ) -> Result<(), LogError> {
-        let (file, path) = self.dir.open(segment, FileKind::Log, true).await?;
+        let path = self.path(segment, FileKind::Log);
+        let file = self.store.files.open((self.id, segment, FileKind::Log), &path, true).await?;
         let mut position = u64::from(position);
         while !earlier.is_empty() {
             let (mut count, mut bytes) = (0, 0);
@@ -201,11 +220,12 @@ impl Log {
         // A failed sync may also have lost earlier appends, so it fails the log.
         let is_replica = Mutant::ReplicaExtentNotSynced.is_on() && self.config().has_replicas;
         if !Mutant::ExtentNotSynced.is_on() && !is_replica {
-            file.sync_data().await.map_err(|error| self.dir.fail(&path, &error))?;
+            file.sync_data().await.map_err(|error| self.fail(&path, &error))?;
         }
-        if !self.inner.borrow().extents.is_name_synced {
-            self.dir.sync_new_names().await?;
-            self.inner.borrow_mut().extents.is_name_synced = true;
+        if !self.inner.borrow().is_active_name_synced {
+            let dir = self.dir();
+            fs::sync_dir(&**dir).await.map_err(|error| self.fail(&dir, &error))?;
+            self.inner.borrow_mut().is_active_name_synced = true;
         }
         Ok(())
     }
@@ -214,11 +234,11 @@ impl Log {
     /// `end_offset`. Must be called after a restart before the log is used.
     pub fn restore_extent(&self, end: SegmentPosition, end_offset: i64) {
         let mut inner = self.inner.borrow_mut();
-        let state = *inner.segments.state();
+        let state = inner.state;
         if end.segment == state.active.base_offset && end_offset > state.end_offset {
             let log_bytes = end.position.max(state.active.log_bytes);
             let active = ActiveState { log_bytes, ..state.active };
-            inner.extents.ahead = Some(Box::new(WrittenAhead::of_log(active, end_offset)));
+            inner.ahead = Some(Box::new(WrittenAhead::of_log(active, end_offset)));
         }
     }
 
@@ -232,7 +252,7 @@ impl Log {
     ) {
         self.restore_extent(end, end_offset);
         let base_offset = uncommitted.base_offset.max(self.end_offset());
-        if let Some(ahead) = &mut self.inner.borrow_mut().extents.ahead {
+        if let Some(ahead) = &mut self.inner.borrow_mut().ahead {
             ahead.uncommitted = Some(UncommittedExtents { base_offset, ..uncommitted });
             (ahead.is_in_file, ahead.is_exact) = (false, false);
         }
@@ -240,11 +260,11 @@ impl Log {
 
     /// Rolls the active segment, or fails if extents defer that. The caller holds the lock.
     pub(super) async fn roll_now(&self) -> Result<(), LogError> {
-        let base = self.state().active.base_offset;
+        let base = self.inner.borrow().state.active.base_offset;
         self.roll_segment(runtime::time::wall_clock_ms()).await?;
-        if self.state().active.base_offset == base {
+        if self.inner.borrow().state.active.base_offset == base {
             let waiting = io::Error::new(io::ErrorKind::WouldBlock, "the roll waits for an extent");
-            return Err(LogError::io("roll", &self.dir.file(base, FileKind::Log))(waiting));
+            return Err(LogError::io("roll", &self.path(base, FileKind::Log))(waiting));
         }
         Ok(())
     }
@@ -252,11 +272,13 @@ impl Log {
     /// Removes the bytes of discarded extents, unless others are written ahead. The caller holds
     /// the lock.
     pub(super) async fn truncate_discarded(&self) -> Result<(), LogError> {
-        let is_due =
-            matches!(self.inner.borrow().extents, Extents { has_discarded: true, ahead: None, .. });
+        let (is_due, base) = {
+            let inner = self.inner.borrow();
+            (inner.has_discarded && inner.ahead.is_none(), inner.state.active.base_offset)
+        };
         if is_due {
-            self.dir.truncate_after(&self.state().active).await?;
-            self.inner.borrow_mut().extents.has_discarded = false;
+            self.truncate_failed_write(base).await?;
+            self.inner.borrow_mut().has_discarded = false;
         }
         Ok(())
     }
@@ -281,93 +303,31 @@ impl WrittenAhead {
     fn of_log(active: ActiveState, end_offset: i64) -> WrittenAhead {
         WrittenAhead { active, end_offset, is_in_file: true, is_exact: true, uncommitted: None }
     }
-
-    /// The end after these batches; `None` if one of them belongs into the next segment.
-    fn followed_by(
-        mut self,
-        earlier: &[Bytes],
-        extent: &Bytes,
-        config: &LogConfig,
-    ) -> Result<Option<WrittenAhead>, LogError> {
-        let now_ms = runtime::time::wall_clock_ms();
-        let mut indexes = PendingIndexes::default();
-        for bytes in earlier.iter().chain([extent]) {
-            let mut rest = &bytes[..];
-            while !rest.is_empty() {
-                let expected = self.end_offset;
-                let header = BatchHeader::parse(rest)
-                    .map_err(|source| LogError::BadBatch { offset: expected, source })?;
-                if header.base_offset != expected {
-                    return Err(LogError::Gap { expected, found: header.base_offset });
-                }
-                if self.active.should_roll(&header, config, now_ms) {
-                    return Ok(None);
-                }
-                self.active.add_batch(&header, config.index_interval_bytes, &mut indexes);
-                self.end_offset = header.next_offset();
-                rest = &rest[header.size..];
-            }
-        }
-        Ok(Some(self))
-    }
 }
 
 impl Inner {
     /// The end of the bytes written ahead, or of the log if there are none.
     fn written_end(&self) -> WrittenAhead {
-        let state = self.segments.state();
-        let of_log = || WrittenAhead::of_log(state.active, state.end_offset);
-        self.extents.ahead.as_deref().copied().unwrap_or_else(of_log)
-    }
-}
-
-impl Extents {
-    /// The offset after the batches that are written ahead, if there are any.
-    pub fn end_offset(&self) -> Option<i64> {
-        self.ahead.as_ref().map(|ahead| ahead.end_offset)
-    }
-
-    /// Whether the next batches need no write.
-    pub fn are_in_file(&self) -> bool {
-        self.ahead.as_ref().is_some_and(|ahead| ahead.is_in_file)
-    }
-
-    /// Takes note of the size of the segment's file. Returns the size up to which it must be kept.
-    pub fn reconcile(&mut self, found_bytes: u64) -> Option<u64> {
-        let ahead = self.ahead.as_mut()?;
-        ahead.is_in_file &= found_bytes >= ahead.active.log_bytes.into();
-        Some(ahead.active.log_bytes.into())
-    }
-
-    pub fn forget_full(&mut self) {
-        self.is_full = false;
-    }
-
-    pub fn forget_name_sync(&mut self) {
-        self.is_name_synced = false;
-    }
-
-    /// Starts over in a new active segment.
-    pub fn begin_segment(&mut self) {
-        let previous = std::mem::take(self).ahead;
-        assert!(previous.is_none(), "rolled a segment with extents: {previous:?}");
+        let of_log = || WrittenAhead::of_log(self.state.active, self.state.end_offset);
+        self.ahead.as_deref().copied().unwrap_or_else(of_log)
     }
 
     /// Discards the batches that are written ahead from `offset` on.
-    pub fn discard_from(&mut self, offset: i64, log: &LogState) {
+    pub fn discard_ahead_from(&mut self, offset: i64) {
         if let Some(ahead) = &mut self.ahead {
             (ahead.end_offset, ahead.is_exact, ahead.uncommitted) = (offset, false, None);
             self.has_discarded = true;
-            self.release(log);
+            self.release_ahead();
         }
     }
 
     /// Forgets the bytes written ahead once the log has reached their end.
-    pub fn release(&mut self, log: &LogState) {
-        let released = self.ahead.take_if(|ahead| ahead.end_offset <= log.end_offset);
+    pub fn release_ahead(&mut self) {
+        let state = self.state;
+        let released = self.ahead.take_if(|ahead| ahead.end_offset <= state.end_offset);
         if let Some(ahead) = released.filter(|ahead| ahead.is_exact) {
             assert_eq!(
-                (log.end_offset, log.active.log_bytes),
+                (state.end_offset, state.active.log_bytes),
                 (ahead.end_offset, ahead.active.log_bytes),
                 "the appended batches do not end where those written ahead do"
             );
