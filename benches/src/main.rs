@@ -23,6 +23,7 @@ mod load;
 mod loopback;
 mod metric;
 mod options;
+mod polls;
 mod report;
 mod sample;
 mod scenarios;
@@ -66,6 +67,7 @@ fn main() -> Result<()> {
     match (args.hot_path, args.agreement) {
         (true, _) => count_hot_path(&args, &place, &settings),
         (_, true) => compare_generators(&args, &place, &settings),
+        _ if args.polls => polls::run(&place),
         _ if args.trading => measure_trading(&args, place, settings),
         _ if args.is_headline() => measure_headline(&args, remotes, place, settings),
         _ => compare_systems(&args, remotes, place, settings),

@@ -77,7 +77,7 @@ impl Leave {
 #[derive(Parser)]
 #[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
 #[command(group(ArgGroup::new("mode")
-    .args(["headline", "backends", "trading", "redraw", "hot_path", "agreement"])))]
+    .args(["headline", "backends", "trading", "redraw", "hot_path", "agreement", "polls"])))]
 pub struct Args {
     /// Measure the published figures within 19 minutes, and draw their plots
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE)]
@@ -88,6 +88,10 @@ pub struct Args {
     /// Measure millrace-client beside librdkafka and Aeron instead (scenarios 80 to 83)
     #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
     pub trading: bool,
+    /// Measure the CPU time of each poll of millrace-client instead
+    #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
+    #[arg(conflicts_with_all = ["scenario", "blocks", "seconds", "rate", "quick", "durability"])]
+    pub polls: bool,
     /// The stacks of --trading; all by default
     #[arg(long, value_delimiter = ',', requires = "trading")]
     stack: Vec<Stack>,

@@ -3,9 +3,8 @@
 //! Lives on: the metadata shard of a cluster node. A node whose directory has another id exits.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::{NodeContext, set_cluster_id};
+use context::{ShardContext, set_cluster_id};
 use metadata::Image;
 
 use crate::metadata_writer::MetadataWriter;
@@ -13,23 +12,24 @@ use crate::peers::Peers;
 
 /// Publishes images as entries of the metadata log arrive; runs as long as the metadata shard.
 pub(crate) async fn run_publish_loop(
-    node: Arc<NodeContext>,
+    shard: ShardContext,
     writer: Rc<MetadataWriter>,
     peers: Rc<Peers>,
 ) {
     loop {
         writer.unpublished().await;
-        learn_cluster_id(&node, &writer.latest(), &peers).await;
+        learn_cluster_id(&shard, &writer.latest(), &peers).await;
         writer.publish_metadata().await;
     }
 }
 
 /// Stores the cluster id in the data directory once the metadata contains it.
-async fn learn_cluster_id(node: &NodeContext, image: &Image, peers: &Rc<Peers>) {
-    let (Some(identity), false) = (node.identity.get(), image.cluster_id.is_empty()) else {
+async fn learn_cluster_id(shard: &ShardContext, image: &Image, peers: &Rc<Peers>) {
+    let (node, identity) = (&shard.node, &shard.data.identity);
+    if image.cluster_id.is_empty() {
         return;
-    };
-    let known = node.cluster_id.get().map_or(identity.cluster_id.as_str(), String::as_str);
+    }
+    let known = node.cluster_id.get().map_or("", String::as_str);
     if known == &*image.cluster_id {
         return peers.set_cluster_id(&image.cluster_id);
     }

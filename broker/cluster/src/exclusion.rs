@@ -107,7 +107,7 @@ impl Exclusion {
 
     fn handle_notice(self: &Rc<Self>, from: NodeId, notice: &Excluded) {
         let (node, image) = (&self.shard.node, self.images.current());
-        if node.identity.get().is_none_or(|own| own.directory != notice.directory) {
+        if self.shard.data.identity.directory != notice.directory {
             return;
         }
         let own = image.nodes.get(&image.node).and_then(|own| own.peering.as_ref());

@@ -231,9 +231,9 @@ impl ClusterFormation {
     pub(crate) async fn begin_cluster(self: Rc<Self>) {
         let members = self.raft.status(METADATA_GROUP).map(|status| status.membership.voters);
         let voters: Vec<NodeId> = members.into_iter().flatten().filter_map(node_of).collect();
-        let own = self.shard.node.identity.get().map(|identity| identity.cluster_id.clone());
+        let own = self.shard.data.identity.cluster_id.clone();
         let random = || URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes());
-        let new_id = move || own.filter(|id| !id.is_empty()).unwrap_or_else(random);
+        let new_id = move || if own.is_empty() { random() } else { own };
         let begin = move |image: &Image| form_cluster(image, voters, new_id);
         while let Err(error) = self.writer.change_metadata(begin.clone()).await {
             if !self.writer.leads_metadata() {

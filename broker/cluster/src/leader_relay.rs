@@ -1,7 +1,7 @@
 //! Relays leader announcements through the metadata leader, in clusters of many nodes.
 //!
 //! Lives on: the metadata shard. If every node announced to every other, connections and messages
-//! would grow with the square of the nodes. From `NodeContext::relay_nodes_min` nodes on, a node
+//! would grow with the square of the nodes. From `NodeSetup::relay_nodes_min` nodes on, a node
 //! announces only to the metadata leader, and keeps one call open there that returns as soon as a
 //! leader or an ISR differs from the previous response.
 //!
@@ -13,7 +13,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
@@ -140,7 +139,7 @@ impl LeaderRelay {
 
     /// Whether the cluster is large enough to relay announcements.
     pub fn is_large(&self, image: &Image) -> bool {
-        image.nodes.len() >= self.shard.node.relay_nodes_min.load(Ordering::Relaxed)
+        image.nodes.len() >= self.shard.node.setup.relay_nodes_min
     }
 
     fn is_relayed(&self) -> bool {

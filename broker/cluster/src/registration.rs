@@ -150,7 +150,7 @@ impl Registration {
 
     async fn broker_record(&self, endpoints: Vec<(String, String, String, u16)>) -> BrokerRecord {
         let config = &self.shard.node.config;
-        let identity = self.shard.node.identity.get().expect("the data directory is open");
+        let identity = &self.shard.data.identity;
         BrokerRecord {
             node: self.shard.node.node_id(),
             rack: config.rack.clone(),
@@ -181,8 +181,7 @@ impl Registration {
     }
 
     async fn join_request(&self) -> JoinRequest {
-        let directory =
-            self.shard.node.identity.get().expect("the data directory is open").directory;
+        let directory = self.shard.data.identity.directory;
         let (peer, shards) = (self.peer_address().await, self.shard.count as u16);
         Extended(
             Join { node: self.shard.node.node_id(), directory, peer, shards },
@@ -243,7 +242,7 @@ impl Registration {
     fn knows_its_directory(&self) -> bool {
         let image = self.writer.latest();
         let peering = image.nodes.get(&image.node).and_then(|node| node.peering.as_ref());
-        let identity = self.shard.node.identity.get().expect("the data directory is open");
+        let identity = &self.shard.data.identity;
         peering.is_some_and(|peering| peering.directory == identity.directory)
     }
 

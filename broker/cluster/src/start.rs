@@ -35,10 +35,7 @@ impl ClusterShard {
         let ReplicaShard { shard, images, raft, .. } = &*self.replicas;
         if shard.id == METADATA_SHARD {
             let writer = || self.metadata_writer.clone();
-            spawn(
-                Class::Latency,
-                run_publish_loop(shard.node.clone(), writer(), self.peers.clone()),
-            );
+            spawn(Class::Latency, run_publish_loop(shard.clone(), writer(), self.peers.clone()));
             spawn(Class::Control, self.liveness.clone().run_heartbeat_loop());
             spawn(Class::Control, self.relay.clone().run_relay_loop());
             let redundancy =

@@ -128,7 +128,6 @@ impl Voters {
     /// Adds this node to the voters, retrying until it succeeds. Runs once, so that a later removal
     /// is not undone.
     pub(crate) async fn join_voters(&self) {
-        let Some(identity) = self.shard.node.identity.get().cloned() else { return };
         let me = self.shard.node.node_id();
         let votes = || {
             let status = self.raft.status(METADATA_GROUP);
@@ -144,7 +143,7 @@ impl Voters {
                 continue;
             }
             let timeout_ms = u64::try_from(VOTER_CHANGE_MAX.as_millis()).unwrap_or(u64::MAX);
-            let (node, directory) = (me, identity.directory);
+            let (node, directory) = (me, self.shard.data.identity.directory);
             let change = VoterChange { add: true, node, directory, timeout_ms };
             match self.change_voters(change).await {
                 Ok(()) => return tracing::info!("this node is now a metadata voter"),

@@ -48,7 +48,7 @@ impl ProgressCall {
         let progress = |id| {
             let partition = shard.partitions.get(id)?;
             let (state, cursor) =
-                (partition.state.borrow(), fetchers.as_ref().and_then(|it| it.cursor(id)));
+                (partition.state(), fetchers.as_ref().and_then(|it| it.cursor(id)));
             state.leads().then(|| Progress {
                 high_watermark: state.high_watermark(),
                 last_stable_offset: state.last_stable_offset(),

@@ -137,7 +137,7 @@ impl LinkShard {
             for cursor in fetchers.map(|it| it.cursors()).unwrap_or_default() {
                 yield_if_slice_used().await;
                 let Some(partition) = self.partitions.get(cursor.id) else { continue };
-                let end = partition.state.borrow().high_watermark();
+                let end = partition.state().high_watermark();
                 stats.partitions += 1;
                 stats.partitions_interrupted += u64::from(cursor.error.borrow().is_some());
                 let lag = cursor.source_end.get().unwrap_or(0).saturating_sub(end).max(0);

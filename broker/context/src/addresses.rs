@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use config::{Endpoint, NodeConfig, SocketListener};
-use futures_util::FutureExt;
 use runtime::net;
 use runtime::shards::ShardId;
 use server::Listener;
@@ -103,22 +102,16 @@ struct Resolved {
 }
 
 impl Addresses {
-    /// Resolves on a shard.
-    pub async fn resolve(config: &NodeConfig) -> Result<Addresses, ListenError> {
-        Addresses::resolve_with(config, net::has_ipv6(), net::resolve).await
+    /// Resolves the hosts. Blocks.
+    pub fn resolve(config: &NodeConfig) -> Result<Addresses, ListenError> {
+        let lookup = |host: &str, port: u16| Ok((host, port).to_socket_addrs()?.collect());
+        Addresses::resolve_with(config, net::has_ipv6(), lookup)
     }
 
-    /// Resolves before the shards start.
-    pub fn resolve_blocking(config: &NodeConfig) -> Result<Addresses, ListenError> {
-        let lookup = async |host: &str, port: u16| Ok((host, port).to_socket_addrs()?.collect());
-        let resolved = Addresses::resolve_with(config, net::has_ipv6(), lookup).now_or_never();
-        resolved.expect("a blocking lookup never yields")
-    }
-
-    async fn resolve_with(
+    fn resolve_with(
         config: &NodeConfig,
         has_ipv6: bool,
-        lookup: impl AsyncFn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+        lookup: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
     ) -> Result<Addresses, ListenError> {
         let parse = |text: &String| Endpoint::parse(text).ok_or(ListenError::Metrics(text.clone()));
         let metrics = config.metrics_listen.as_ref().map(parse).transpose()?;
@@ -130,7 +123,7 @@ impl Addresses {
         for (name, Endpoint { host, port }) in endpoints {
             let address = match host.as_str() {
                 "" => Ok(SocketAddr::from((Ipv6Addr::UNSPECIFIED, *port))),
-                host => lookup(host, *port).await.and_then(choose),
+                host => lookup(host, *port).and_then(choose),
             };
             let address = address.map_err(|source| ListenError::Unresolved {
                 listener: name.to_owned(),
@@ -282,7 +275,7 @@ mod tests {
              inter.broker.listener.name=A\n{settings}"
         );
         let config = NodeConfig::from_properties(&text).unwrap().0;
-        let lookup = async |host: &str, port: u16| {
+        let lookup = |host: &str, port: u16| {
             let found: &[&str] = match host {
                 "both" => &["::1", "127.0.0.1"],
                 "six" => &["::1"],
@@ -291,7 +284,7 @@ mod tests {
             };
             Ok(found.iter().map(|ip| SocketAddr::new(ip.parse().unwrap(), port)).collect())
         };
-        match Addresses::resolve_with(&config, has_ipv6, lookup).now_or_never().unwrap() {
+        match Addresses::resolve_with(&config, has_ipv6, lookup) {
             Ok(all) => all.all().map(|l| l.address.to_string()).collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),
         }

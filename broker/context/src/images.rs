@@ -41,9 +41,9 @@ impl Images {
     /// If shard 0 has not opened the data directory.
     pub fn new(shard: &ShardContext) -> Images {
         let node = &shard.node;
-        let identity = node.identity.get().expect("the data directory is open");
         let defaults = Arc::new(node.config.values.clone());
-        let image = Image::empty(&identity.cluster_id, node.node_id(), shard.count, defaults);
+        let image =
+            Image::empty(&shard.data.identity.cluster_id, node.node_id(), shard.count, defaults);
         Images(Rc::new(Installed {
             image: RefCell::new(Arc::new(image)),
             settings: RefCell::new(Rc::new(node.config.clone())),

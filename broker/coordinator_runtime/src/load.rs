@@ -74,7 +74,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
                 Ok(coordinator) => {
                     // A new topic has 50 empty partitions, which are not worth a line each.
                     let partition = runtime.partitions.get(self.partition);
-                    if let Some(stored) = partition.filter(|it| !it.state.borrow().is_untouched()) {
+                    if let Some(stored) = partition.filter(|it| !it.state().is_untouched()) {
                         let (partition, took) = (stored.name(), began.elapsed());
                         tracing::info!(
                             partition,
@@ -133,13 +133,13 @@ impl<S: Coordinator> CoordinatorShard<S> {
     ) -> Result<S::Machine, LoadError> {
         let partition =
             runtime.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
-        let group = partition.state.borrow().group();
+        let group = partition.state().group();
         // Entries of earlier terms must be applied first, or the end offset would be too low.
         runtime.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
         let partition =
             runtime.partitions.get(self.partition).ok_or(ReadError::UnknownPartition)?;
         let (start, end) = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             (state.log_start_offset(), state.high_watermark())
         };
         let coordinator = S::create(&runtime.shard.node.config, &runtime.shard.node.memory);
@@ -226,7 +226,7 @@ async fn read_local<S: Coordinator>(
     offset: i64,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    if runtime.partitions.get(partition).is_some_and(|it| !it.state.borrow().leads()) {
+    if runtime.partitions.get(partition).is_some_and(|it| !it.state().leads()) {
         return Err(ReadError::NotLeader);
     }
     runtime.reader.read_committed_batches(partition, offset, bytes_max).await

@@ -94,7 +94,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// The topic's current limit on the size of a batch.
     fn batch_bytes_max(&self, runtime: &CoordinatorRuntime<S>) -> usize {
         runtime.partitions.get(self.partition).map_or(usize::MAX, |partition| {
-            let config = partition.state.borrow().config().clone();
+            let config = partition.state().config().clone();
             let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
             segment_bytes.min(config.max_message_bytes)
         })

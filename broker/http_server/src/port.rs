@@ -35,7 +35,7 @@ impl Port {
         let mut address = resolve_side_port(&endpoint)
             .map_err(|e| format!("{key}={text} names a host that cannot be resolved ({e})"))?;
         // The shards have not bound their ports yet.
-        let mut others = node.addresses.get().into_iter().flat_map(|addresses| addresses.all());
+        let mut others = node.setup.addresses.all();
         let mut bound = match others.any(|other| overlap(other.address, address)) {
             true => Err(ErrorKind::AddrInUse.into()),
             false => listen_exclusively(address, BACKLOG),

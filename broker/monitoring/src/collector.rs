@@ -30,7 +30,7 @@ async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
     let mut partitions = Vec::with_capacity(owned.len());
     for partition in owned {
         yield_if_slice_used().await;
-        let state = partition.state.borrow();
+        let state = partition.state();
         let stats = PartitionStats {
             index: partition.id.index,
             size_bytes: partition.size_bytes(),

@@ -57,7 +57,7 @@ impl PartitionEnds {
             ends.push(match shard.partitions.get(id) {
                 None => None,
                 Some(partition) => {
-                    let high_watermark = partition.state.borrow().high_watermark();
+                    let high_watermark = partition.state().high_watermark();
                     let next = lookup.next_record(&partition, offset).await;
                     Some(PartitionEnd { high_watermark, next })
                 }

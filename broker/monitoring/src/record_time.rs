@@ -14,7 +14,7 @@ use context::run_to_completion;
 use local_store::log::ReadRequest;
 use metadata::PartitionId;
 use record::{BatchView, Decompressor, TimestampType};
-use replica::Partition;
+use replica::{OnlineLog, Partition};
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, timeout};
 
@@ -76,7 +76,7 @@ impl<'a> Lookup<'a> {
     /// The first committed record at or after `offset` that retention has not deleted.
     pub(crate) async fn next_record(&mut self, partition: &Rc<Partition>, offset: i64) -> Next {
         let (start, end) = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             let start = offset.max(state.earliest_offset());
             // A scrape does not read the object store; the segment's newest record stands in.
             let cold = state.cold_log().filter(|_| start < state.log_start_offset());
@@ -107,16 +107,15 @@ impl<'a> Lookup<'a> {
 
     async fn batch_at(&self, partition: &Rc<Partition>, offset: i64, end: i64) -> Option<Bytes> {
         let mut cached = Vec::new();
-        if partition.state.borrow().tail().read(offset, end, 0, true, &mut cached).is_some() {
+        if partition.state().tail().read(offset, end, 0, true, &mut cached).is_some() {
             return cached.pop();
         }
         let (left, reads) = (self.deadline - Instant::now(), self.times.reads.clone());
-        let has_files = partition.files.are_usable();
-        if left.is_zero() || reads.get() >= READS_MAX || !has_files {
+        let log = OnlineLog::of(partition).ok()?;
+        if left.is_zero() || reads.get() >= READS_MAX {
             return None;
         }
         reads.set(reads.get() + 1);
-        let log = partition.log.clone();
         let read = run_to_completion(async move {
             let request =
                 ReadRequest { offset, bytes_max: 0, min_one_batch: true, offset_end: end };

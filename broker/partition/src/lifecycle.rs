@@ -8,8 +8,9 @@
 //!                      SealedFollower <──────> SealedLeader
 //! ```
 //!
-//! A change of the Raft group leads to `Follower` from every state. The condition of the replica's
-//! files is no part of this: a replica in any role can be offline, or be reset.
+//! A change of the Raft group leads to `Follower` from every state, and nothing else ends `Adding`.
+//! The condition of the replica's files is no part of this: a replica in any role can be offline, or
+//! be reset.
 
 /// The role of a replica, with the data that exists only in that role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +36,30 @@ pub(crate) enum Lifecycle {
 
 use Lifecycle::{Adding, Follower, Leader, SealedFollower, SealedLeader};
 
+/// An event that the role does not allow.
+#[derive(Debug, thiserror::Error)]
+#[error("a replica cannot {event} as {from:?}")]
+pub(crate) struct IllegalTransition {
+    event: &'static str,
+    from: Lifecycle,
+}
+
 impl Lifecycle {
-    pub fn lead(self) -> Lifecycle {
+    pub fn add(self, reassignment: Option<u64>) -> Result<Lifecycle, IllegalTransition> {
         match self {
-            Adding { .. } | Follower => Leader { proposed_log_start: 0 },
-            SealedFollower => SealedLeader { proposed_log_start: 0 },
-            Leader { .. } | SealedLeader { .. } => self,
+            Follower => Ok(Adding { reassignment }),
+            Adding { .. } | SealedFollower | Leader { .. } | SealedLeader { .. } => {
+                Err(IllegalTransition { event: "be added", from: self })
+            }
+        }
+    }
+
+    pub fn lead(self) -> Result<Lifecycle, IllegalTransition> {
+        match self {
+            Adding { .. } => Err(IllegalTransition { event: "lead", from: self }),
+            Follower => Ok(Leader { proposed_log_start: 0 }),
+            SealedFollower => Ok(SealedLeader { proposed_log_start: 0 }),
+            Leader { .. } | SealedLeader { .. } => Ok(self),
         }
     }
 
@@ -52,19 +71,21 @@ impl Lifecycle {
         }
     }
 
-    pub fn seal(self) -> Lifecycle {
+    pub fn seal(self) -> Result<Lifecycle, IllegalTransition> {
         match self {
-            Adding { .. } | Follower => SealedFollower,
-            Leader { proposed_log_start } => SealedLeader { proposed_log_start },
-            SealedFollower | SealedLeader { .. } => self,
+            Adding { .. } => Err(IllegalTransition { event: "be sealed", from: self }),
+            Follower => Ok(SealedFollower),
+            Leader { proposed_log_start } => Ok(SealedLeader { proposed_log_start }),
+            SealedFollower | SealedLeader { .. } => Ok(self),
         }
     }
 
-    pub fn unseal(self) -> Lifecycle {
+    pub fn unseal(self) -> Result<Lifecycle, IllegalTransition> {
         match self {
-            SealedFollower => Follower,
-            SealedLeader { proposed_log_start } => Leader { proposed_log_start },
-            Adding { .. } | Follower | Leader { .. } => self,
+            Adding { .. } => Err(IllegalTransition { event: "be unsealed", from: self }),
+            SealedFollower => Ok(Follower),
+            SealedLeader { proposed_log_start } => Ok(Leader { proposed_log_start }),
+            Follower | Leader { .. } => Ok(self),
         }
     }
 }

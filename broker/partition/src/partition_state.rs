@@ -11,12 +11,13 @@
 //!   watermark, is not asserted: open transactions are also restored from checkpoints and from other
 //!   replicas, and bad bytes from there must not cause a panic.
 //! - The tail cache ends at the high watermark.
-//! - The leader epoch never decreases.
+//! - Neither the leader epoch nor the purge offset ever decreases.
 
 mod queries;
 #[cfg(test)]
 mod tests;
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,10 +29,11 @@ use runtime::Mutant;
 
 use crate::admission::{self, BatchSource};
 use crate::cold_log::ColdLog;
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::{IllegalTransition, Lifecycle};
 use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
-use crate::producer_state::{MissingBatch, ProducerStates};
+use crate::producer_state::{Eviction, MissingBatch, ProducerStates};
 use crate::purge::Purge;
+use crate::stored_log::StoredLog;
 use crate::tail_cache::{TailBatch, TailCache};
 use crate::transactions::Transactions;
 use crate::wake::Wake;
@@ -48,25 +50,6 @@ pub enum AppendOutcome {
     },
     /// The batch is already in the log.
     Duplicate(BatchSequence),
-}
-
-/// The state of a partition as stored in its segments.
-#[derive(Debug, Default)]
-pub struct StoredLog {
-    /// Leader epoch of the newest batch.
-    pub leader_epoch: i32,
-    /// First offset that may be read.
-    pub log_start_offset: i64,
-    /// Offset of the next batch.
-    pub end: i64,
-    /// The start offset of each leader epoch.
-    pub epochs: LeaderEpochs,
-    /// Idempotent producers at `end`.
-    pub producers: ProducerStates,
-    /// The records before the local log.
-    pub cold_log: Option<Box<dyn ColdLog>>,
-    /// How often the replica has moved between shards of this node.
-    pub handovers: u64,
 }
 
 /// Where a read of a partition finds its bytes.
@@ -125,6 +108,7 @@ impl PartitionState {
             producers,
             cold_log,
             handovers,
+            purge,
         } = stored;
         assert!(
             log_start_offset <= end,
@@ -141,7 +125,7 @@ impl PartitionState {
             epochs,
             lifecycle: Lifecycle::Follower,
             handovers,
-            purge: Purge::default(),
+            purge,
             cold_log,
             known_epoch: 0,
             lost: (0, 0),
@@ -163,6 +147,7 @@ impl PartitionState {
             producers: ProducerStates::default(),
             cold_log: self.cold_log().map(ColdLog::duplicate),
             handovers: self.handovers,
+            purge: Purge::default(),
         };
         PartitionState {
             // Images update a partition only when they change it.
@@ -363,13 +348,13 @@ impl PartitionState {
 
     /// Makes a newly opened replica an adding one. `reassignment` is the id that checkpoints record.
     pub fn begin_adding(&mut self, reassignment: Option<u64>) {
-        self.lifecycle = Lifecycle::Adding { reassignment };
+        self.enter(self.lifecycle.add(reassignment));
     }
 
     /// Follows the metadata, which seals a partition before it changes its Raft group, and unseals
     /// it if the reassignment is cancelled. Only for a node that is a replica.
     pub fn set_sealed(&mut self, is_sealed: bool) {
-        self.lifecycle = if is_sealed { self.lifecycle.seal() } else { self.lifecycle.unseal() };
+        self.enter(if is_sealed { self.lifecycle.seal() } else { self.lifecycle.unseal() });
     }
 
     /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
@@ -408,7 +393,7 @@ impl PartitionState {
             self.leader_epoch = self.leader_epoch.max(leader_epoch);
             self.epochs.assign(self.leader_epoch, self.log_end_offset);
         }
-        self.lifecycle = self.lifecycle.lead();
+        self.enter(self.lifecycle.lead());
     }
 
     /// Records that the segments hold everything below `end`. After an interrupted catch-up, `end`
@@ -442,19 +427,29 @@ impl PartitionState {
         self.tail.clear()
     }
 
-    /// The producers, whose public methods can only evict state.
-    pub fn producers_mut(&mut self) -> &mut ProducerStates {
-        &mut self.producers
+    /// Forgets producers or their fences; returns how many.
+    pub fn evict_producers(&mut self, eviction: Eviction) -> usize {
+        self.producers.apply_eviction(eviction)
     }
 
-    /// The purge state, which has events of its own and moves no offset of the log.
-    pub fn purge_mut(&mut self) -> &mut Purge {
-        &mut self.purge
+    /// Adopts the purge state after one of its events.
+    pub fn advance_purge(&mut self, purge: Purge) {
+        let (id, from, to) = (self.id, self.purge.offset(), purge.offset());
+        assert!(from <= to, "{id:?}: the purge offset would decrease from {from} to {to}");
+        self.purge = purge;
     }
 
-    /// The cold log, which has events of its own. Begins with `empty` if there is none.
-    pub fn cold_log_mut(&mut self, empty: fn() -> Box<dyn ColdLog>) -> &mut dyn ColdLog {
-        &mut **self.cold_log.get_or_insert_with(empty)
+    /// Applies an event of the feature that owns the cold log, which begins empty.
+    pub fn change_cold_log<C: ColdLog + Default, T>(
+        &mut self,
+        event: impl FnOnce(&mut C) -> T,
+    ) -> T {
+        let cold: &mut dyn Any = &mut **self.cold_log.get_or_insert_with(|| Box::new(C::default()));
+        event(cold.downcast_mut().expect("one feature makes all cold logs"))
+    }
+
+    fn enter(&mut self, next: Result<Lifecycle, IllegalTransition>) {
+        self.lifecycle = next.unwrap_or_else(|illegal| panic!("{:?}: {illegal}", self.id));
     }
 
     fn assert_offsets_in_order(&self) {

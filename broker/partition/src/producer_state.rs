@@ -71,6 +71,21 @@ pub struct ProducerStates {
     restored_ms: Option<i64>,
 }
 
+/// Which of a partition's producers are forgotten. One with an open transaction always stays.
+#[derive(Clone, Copy, Debug)]
+pub enum Eviction {
+    /// The producers and fences that were last written before this time in ms.
+    ExpiredBefore(i64),
+    /// The producers whose last append was before this time in ms.
+    IdleSince(i64),
+    /// The transactional producers, however recent.
+    Transactional,
+    /// All but this many, whose batches are latest in the log.
+    AllButLatest(usize),
+    /// No producers, but the fences that were written before this time in ms.
+    FencesBefore(i64),
+}
+
 impl ProducerStates {
     pub(super) fn get(&self, producer_id: i64) -> Option<&Producer> {
         self.by_id.get(&producer_id).or_else(|| self.fences.by_id.get(&producer_id))
@@ -180,10 +195,22 @@ impl ProducerStates {
         forgotten
     }
 
+    /// Returns how many producers or fences were removed.
+    pub(crate) fn apply_eviction(&mut self, eviction: Eviction) -> usize {
+        match eviction {
+            Eviction::ExpiredBefore(ms) => self.expire(ms),
+            Eviction::IdleSince(ms) => self.evict(ms),
+            Eviction::Transactional => self.evict_transactional(),
+            Eviction::AllButLatest(count) => self.keep_latest(count),
+            Eviction::FencesBefore(ms) => self.drop_fences(ms),
+        }
+    }
+
     /// Removes the producers without an open transaction whose last append was before `before_ms`.
-    pub fn expire(&mut self, before_ms: i64) {
-        self.evict(before_ms);
+    pub fn expire(&mut self, before_ms: i64) -> usize {
+        let evicted = self.evict(before_ms);
         self.fences.expire(before_ms);
+        evicted
     }
 
     /// Evicts the producers whose last append was before `before_ms`; returns how many.
@@ -192,8 +219,8 @@ impl ProducerStates {
     }
 
     /// Evicts the transactional producers, however recent.
-    pub fn evict_transactional(&mut self) {
-        self.evict_unless(|p| p.txn.is_none());
+    pub fn evict_transactional(&mut self) -> usize {
+        self.evict_unless(|p| p.txn.is_none())
     }
 
     /// Drops the fences that were written before `before_ms`; returns how many.

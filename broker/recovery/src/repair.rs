@@ -14,9 +14,12 @@ use std::time::Duration;
 
 use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches};
 use context::ShardContext;
-use local_store::log::{Corruption, ReadRequest, RepairChunk};
+use local_store::log::{ReadRequest, RepairChunk};
 use metadata::PartitionId;
-use replica::{Checkpointer, DiskState, Partition, Partitions, ReplicaObserver, SegmentErrors};
+use replica::{
+    Checkpointer, DiskState, Obsolete, OnlineLog, Partition, Partitions, ReplicaObserver,
+    SegmentErrors,
+};
 use rpc::PeerId;
 use runtime::Mutant;
 use runtime::sync::Notify;
@@ -108,7 +111,7 @@ impl Repairer {
     pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
         let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);
         let queued = self.corrupt.borrow().range(segments).next().map(|(_, base)| *base);
-        queued.into_iter().chain(partition.log.corrupt_segment()).min()
+        queued.into_iter().chain(partition.corrupt_segment()).min()
     }
 
     /// Whether the partition's repair is stuck on batches that no available replica has.
@@ -153,11 +156,11 @@ impl Repairer {
                             _ => self.stuck.borrow_mut().remove(&partition),
                         };
                         let partition = self.partitions.get(partition);
-                        if let (Some(partition), CopyError::Corrupt { .. }) = (&partition, &error) {
-                            partition.log.note_corruption(base_offset, Corruption::Everywhere);
-                            if let Err(error) = partition.log.mark_unrepairable(base_offset).await {
-                                tracing::debug!(%error, "failed to mark a segment; will retry");
-                            }
+                        if matches!(error, CopyError::Corrupt { .. })
+                            && let Some(Ok(log)) = partition.as_ref().map(OnlineLog::of)
+                            && let Err(error) = log.mark_unrepairable(base_offset).await
+                        {
+                            tracing::debug!(%error, "failed to mark a segment; will retry");
                         }
                         let partition = partition.map(|it| it.name());
                         if !matches!(error, CopyError::Corrupt { .. }) {
@@ -195,9 +198,7 @@ impl Repairer {
         let (Some(partition), Some(source)) = (self.partitions.get(id), source) else {
             return nothing_to_do;
         };
-        if !partition.files.are_usable() {
-            return nothing_to_do;
-        }
+        let Ok(log) = OnlineLog::of(&partition) else { return nothing_to_do };
         if !self.checkpointer.is_settled() {
             return Err(CopyError::TooEarly);
         }
@@ -205,30 +206,25 @@ impl Repairer {
         // Records that all other replicas have deleted cannot be repaired.
         let start_elsewhere = log_start_of_peers(&self.peers, id).await;
         if let Some(start) = start_elsewhere {
-            partition.log.request_log_start(start);
+            partition.delete_records_at_checkpoint(Obsolete::DeletedByPeer(start));
         }
-        let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
+        let start = partition.log_summary().start_offset.max(start_elsewhere.unwrap_or(0));
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {
-            self.fetch_repair_chunk(&partition, offsets, source).await?;
+            self.fetch_repair_chunk(&log, offsets, source).await?;
         }
-        let Some(repair) = partition.log.begin_repair(base_offset).await? else {
+        let Some(repair) = log.begin_repair(base_offset, &self.checkpointer).await? else {
             return nothing_to_do;
         };
-        self.checkpointer.checkpoint_now().await?;
-        // The checkpoint leaves out the segments of a replica that went offline meanwhile.
-        if !self.partitions.still_has(&partition) || !partition.files.are_usable() {
-            return nothing_to_do;
-        }
         let done = repair.offsets();
         let fetch = async |offsets: Range<i64>| {
-            let chunk = self.fetch_repair_chunk(&partition, offsets.clone(), source).await;
+            let chunk = self.fetch_repair_chunk(&log, offsets.clone(), source).await;
             attempts.unavailable = chunk.is_err().then_some(offsets);
             chunk
         };
         let bytes = repair.run(fetch).await?;
         self.shard.metrics.segments_repaired.add(1);
         tracing::warn!(
-            dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
+            dir = %partition.dir().display(), base_offset, bytes, took = ?began.elapsed(),
             "a corrupt segment was repaired from another replica; check this node's disk"
         );
         self.segment_errors.repair_if_corrupt(&partition);
@@ -238,22 +234,23 @@ impl Repairer {
     /// Fetches the first chunk of batches in `offsets`.
     async fn fetch_repair_chunk(
         &self,
-        partition: &Partition,
+        log: &OnlineLog,
         offsets: Range<i64>,
         source: PeerId,
     ) -> Result<RepairChunk, CopyError> {
+        let partition = log.partition();
         if self.disk.is_full() {
             return Err(CopyError::NoSpace);
         }
         let began = Instant::now();
-        let epoch = partition.state.borrow().epochs().epoch_of(offsets.start).unwrap_or(0);
+        let epoch = partition.state().epochs().epoch_of(offsets.start).unwrap_or(0);
         let mut copied = CopyBuffer::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
         let destination = Destination::repairing(partition);
         let bytes = match self.copier.fetch_chunk_for(&destination, source, ask, &mut copied).await
         {
             Err(error @ CopyError::Corrupt { .. }) => {
-                read_local_chunk(partition, &offsets, &mut copied).await.ok_or(error)?
+                read_local_chunk(log, &offsets, &mut copied).await.ok_or(error)?
             }
             bytes => bytes?,
         };
@@ -277,16 +274,16 @@ impl ReplicaObserver for Repairer {
 /// Takes from this replica what is corrupt on the others: they may be corrupt in different places.
 /// Not for a compacted log, where a local record could outlive a tombstone that they have dropped.
 async fn read_local_chunk(
-    partition: &Partition,
+    log: &OnlineLog,
     offsets: &Range<i64>,
     copied: &mut CopyBuffer,
 ) -> Option<usize> {
-    if partition.log.config().compact {
+    if log.partition().log_summary().is_compacted {
         return None;
     }
     let (offset, offset_end) = (offsets.start, offsets.end);
     let request = ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end };
-    let read = partition.log.read(request).await.ok()?;
+    let read = log.read(request).await.ok()?;
     copied.take(&read.bytes, offset_end).ok()?;
     (copied.end > offset).then_some(read.bytes.len())
 }

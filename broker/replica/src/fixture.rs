@@ -15,11 +15,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::NodeConfig;
-use context::{Identity, Message, NodeContext, Router, Sharded};
+use context::{
+    Identity, Message, NodeContext, NodeSetup, OpenedData, Router, ShardContext, Sharded,
+};
+use local_store::log::Log;
 use local_store::wal::Wal;
 use metadata::{
     METADATA_SHARD, MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId, TopicId,
 };
+use partition::PartitionState;
 use raft_group::NoPeers;
 use record::{BatchBuilder, ProducerFields};
 use runtime::shards::Context;
@@ -28,6 +32,7 @@ use runtime::task::Class;
 use self::lone_node::LoneNode;
 use crate::acks::append_error::AppendError;
 use crate::acks::append_part::{AppendPart, Origin};
+use crate::partitions::partition::Partition;
 use crate::shard::ReplicaShard;
 use crate::startup::stream::{read_stream, wal_options};
 
@@ -125,6 +130,21 @@ impl Bench {
     }
 }
 
+/// The segments of a partition, for a test that prepares or inspects them.
+pub fn log_of(partition: &Partition) -> Rc<Log> {
+    partition.log.clone()
+}
+
+/// Applies an event to a partition's state, past the parts that would.
+pub fn change_state<T>(partition: &Partition, event: impl FnOnce(&mut PartitionState) -> T) -> T {
+    event(&mut partition.state.borrow_mut())
+}
+
+/// Makes the next read of a partition's flushed batches go to its files.
+pub fn evict_cache(partition: &Partition) {
+    partition.tail.shrank(change_state(partition, |state| state.evict_cache(usize::MAX)));
+}
+
 /// The records that reassign partition 0 to another node.
 pub fn reassigned_away() -> Vec<MetadataRecord> {
     let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
@@ -140,15 +160,16 @@ pub fn reassigned_away() -> Vec<MetadataRecord> {
 async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>, Rc<LoneNode>) {
     let file = format!("node.id=1\nmillrace.extent.min.bytes=262144\nlog.dirs={}", dir.display());
     let (config, _) = NodeConfig::from_properties(&file).unwrap();
-    let node = NodeContext::new(config, context.count, |_| ());
+    let setup = NodeSetup::load(&config, context.count).unwrap();
+    let node = NodeContext::new(config, setup);
     let directory = TopicId([1; 16]);
     let identity = Identity { cluster_id: "c".to_owned(), node_id: 1, directory };
-    node.identity.set(identity).unwrap();
+    let data = OpenedData::new(&node, identity, 0);
     let mut stream = read_stream(dir, context.id.0, &node.config, |_| Ok(None)).await.unwrap();
     assert!(stream.reader.next().await.unwrap().is_none());
     let wal = Wal::start(stream.reader, wal_options(&node.config)).await.unwrap();
-    let shard =
-        ReplicaShard::new(&Router::new(context.id, context.count, context.mailbox), node, wal);
+    let router = Router::new(context.id, context.count, context.mailbox);
+    let shard = ReplicaShard::new(ShardContext::new(&router, node, data), wal);
     shard.group_host.keep_recovered(stream.groups).await.unwrap();
     let node = LoneNode::new(&shard);
     (shard, node)

@@ -8,7 +8,7 @@
 //! | `format/` | the stored bytes of entries and checkpoints |
 //! | `partitions/` | a partition, its waiters and counters; the table of partitions |
 //! | `hooks/` | calls to the layers above |
-//! | `handles/` | Raft, membership, disk state and the backlog |
+//! | `handles/` | Raft, membership, disk state, the backlog and the maintenance lock |
 //! | `startup/` | what the WAL and the checkpoints held at startup |
 //! | `acks/` | the results of appends, and when they may be sent |
 //! | `producers/` | the bound on producer state; expected retries |
@@ -17,6 +17,7 @@
 //! | `read/` | fetches and offset lookups |
 //! | `flush/` | from the tail caches to segments |
 //! | `checkpoint/` | checkpoints, and the task that schedules them and flushes |
+//! | `jobs/` | the handles through which background jobs reach a log |
 //! | `leadership/` | changes of leadership; proposing log start offsets |
 //! | `append/` | validation, offsets and proposals |
 //! | `transactions/` | first batches and markers of transactions |
@@ -37,6 +38,7 @@ mod format;
 mod handles;
 mod hooks;
 mod hosting;
+mod jobs;
 mod leadership;
 mod mirrored;
 mod partitions;
@@ -67,6 +69,7 @@ pub use format::offline_checkpoint::OfflineCheckpoint;
 pub use format::stored_metadata::StoredMetadata;
 pub use handles::backlog::Backlog;
 pub use handles::disk_state::{DiskReport, DiskState};
+pub use handles::maintenance::{Maintenance, MaintenanceLock};
 pub use handles::membership::Membership;
 pub use handles::raft::Raft;
 pub use hooks::cluster_events::{ClusterEvents, MetadataChanges};
@@ -79,15 +82,21 @@ pub use hosting::log_opener::LogOpener;
 pub use hosting::obsolete_files::is_deleted;
 pub use hosting::reassigned_replicas::ReassignedReplicas;
 pub use hosting::unreplayed::UnreplayedBatches;
+pub use jobs::locked_log::{LockedLog, LogLocks};
+pub use jobs::offline_log::OfflineLog;
+pub use jobs::online_log::{OnlineLog, Operation};
+pub use jobs::steps::{LogRelocation, LogRepair, LogScrub};
 pub use leadership::log_start::{DeleteRecordsError, LogStartProposer};
 pub use leadership::tracker::LeaderTracker;
 pub use mirrored::append::{MirroredAppender, MirroredPosition, PlacedAppend};
 pub use mirrored::part::{MirroredAppend, MirroredAppendError};
 pub use partition::{ActiveProducer, SequenceError};
-pub use partitions::files::{Spill, compacted_offset};
+pub use partitions::files::Spill;
 pub use partitions::load::PartitionLoad;
+pub use partitions::log_summary::LogSummary;
 pub use partitions::partition::Partition;
 pub use partitions::passes::pause_between_passes;
+pub use partitions::proof::{Discard, Expired, Obsolete, SpillObsolete};
 pub use partitions::table::Partitions;
 pub use partitions::tail_bytes::TailBytes;
 pub use partitions::traffic::{TopicTraffic, TrafficCounters};

@@ -5,16 +5,14 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::{Images, NodeContext, Router, ShardContext, Sharded, part};
+use context::{Images, Router, ShardContext, Sharded, part};
 use local_store::checkpoint::ChangeList;
 use local_store::log::LogStore;
 use local_store::wal::Wal;
 use metadata::replica_of;
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
-use runtime::sync::Semaphore;
 
 use crate::acks::acknowledger::Acknowledger;
 use crate::append::appender::Appender;
@@ -33,6 +31,7 @@ use crate::extents::state::ShardExtents;
 use crate::flush::flusher::Flusher;
 use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
+use crate::handles::maintenance::Maintenance;
 use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
 use crate::hooks::cluster_events::ClusterEvents;
@@ -47,6 +46,7 @@ use crate::hosting::log_opener::{LogOpener, log_store};
 use crate::hosting::obsolete_files::supply_proofs;
 use crate::hosting::reassigned_replicas::ReassignedReplicas;
 use crate::hosting::unreplayed::UnreplayedBatches;
+use crate::jobs::locked_log::LogLocks;
 use crate::leadership::log_start::LogStartProposer;
 use crate::leadership::tracker::LeaderTracker;
 use crate::mirrored::append::MirroredAppender;
@@ -90,7 +90,7 @@ pub struct ReplicaShard {
     /// The files of the partitions.
     pub log_store: Rc<LogStore>,
     /// Serializes segment flushes, checkpoints and deletions of segments.
-    pub maintenance: Semaphore,
+    pub maintenance: Maintenance,
     /// Records and bytes appended and served, by topic.
     pub traffic: Rc<TrafficCounters>,
     /// What awaits a flush or a checkpoint.
@@ -129,6 +129,8 @@ pub struct ReplicaShard {
     pub events: Hook<dyn ClusterEvents>,
     /// Flushes committed batches to segments.
     pub flusher: Rc<Flusher>,
+    /// Lets a copy append to a log.
+    pub log_locks: Rc<LogLocks>,
     /// Writes checkpoints.
     pub checkpointer: Rc<Checkpointer>,
     /// Knows which groups this shard leads, and which wait for metadata.
@@ -169,17 +171,14 @@ pub struct ReplicaShard {
 
 impl ReplicaShard {
     /// A shard without groups or partitions, writing to `wal`.
-    ///
-    /// # Panics
-    /// If shard 0 has not opened the data directory.
-    pub fn new(router: &Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<ReplicaShard> {
-        let shard = ShardContext::new(router, node.clone());
+    pub fn new(shard: ShardContext, wal: Rc<Wal>) -> Rc<ReplicaShard> {
+        let (node, router) = (shard.node.clone(), &shard.router.clone());
         let images = Images::new(&shard);
         let partitions = Partitions::new(&images);
         let membership = Membership::standalone(&images);
         let tail = TailBytes::new(&shard);
         let options = RaftOptions::new(replica_of(node.node_id()), shard.id.0);
-        let options = node.space().fit_raft(within_wal_files(options, &node.config));
+        let options = shard.data.space.fit_raft(within_wal_files(options, &node.config));
         let options = node.memory.fit_raft(options);
         let options = options.with_election_timeout(node.config.election_timeout);
         let extents = ShardExtents::new(&options);
@@ -188,7 +187,7 @@ impl ReplicaShard {
         let raft = RaftShard::new(options, wal.clone());
         let log_store = log_store(&node);
         supply_proofs(&log_store, &shard, &images);
-        let maintenance = Semaphore::new(1);
+        let maintenance = Maintenance::new();
         let traffic = Rc::new(TrafficCounters::default());
         let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
         let retries = RetryTracker::new(&shard, &images);
@@ -213,9 +212,9 @@ impl ReplicaShard {
         let cold_reader = Hook::default();
         let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
-        let aborts = Rc::new(part!(AbortLookup: partitions, tail, segment_errors, read_fallback));
+        let aborts = Rc::new(part!(AbortLookup: partitions, segment_errors, read_fallback));
         let reader = Rc::new(part! { PartitionReader:
-            shard, images, partitions, raft, tail, aborts, segment_errors, read_fallback,
+            shard, images, partitions, raft, aborts, segment_errors, read_fallback,
             cold_reader
         });
         let lookups = Rc::new(part! { OffsetLookup:
@@ -232,7 +231,7 @@ impl ReplicaShard {
         let recovered = Rc::new(RecoveredLogs::default());
         let changes = Rc::new(ChangeList::default());
         let checkpointer = router.register(part! { Checkpointer:
-            shard, images, partitions, tail, raft, wal, log_store, maintenance, backlog, spills,
+            shard, images, partitions, raft, wal, log_store, maintenance, backlog, spills,
             events, extent_queues, flusher, recovered, changes; state: Default::default()
         });
         let flush_task = Rc::new(part! { FlushTask:
@@ -243,7 +242,7 @@ impl ReplicaShard {
             extent_queues; state: Default::default()
         });
         let log_start = Rc::new(part! { LogStartProposer:
-            partitions, membership, raft, lookups, leadership
+            membership, raft, lookups, leadership
         });
         let append_check = Hook::default();
         let scratch = Rc::new(RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)));
@@ -266,7 +265,7 @@ impl ReplicaShard {
         });
         let run_replay = Rc::new(part!(RunReplay: shard; state: Default::default()));
         let extent_replay = Rc::new(part! { ExtentReplay:
-            partitions, maintenance, extent_queues, flusher, applier, run_replay; state: Default::default()
+            maintenance, extent_queues, flusher, applier, run_replay; state: Default::default()
         });
         let logs = Rc::new(part! { LogOpener:
             shard, images, tail, log_store, traffic, backlog, observers, cold_logs, spills,
@@ -295,6 +294,7 @@ impl ReplicaShard {
             images, partitions, raft, backlog, leadership, extent_queues, follower, applier
         });
         router.register(ReplicaShard {
+            log_locks: Rc::new(part!(LogLocks: maintenance, backlog, spills, producers, flusher)),
             salvager,
             flusher,
             checkpointer,

@@ -17,7 +17,7 @@ pub(crate) fn check_condition(
         return Err(record::BatchRejection::BaseOffset { base_offset }.into());
     }
     // Uncommitted batches count: if they are lost, so is every batch after them.
-    let log_end_offset = partition.state.borrow().log_end_offset();
+    let log_end_offset = partition.state().log_end_offset();
     if base_offset != log_end_offset + 1 {
         return Err(AppendError::ConditionFailed { log_end_offset });
     }

@@ -146,7 +146,7 @@ impl SchemaLookup {
         }
         let (start, end) = {
             let partition = self.partitions.get(id)?;
-            let state = partition.state.borrow();
+            let state = partition.state();
             state.accepts_batches().then(|| (state.log_start_offset(), state.high_watermark()))?
         };
         let _lock = self.lock.acquire(1).await;

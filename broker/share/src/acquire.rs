@@ -125,7 +125,7 @@ async fn confirm(
     let (shard, id) = (&hosted.shard, hosted.id);
     let leads = shard.lookups.still_leads(id).await && hosted.is_current();
     // A sealed partition may already have a leader in another Raft group.
-    if leads && shard.led(id).is_ok_and(|partition| !partition.state.borrow().is_sealed()) {
+    if leads && shard.led(id).is_ok_and(|partition| !partition.state().is_sealed()) {
         return (id, Ok(acquired));
     }
     hosted.remove(ReadError::NotLeader.into());
@@ -142,7 +142,7 @@ async fn acquire(
     loop {
         let (log_start_offset, high_watermark) = {
             let partition = hosted.shard.led(id)?;
-            let state = partition.state.borrow();
+            let state = partition.state();
             (state.earliest_offset(), state.high_watermark())
         };
         let offset = hosted.update(|machine, _| {

@@ -62,7 +62,7 @@ impl Hosted {
         group_id: &Arc<str>,
         id: PartitionId,
     ) -> Result<Option<Rc<Hosted>>, ShareGroupError> {
-        let leader_epoch = shard.led(id)?.state.borrow().leader_epoch();
+        let leader_epoch = shard.led(id)?.state().leader_epoch();
         let hosted = shard.hosted.borrow().get(&(id, group_id.clone())).and_then(Weak::upgrade);
         let Some(hosted) = hosted else { return Ok(None) };
         if hosted.leader_epoch != leader_epoch {
@@ -90,7 +90,7 @@ impl Hosted {
             shard: shard.clone(),
             group_id: group_id.clone(),
             id,
-            leader_epoch: shard.led(id)?.state.borrow().leader_epoch(),
+            leader_epoch: shard.led(id)?.state().leader_epoch(),
             changed: Notify::new(),
             read_lock: Semaphore::new(1),
             record_bytes: Cell::new(RECORD_BYTES_INITIAL),
@@ -180,7 +180,7 @@ impl Hosted {
     pub fn is_current(&self) -> bool {
         let partition = self.shard.led(self.id);
         self.closed.get().is_none()
-            && partition.is_ok_and(|it| it.state.borrow().leader_epoch() == self.leader_epoch)
+            && partition.is_ok_and(|it| it.state().leader_epoch() == self.leader_epoch)
     }
 
     pub fn last_wake(&self) -> u64 {

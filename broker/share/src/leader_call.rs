@@ -115,7 +115,7 @@ impl PeerCall for HighWatermark {
 
 impl HighWatermark {
     pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Option<i64> {
-        shard.led(self.0).ok().map(|partition| partition.state.borrow().high_watermark())
+        shard.led(self.0).ok().map(|partition| partition.state().high_watermark())
     }
 }
 

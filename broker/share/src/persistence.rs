@@ -39,7 +39,7 @@ pub(crate) async fn run(hosted: Rc<Hosted>) {
 
 async fn load(hosted: &Hosted) -> Result<Epochs, ShareGroupError> {
     // `latest` means the time of the first fetch, however long the coordinators take to start.
-    let latest = hosted.shard.led(hosted.id)?.state.borrow().high_watermark();
+    let latest = hosted.shard.led(hosted.id)?.state().high_watermark();
     let mut initial_offset = None;
     while hosted.is_current() && hosted.idle_time() < IDLE_TIME_MAX {
         let request = Request::Read {

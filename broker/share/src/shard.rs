@@ -126,7 +126,7 @@ impl ShareShard {
     /// The partition, if this shard leads it.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
         match self.partitions.get(id) {
-            Some(partition) if partition.state.borrow().leads() => Ok(partition),
+            Some(partition) if partition.state().leads() => Ok(partition),
             None if !self.partitions.is_elsewhere(id) => Err(ReadError::UnknownPartition),
             _ => Err(ReadError::NotLeader),
         }

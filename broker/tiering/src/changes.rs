@@ -7,10 +7,10 @@ use context::Images;
 use metadata::FormatVersion;
 use partition::PartitionState;
 use remote_log::RemoteChange;
-use replica::{ItemKind, LogStartProposer, Observers, Partition, Partitions};
+use replica::{ItemKind, LogStartProposer, Observers, Obsolete, Partition};
 use runtime::time::sleep;
 
-use crate::state::RemoteState;
+use crate::state::{RemoteState, change_remote};
 
 /// How often a leader checks whether its proposal is decided.
 const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 } else { 2 });
@@ -18,7 +18,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 }
 /// Proposes and applies the changes of remote logs.
 pub(crate) struct Changes {
     pub images: Images,
-    pub partitions: Partitions,
     pub observers: Observers,
     pub log_start: Rc<LogStartProposer>,
 }
@@ -28,7 +27,7 @@ impl Changes {
     pub fn apply(&self, partition: &Rc<Partition>, body: &[u8]) {
         let change = postcard::from_bytes(body)
             .unwrap_or_else(|e| panic!("remote change of {:?}: {e}", partition.id));
-        let released = partition.state.borrow_mut().remote_mut().apply(change);
+        let released = change_remote(partition, |remote| remote.apply(change));
         if let Some(offset) = released {
             self.release_local(partition, offset);
         }
@@ -36,10 +35,7 @@ impl Changes {
 
     /// Gives up the local records before `offset`; the retention task deletes their segments.
     pub fn release_local(&self, partition: &Partition, offset: i64) {
-        let mut state = partition.state.borrow_mut();
-        if state.advance_log_start(offset) {
-            partition.log.delete_before(state.log_start_offset());
-            drop(state);
+        if partition.delete_records(Obsolete::InColdLog(offset)) {
             self.observers.notify(|it| it.log_start_advanced(partition.id));
         }
     }
@@ -47,8 +43,7 @@ impl Changes {
     /// Appends a change to the Raft log. Returns false if that is not possible now.
     fn propose(&self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
         let body = postcard::to_allocvec(&change).expect("a change has serializable types");
-        self.partitions.still_has(partition)
-            && self.log_start.propose_item(partition, ItemKind::ColdLog, &body) == Ok(true)
+        self.log_start.propose_item(partition, ItemKind::ColdLog, &body) == Ok(true)
     }
 
     /// Proposes the change that `make` builds from the next version and the log start offset, and
@@ -63,9 +58,9 @@ impl Changes {
         make: impl Fn(u64, i64) -> RemoteChange,
     ) -> bool {
         let mut proposed = None;
-        while self.leads_in(partition, leader_epoch) {
+        while partition.leads_in(leader_epoch) {
             let (version, log_start) = {
-                let state = partition.state.borrow();
+                let state = partition.state();
                 // A deletion that is ahead of this change in the Raft log is not applied yet.
                 (state.remote_version(), state.earliest_offset().max(state.proposed_log_start()))
             };
@@ -104,7 +99,7 @@ impl Changes {
         end: i64,
     ) -> bool {
         // One entry covers a whole backlog.
-        let change = RemoteChange::Begin(partition.state.borrow().high_watermark().max(end));
+        let change = RemoteChange::Begin(partition.state().high_watermark().max(end));
         let is_applied = |state: &PartitionState| state.begun_end() >= Some(end);
         self.images.current().format_version() < FormatVersion::V7
             || self.commit_unversioned(partition, leader_epoch, change, is_applied).await
@@ -118,21 +113,13 @@ impl Changes {
         is_applied: impl Fn(&PartitionState) -> bool,
     ) -> bool {
         let mut is_proposed = false;
-        while self.leads_in(partition, leader_epoch) {
-            if is_applied(&partition.state.borrow()) {
+        while partition.leads_in(leader_epoch) {
+            if is_applied(&partition.state()) {
                 return true;
             }
             is_proposed = is_proposed || self.propose(partition, change);
             sleep(POLL_INTERVAL).await;
         }
         false
-    }
-
-    /// Whether this shard still leads the partition in that epoch.
-    pub fn leads_in(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
-        let state = partition.state.borrow();
-        state.leads()
-            && state.leader_epoch() == leader_epoch
-            && self.partitions.still_has(partition)
     }
 }

@@ -119,10 +119,10 @@ impl Collector {
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
             task::yield_if_needed().await;
-            if !self.changes.leads_in(partition, leader_epoch) {
+            if !partition.leads_in(leader_epoch) {
                 return Ok(false);
             }
-            let kind = kind_of(name, &partition.state.borrow(), format);
+            let kind = kind_of(name, &partition.state(), format);
             if kind == Kind::Later && is_sole_leader.is_none() {
                 is_sole_leader = Some(self.is_sole_leader(partition, leader_epoch).await);
             }
@@ -167,7 +167,7 @@ impl Collector {
             true => whole_segments(partition, bucket, dir).await,
             false => Ok(present),
         };
-        if !self.changes.leads_in(partition, leader_epoch) {
+        if !partition.leads_in(leader_epoch) {
             return Ok(false);
         }
         self.schedule.backup(partition.id, leader_epoch, |backup| {
@@ -179,7 +179,7 @@ impl Collector {
         });
         if are_others_marked {
             self.schedule.note_others_marked(partition.id, leader_epoch);
-            if partition.state.borrow().remote_version() > 0 {
+            if partition.state().remote_version() > 0 {
                 // Records a bound for the uploads from before format version 7.
                 self.changes.commit_begin(partition, leader_epoch, 0).await;
             }
@@ -227,7 +227,7 @@ impl Collector {
         present: &BTreeSet<SegmentName>,
     ) -> Vec<SegmentName> {
         let mut absent: Vec<_> = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
             listed.map(|it| it.name).filter(|name| !present.contains(name)).collect()
         };
@@ -242,10 +242,10 @@ impl Collector {
 
     /// Whether no later leader of the partition existed when the call began.
     pub async fn is_sole_leader(&self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
-        let group = partition.state.borrow().group();
+        let group = partition.state().group();
         self.raft.confirm_leadership(group).await
             && self.images.current().reassignment_of(partition.id).is_none()
-            && self.changes.leads_in(partition, leader_epoch)
+            && partition.leads_in(leader_epoch)
     }
 
     /// The directories of the unknown segments of the partitions that this shard leads.
@@ -270,9 +270,8 @@ impl Collector {
                 continue;
             };
             let (dir, segment) = (format!("{dir}/{name}"), SegmentName::parse(&name));
-            let is_listed = segment.is_some_and(|name| {
-                partition.state.borrow().remote().is_some_and(|it| it.contains(name))
-            });
+            let is_listed = segment
+                .is_some_and(|name| partition.state().remote().is_some_and(|it| it.contains(name)));
             if dirs.contains(&dir) && !is_listed {
                 bucket.delete_kept(&dir).await?;
                 self.shard.metrics.remote_deleted_segments.add(1);
@@ -293,14 +292,14 @@ async fn whole_segments(
     bucket: &Bucket,
     dir: &str,
 ) -> Result<BTreeSet<SegmentName>, StoreError> {
-    if partition.state.borrow().cold_end().is_none() {
+    if partition.state().cold_end().is_none() {
         return Ok(BTreeSet::new());
     }
     let stored = stored_segments(bucket, dir).await?;
     let is_whole = |segment: &&RemoteSegment| {
         stored.get(&segment.name).is_some_and(|it| it.bytes >= u64::from(segment.bytes))
     };
-    let state = partition.state.borrow();
+    let state = partition.state();
     let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
     Ok(listed.filter(is_whole).map(|it| it.name).collect())
 }

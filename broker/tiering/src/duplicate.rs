@@ -44,7 +44,7 @@ impl<'a> OwnRecords<'a> {
         let mut base_offset = upload.name.base_offset;
         for block in &upload.blocks {
             let offsets = std::mem::replace(&mut base_offset, block.end_offset)..block.end_offset;
-            let is_expired = offsets.start < self.partition.state.borrow().earliest_offset();
+            let is_expired = offsets.start < self.partition.state().earliest_offset();
             if block.bytes > 0 && !is_expired && self.checksum(offsets).await? != Some(block.crc) {
                 return Ok(false);
             }
@@ -75,7 +75,7 @@ impl<'a> OwnRecords<'a> {
     async fn checksum(&mut self, mut offsets: Range<i64>) -> Result<Option<u32>, StoreError> {
         let mut crc = 0;
         while !offsets.is_empty() {
-            let is_local = offsets.start >= self.partition.state.borrow().log_start_offset();
+            let is_local = offsets.start >= self.partition.state().log_start_offset();
             let read = match is_local {
                 true => Some(self.read_local(offsets.clone()).await?),
                 false => self.read_remote(offsets.start).await?,
@@ -107,7 +107,7 @@ impl<'a> OwnRecords<'a> {
     /// The block that holds `offset`.
     async fn read_remote(&mut self, offset: i64) -> Result<Option<ReadBatches>, StoreError> {
         let listed = {
-            let state = self.partition.state.borrow();
+            let state = self.partition.state();
             state.remote().and_then(|remote| remote.find(offset)).map(|it| it.name)
         };
         let Some(name) = listed else { return Ok(None) };

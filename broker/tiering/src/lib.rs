@@ -72,4 +72,4 @@ pub use catalog::{
 };
 pub use shard::TieringShard;
 pub use state::decode_remote_log;
-pub use store::attach_store;
+pub use store::StoreClient;

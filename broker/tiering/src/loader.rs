@@ -191,7 +191,7 @@ impl Loader {
             let value = fetch(&loader).await;
             let is_awaited = cache(caches).borrow_mut().finish(key, value, Instant::now());
             if let Some(partition) = loader.partitions.get(id).filter(|_| is_awaited) {
-                partition.waiters.borrow_mut().wake_fetches();
+                partition.wake(partition::Wake::Fetches);
             }
             caches.loaded.notify_waiters();
         };
@@ -258,8 +258,7 @@ impl Loader {
 
     /// The partition, if it still lists the segment. Otherwise the leader may have deleted that.
     fn listing(&self, id: PartitionId, name: SegmentName) -> Option<Rc<Partition>> {
-        let lists =
-            |it: &Rc<Partition>| it.state.borrow().remote().is_some_and(|it| it.contains(name));
+        let lists = |it: &Rc<Partition>| it.state().remote().is_some_and(|it| it.contains(name));
         self.partitions.get(id).filter(lists)
     }
 

@@ -37,7 +37,7 @@ impl TimestampSearch {
     ) -> Result<Option<FoundOffset>, LookupError> {
         let at_least = match wanted {
             timestamp::MAX => {
-                let state = partition.state.borrow();
+                let state = partition.state();
                 let segments = state.remote().into_iter().flat_map(|remote| remote.segments());
                 let cold = segments.take_while(|it| it.name.base_offset < state.log_start_offset());
                 let floor = local.map_or(0, |found| found.timestamp);
@@ -60,7 +60,7 @@ impl TimestampSearch {
         let mut from = 0;
         loop {
             let (segment, start) = {
-                let state = partition.state.borrow();
+                let state = partition.state();
                 let segments =
                     state.remote().into_iter().flat_map(|remote| remote.segments_from(from));
                 let mut cold =

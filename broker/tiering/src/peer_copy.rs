@@ -20,7 +20,7 @@ use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 
 use crate::scheduler::Scheduler;
-use crate::state::RemoteState;
+use crate::state::{RemoteState, change_remote};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,7 +40,7 @@ impl PeerCall for RemoteSegments {
 impl RemoteSegments {
     async fn serve(self, part: Rc<RemoteLogCopier>) -> Option<(RemoteUpdate, Vec<(i32, i64)>)> {
         let partition = part.partitions.get(self.id)?;
-        let state = partition.state.borrow();
+        let state = partition.state();
         let epochs = state.epochs().entries().iter().map(|it| (it.epoch, it.start_offset));
         let epochs = epochs.take_while(|(_, start)| *start < state.log_start_offset());
         Some((state.remote()?.update_after(self.last), epochs.collect()))
@@ -59,7 +59,7 @@ impl PeerCall for BegunEnd {
 
 impl BegunEnd {
     async fn serve(self, part: Rc<RemoteLogCopier>) -> Option<i64> {
-        part.partitions.get(self.0).and_then(|it| it.state.borrow().begun_end())
+        part.partitions.get(self.0).and_then(|it| it.state().begun_end())
     }
 }
 
@@ -95,27 +95,27 @@ async fn copy_remote_log(
     partition: &Rc<Partition>,
     mark: RemoteMark,
 ) -> Result<LeaderEpochs, CopyError> {
-    let is_tiered = mark.is_set() || partition.state.borrow().may_have_cold_log();
+    let is_tiered = mark.is_set() || partition.state().may_have_cold_log();
     if is_tiered && part.images.current().format_version() >= FormatVersion::V7 {
         let response = part.peers.call(source, BegunEnd(partition.id), CALL_TIMEOUT).await;
         let silent = || CopyError::Invalid("the source did not describe its uploads".to_owned());
         if let Some(end) = response.ok_or_else(silent)? {
-            partition.state.borrow_mut().remote_mut().begin(end);
+            change_remote(partition, |remote| remote.begin(end));
         }
     }
     let mut epochs = LeaderEpochs::default();
     if RemoteMark::of(partition).includes(mark) || Mutant::CopyForgetsRemoteSegments.is_on() {
         return Ok(epochs);
     }
-    let last = partition.state.borrow().remote().and_then(|it| it.segments().back().copied());
+    let last = partition.state().remote().and_then(|it| it.segments().back().copied());
     let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
     if let Some(Some((update, starts))) = part.peers.call(source, call, CALL_TIMEOUT).await {
-        partition.state.borrow_mut().remote_mut().adopt(update);
-        part.scheduler.track(&partition.state.borrow());
+        change_remote(partition, |remote| remote.adopt(update));
+        part.scheduler.track(&partition.state());
         starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
     }
     // A source that has restarted since its description may know less than it did.
-    match RemoteMark::of(partition).includes(mark) && part.partitions.still_has(partition) {
+    match RemoteMark::of(partition).includes(mark) {
         true => Ok(epochs),
         false => Err(CopyError::Invalid("the source did not send its remote segments".to_owned())),
     }

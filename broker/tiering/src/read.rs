@@ -41,7 +41,7 @@ impl ColdReader for RemoteReader {
     /// continues a read from within it at the next record, as in a compacted log.
     fn skip_hole(self: Rc<Self>, part: &ReadPart) -> Option<ReadPart> {
         let partition = self.partitions.get(part.partition)?;
-        let (state, offset) = (partition.state.borrow(), part.offset.0);
+        let (state, offset) = (partition.state(), part.offset.0);
         let local_start = state.log_start_offset();
         let is_cold = |remote: &&RemoteLog| (remote.start()..local_start).contains(&offset);
         let remote = state.remote_segments().filter(|it| state.leads() && is_cold(it))?;
@@ -63,7 +63,7 @@ impl ColdReader for RemoteReader {
         failed: ReadError,
     ) -> Result<Read, ReadError> {
         let partition = self.partitions.get(part.partition).ok_or(failed)?;
-        let (state, offset) = (partition.state.borrow(), part.offset.0);
+        let (state, offset) = (partition.state(), part.offset.0);
         let remote = state.remote_segments().filter(|it| offset >= it.start()).ok_or(failed)?;
         diverging(&state, part)?;
         let (Some(_), Some(remote_end)) = (remote.find(offset), remote.end()) else {

@@ -55,7 +55,7 @@ impl Reindexer {
         let mut offset = name.end_offset;
         while !outcomes.is_settled_at(offset) {
             let (local_start, next) = {
-                let state = partition.state.borrow();
+                let state = partition.state();
                 let next = state.remote().and_then(|remote| remote.find(offset));
                 (state.log_start_offset(), next.map(|next| next.name))
             };

@@ -13,10 +13,9 @@ use std::time::Duration;
 
 use context::{Images, ShardContext};
 use futures_util::future::try_join_all;
-use local_store::log::keep_segments;
 use metadata::FormatVersion;
 use remote_log::{RemoteChange, SegmentIndex, SegmentName, StoreError};
-use replica::Partition;
+use replica::{OnlineLog, Partition};
 use runtime::Mutant;
 use runtime::time::Instant;
 
@@ -57,7 +56,7 @@ impl Releaser {
         to: i64,
     ) -> Result<(), StoreError> {
         let names: Vec<_> = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             let in_both = state
                 .remote()
                 .into_iter()
@@ -92,9 +91,8 @@ impl Releaser {
         if let Some(end) = confirmed_end {
             self.changes.commit_local_start(partition, leader_epoch, end).await;
         }
-        let is_listed = |name: &SegmentName| {
-            partition.state.borrow().remote().is_some_and(|it| it.contains(*name))
-        };
+        let is_listed =
+            |name: &SegmentName| partition.state().remote().is_some_and(|it| it.contains(*name));
         let Some(name) = lost?.filter(is_listed) else { return Ok(()) };
         if self.can_rewind(partition, name) && self.rewind(partition, leader_epoch, name).await {
             return Ok(());
@@ -111,7 +109,7 @@ impl Releaser {
 
     /// Whether a listed segment, and with it every later one, can be uploaded again.
     pub fn can_rewind(&self, partition: &Partition, name: SegmentName) -> bool {
-        let first = name.base_offset.max(partition.state.borrow().earliest_offset());
+        let first = name.base_offset.max(partition.state().earliest_offset());
         self.images.current().format_version() >= FormatVersion::V7
             && is_uploaded(partition, &self.images.current())
             && local_start(partition) <= first
@@ -127,7 +125,7 @@ impl Releaser {
     ) -> bool {
         let offset = first.base_offset;
         let dropped: Vec<_> = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             state
                 .remote()
                 .into_iter()
@@ -186,7 +184,7 @@ impl Releaser {
 
 /// Whether the upload is intact. The local segments of offsets that it lacks become strays then.
 async fn may_release(
-    partition: &Partition,
+    partition: &Rc<Partition>,
     bucket: &Bucket,
     dir: &str,
     index: &SegmentIndex,
@@ -195,7 +193,7 @@ async fn may_release(
         return Ok(false);
     }
     for offsets in index.lost() {
-        let kept = keep_segments(&partition.log, offsets).await;
+        let kept = async { OnlineLog::of(partition)?.keep_segments(offsets).await }.await;
         kept.map_err(|error| StoreError::Failed(error.to_string()))?;
     }
     Ok(true)

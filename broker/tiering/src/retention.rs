@@ -68,7 +68,7 @@ pub(crate) fn apply_retention(
     partition: &Partition,
     backlog: &Backlog,
 ) -> Option<i64> {
-    let (now_ms, state) = (wall_clock_ms(), partition.state.borrow());
+    let (now_ms, state) = (wall_clock_ms(), partition.state());
     let (Some(remote), config) = (state.remote_segments(), state.config()) else { return None };
     let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
     let expired = total

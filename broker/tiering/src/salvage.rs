@@ -11,7 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::Outcomes;
-use replica::{OtherSources, Partition, PartitionReader, ReadError};
+use replica::{OnlineLog, OtherSources, Partition, PartitionReader, ReadError};
 use runtime::task;
 
 use crate::limits::BLOCK_BYTES;
@@ -47,12 +47,11 @@ impl Salvage {
             Err(ReadError::Corrupt) if reads_other_batches(partition, offset).await => {}
             read => return read.map(Salvaged::Batches),
         }
-        let own = partition.log.resume_point(offset).await.or(Err(ReadError::Storage))?;
+        let log = OnlineLog::of(partition).or(Err(ReadError::Storage))?;
+        let own = log.resume_point(offset).await.or(Err(ReadError::Storage))?;
         let others = self.read_fallback.resume_points(partition.id, offset).await?;
         let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
-        if !partition.files.are_usable() {
-            return Err(ReadError::Storage);
-        }
+        log.check().or(Err(ReadError::Storage))?;
         if first.offset > offset {
             return Ok(Salvaged::LostUntil(first.offset.min(offset_end)));
         }
@@ -84,9 +83,8 @@ impl Salvage {
         mut offset: i64,
         outcomes: &mut Outcomes,
     ) -> Result<(), ReadError> {
-        while !outcomes.is_settled_at(offset) && offset < partition.state.borrow().high_watermark()
-        {
-            let (start, flushed_end) = (offset, partition.log.end_offset());
+        while !outcomes.is_settled_at(offset) && offset < partition.state().high_watermark() {
+            let (start, flushed_end) = (offset, partition.log_summary().end_offset);
             let chunks: Vec<Bytes> = match offset < flushed_end {
                 true => match self.read(partition, offset..flushed_end).await? {
                     Salvaged::Batches(read) => vec![read.bytes],
@@ -112,9 +110,11 @@ impl Salvage {
     }
 }
 
-async fn reads_other_batches(partition: &Partition, corrupt: i64) -> bool {
-    let log = &partition.log;
-    for offset in [corrupt - 1, log.end_offset() - 1, log.log_start_offset()] {
+async fn reads_other_batches(partition: &Rc<Partition>, corrupt: i64) -> bool {
+    let (Ok(log), summary) = (OnlineLog::of(partition), partition.log_summary()) else {
+        return false;
+    };
+    for offset in [corrupt - 1, summary.end_offset - 1, summary.start_offset] {
         let request =
             ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
         if log.read(request).await.is_ok_and(|read| !read.bytes.is_empty()) {

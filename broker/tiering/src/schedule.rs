@@ -118,7 +118,7 @@ impl Progress {
     /// A partition without records has no directory, unless another history has used the store.
     pub fn is_collection_due(&self, partition: &Partition, mark: Mark) -> bool {
         let is_audit_due = self.backup.as_ref().is_some_and(|it| it.audits.is_due);
-        match partition.state.borrow().is_untouched() {
+        match partition.state().is_untouched() {
             true => self.collected != Some(mark) && mark.confirmations > 0,
             false => {
                 is_audit_due || self.collected != Some(mark) || self.collect_at <= Instant::now()
@@ -138,7 +138,7 @@ pub(crate) struct Mark {
 
 impl Mark {
     pub fn of(partition: &Partition, image: &Image) -> Mark {
-        let state = partition.state.borrow();
+        let state = partition.state();
         Mark {
             leader_epoch: state.leader_epoch(),
             dropped_segments: state.remote().map_or(0, RemoteLog::dropped),

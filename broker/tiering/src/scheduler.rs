@@ -13,8 +13,8 @@ use metadata::{Extensions, FormatError, PartitionId};
 use partition::{ColdLog, PartitionState};
 use remote_log::RemoteChange;
 use replica::{
-    Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, Partition,
-    Partitions, ReplicaObserver, pause_between_passes,
+    Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, OnlineLog,
+    Partition, Partitions, ReplicaObserver, pause_between_passes,
 };
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, wall_clock_ms};
@@ -41,13 +41,13 @@ const INTERVALS_PER_LISTING: u32 = if cfg!(simulation) { 5 } else { 120 };
 
 /// Whether tiering was turned off and the remote segments are still listed.
 fn is_clear_due(partition: &Partition) -> bool {
-    let state = partition.state.borrow();
+    let state = partition.state();
     let tiering = state.config().tiering;
     !tiering.is_enabled && tiering.deletes_on_disable && state.cold_end().is_some()
 }
 
 fn is_or_was_tiered(partition: &Partition) -> bool {
-    let state = partition.state.borrow();
+    let state = partition.state();
     state.config().tiering.is_enabled || state.remote().is_some()
 }
 
@@ -90,7 +90,7 @@ impl Scheduler {
 
     /// Includes the partitions that use the store only once the cluster has a directory there.
     pub fn track_all(self: &Rc<Self>) {
-        self.partitions.owned().iter().for_each(|it| self.track(&it.state.borrow()));
+        self.partitions.owned().iter().for_each(|it| self.track(&it.state()));
     }
 
     fn check_interval(&self) -> Duration {
@@ -120,8 +120,8 @@ impl Scheduler {
                     }
                     continue;
                 };
-                if partition.state.borrow().leads() && self.checkpointer.is_settled() {
-                    let policy = Policy::of(&partition.state.borrow(), &self.images.current());
+                if partition.state().leads() && self.checkpointer.is_settled() {
+                    let policy = Policy::of(&partition.state(), &self.images.current());
                     let age_ms = self.check_backup(&partition, policy).unwrap_or(0);
                     age_ms_max = age_ms.max(age_ms_max);
                     overdue_ms_max =
@@ -129,7 +129,7 @@ impl Scheduler {
                     if is_or_was_tiered(&partition) {
                         lag_bytes += self.check(&partition).await.unwrap_or(0);
                     }
-                    if let Some(remote) = partition.state.borrow().remote() {
+                    if let Some(remote) = partition.state().remote() {
                         segments += remote.segments().len() as u64;
                         bytes += remote.bytes();
                     }
@@ -140,7 +140,7 @@ impl Scheduler {
             metrics.remote_upload_lag_bytes.set(lag_bytes);
             metrics.backup_age_ms_max.set(age_ms_max as u64);
             metrics.backup_overdue_ms_max.set(overdue_ms_max as u64);
-            let leads = |id| self.partitions.get(id).is_some_and(|it| it.state.borrow().leads());
+            let leads = |id| self.partitions.get(id).is_some_and(|it| it.state().leads());
             self.findings.publish(leads, &self.shard.node.problems, metrics);
         }
     }
@@ -151,7 +151,7 @@ impl Scheduler {
         if !policy.uses_store {
             return None;
         }
-        let (state, mark) = (partition.state.borrow(), Mark::of(partition, &self.images.current()));
+        let (state, mark) = (partition.state(), Mark::of(partition, &self.images.current()));
         let may_delete = self.store.bucket().is_some_and(|bucket| !bucket.defers_deletions());
         let (age_ms, is_due) = self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
             let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
@@ -168,7 +168,7 @@ impl Scheduler {
     /// Queues a job if one `is_due` or a collection is, and the partition may have one now.
     fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
         let mark = Mark::of(partition, &self.images.current());
-        let may_run = !self.store.is_on_probation() && partition.files.are_usable();
+        let may_run = !self.store.is_on_probation() && partition.is_online();
         let needs_job = self.schedule.update(partition.id, |progress| {
             let needs_job = (is_due || progress.is_collection_due(partition, mark))
                 && may_run
@@ -188,7 +188,7 @@ impl Scheduler {
         let release_to = apply_retention(&self.log_start, &self.store, partition, &backlog);
         let uploads = is_uploaded(partition, &self.images.current());
         let (config, end) = {
-            let state = partition.state.borrow();
+            let state = partition.state();
             (state.config().clone(), state.high_watermark())
         };
         let idle = self.schedule.update(partition.id, |progress| {
@@ -206,11 +206,12 @@ impl Scheduler {
         );
         let check_interval = self.shard.node.config.retention_check_interval;
         if uploads
-            && partition.log.end_offset() == end
+            && partition.log_summary().end_offset == end
             && upload_start(partition) < end
             && is_roll_due(&config, &backlog.active, idle, check_interval, wall_clock_ms())
+            && let Ok(log) = OnlineLog::of(partition)
         {
-            match partition.log.roll().await {
+            match log.roll().await {
                 Ok(()) => self.flush_backlog.schedule_checkpoint(),
                 Err(error) => self.observers.notify(|it| it.file_error(partition, &error)),
             }
@@ -220,14 +221,11 @@ impl Scheduler {
 
     /// The local segments that are not uploaded; `None` if they cannot be used now.
     async fn backlog(&self, partition: &Rc<Partition>) -> Option<Backlog> {
-        if !partition.files.are_usable() {
-            return None;
-        }
-        let start = upload_start(partition);
-        let backlog = partition.log.backlog(start).await;
+        let (log, start) = (OnlineLog::of(partition).ok()?, upload_start(partition));
+        let backlog = log.backlog(start).await;
         let backlog =
             backlog.inspect_err(|e| self.observers.notify(|it| it.file_error(partition, e)));
-        backlog.ok().filter(|_| upload_start(partition) == start && !partition.is_offline())
+        backlog.ok().filter(|_| upload_start(partition) == start)
     }
 
     fn enqueue(self: &Rc<Self>, id: PartitionId) {
@@ -267,9 +265,8 @@ impl Scheduler {
     }
 
     async fn run_job(&self, partition: &Rc<Partition>) -> Outcome {
-        let (id, epoch) = (partition.id, partition.state.borrow().leader_epoch());
-        let Some((bucket, dir)) =
-            self.store.locate(id).filter(|_| self.changes.leads_in(partition, epoch))
+        let (id, epoch) = (partition.id, partition.state().leader_epoch());
+        let Some((bucket, dir)) = self.store.locate(id).filter(|_| partition.leads_in(epoch))
         else {
             return Outcome::Idle;
         };
@@ -298,9 +295,9 @@ impl Scheduler {
         if !self.maintain_backup(job, mark).await {
             outcome = Outcome::Failed;
         }
-        let policy = Policy::of(&partition.state.borrow(), &self.images.current());
+        let policy = Policy::of(&partition.state(), &self.images.current());
         let wanted_end = self.schedule.backup(id, epoch, |backup| {
-            let is_due = backup.is_upload_due(&partition.state.borrow(), policy, mark);
+            let is_due = backup.is_upload_due(&partition.state(), policy, mark);
             is_due.then_some(backup.wanted_end)
         });
         let is_uploaded = match (policy.destination, wanted_end.flatten()) {
@@ -321,16 +318,16 @@ impl Scheduler {
     /// Reads the generations of a backup after a collection, and deletes what is obsolete. Returns
     /// false after a failure.
     async fn maintain_backup(&self, job: Job<'_>, mark: Mark) -> bool {
-        let (id, state) = (job.partition.id, &job.partition.state);
+        let (id, state) = (job.partition.id, || job.partition.state());
         let is_surveyed = self.surveyor.survey(job, mark).await;
-        let policy = Policy::of(&state.borrow(), &self.images.current());
-        let is_needed = policy.destination == Destination::Backup && !state.borrow().is_untouched();
+        let policy = Policy::of(&state(), &self.images.current());
+        let is_needed = policy.destination == Destination::Backup && !state().is_untouched();
         if is_surveyed.is_err() || is_surveyed == Ok(false) && is_needed {
             self.schedule.collect_soon(id);
             return false;
         }
         let is_due = self.schedule.backup(id, job.leader_epoch, |backup| {
-            !job.bucket.defers_deletions() && backup.is_cleanup_due(&state.borrow(), policy, mark)
+            !job.bucket.defers_deletions() && backup.is_cleanup_due(&state(), policy, mark)
         });
         is_due != Some(true) || self.cleanup.run(job).await.is_ok()
     }
@@ -345,7 +342,7 @@ impl Scheduler {
             Some(wanted_end) => self.backups.early_end(partition, start, wanted_end).await,
             None => backlog.segment_end,
         };
-        let end = end.filter(|end| *end <= partition.state.borrow().last_stable_offset())?;
+        let end = end.filter(|end| *end <= partition.state().last_stable_offset())?;
         let offsets = Some(upload_start(partition)..end).filter(|offsets| !offsets.is_empty())?;
         let marked_in = self.schedule.update(partition.id, |progress| progress.others_marked_in);
         Some(
@@ -375,11 +372,11 @@ impl Scheduler {
 
 impl ReplicaObserver for Scheduler {
     fn partition_created(self: Rc<Self>, partition: &Rc<Partition>) {
-        self.track(&partition.state.borrow());
+        self.track(&partition.state());
     }
 
     fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {
-        let state = partition.state.borrow();
+        let state = partition.state();
         self.track(&state);
         // The checks would miss a value that lasts only between two of them.
         if state.leads() {
@@ -397,7 +394,7 @@ impl ColdLogs for Scheduler {
 
     fn apply(self: Rc<Self>, partition: &Rc<Partition>, change: &[u8]) {
         self.changes.apply(partition, change);
-        self.track(&partition.state.borrow());
+        self.track(&partition.state());
     }
 }
 

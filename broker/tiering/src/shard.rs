@@ -24,7 +24,7 @@ use crate::release::Releaser;
 use crate::salvage::Salvage;
 use crate::schedule::Schedule;
 use crate::scheduler::Scheduler;
-use crate::store::Store;
+use crate::store::{Store, StoreClient};
 use crate::upload::Uploader;
 use crate::window::Window;
 
@@ -42,10 +42,11 @@ impl TieringShard {
         cluster: &ClusterShard,
         groups: &Rc<GroupShard>,
         remote_logs: &Hook<dyn RemoteLogSource>,
+        client: Option<StoreClient>,
     ) -> TieringShard {
         let replicas = &*cluster.replicas;
         let ReplicaShard { shard, images, partitions, observers, checkpointer, .. } = replicas;
-        let scheduler = scheduler(replicas);
+        let scheduler = scheduler(replicas, client);
         let Scheduler { store, loader, .. } = &*scheduler;
         let search = part!(TimestampSearch: images, store, loader);
         let reader = Rc::new(part!(RemoteReader: shard, partitions, loader; search: search));
@@ -63,16 +64,16 @@ impl TieringShard {
 }
 
 /// The scheduler and the parts below it, lowest first.
-fn scheduler(replicas: &ReplicaShard) -> Rc<Scheduler> {
+fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) -> Rc<Scheduler> {
     let ReplicaShard { shard, images, partitions, raft, observers, log_start, .. } = replicas;
     let ReplicaShard { reader, aborts, read_fallback, checkpointer, backlog, flusher, .. } =
         replicas;
     let MemoryPlan { parts, part_bytes, cache_bytes } = MemoryPlan::of(&shard.node);
     let timeout = shard.node.config.remote.request_timeout;
-    let store = Store::new(shard, images);
+    let store = Store::new(shard, images, client);
     let (schedule, findings) = (Rc::new(Schedule::default()), Rc::new(Findings::default()));
     let read_throttle = Rc::new(Throttle::default());
-    let changes = Rc::new(part!(Changes: images, partitions, observers, log_start));
+    let changes = Rc::new(part!(Changes: images, observers, log_start));
     let salvage = Rc::new(part!(Salvage: reader, read_fallback));
     let reindexer = Rc::new(part!(Reindexer: shard, images, salvage, read_throttle;
         part_bytes: part_bytes, rebuilding: Semaphore::new(1)));

@@ -66,9 +66,6 @@ pub(crate) trait RemoteState {
     /// The uploaded segments; `None` unless the partition has ever had one.
     fn remote(&self) -> Option<&RemoteLog>;
 
-    /// Creates an empty remote log if there is none.
-    fn remote_mut(&mut self) -> &mut RemoteLog;
-
     /// The remote log, if it has segments.
     fn remote_segments(&self) -> Option<&RemoteLog> {
         self.remote().filter(|remote| remote.end().is_some())
@@ -89,27 +86,30 @@ impl RemoteState for PartitionState {
     fn remote(&self) -> Option<&RemoteLog> {
         self.cold_log().map(remote_log)
     }
+}
 
-    fn remote_mut(&mut self) -> &mut RemoteLog {
-        let cold: &mut dyn Any = self.cold_log_mut(|| Box::new(Uploaded::default()));
-        &mut cold.downcast_mut::<Uploaded>().expect("only tiering makes cold logs").0
-    }
+/// Applies an event to a partition's remote log, which begins empty.
+pub(crate) fn change_remote<T>(
+    partition: &Partition,
+    event: impl FnOnce(&mut RemoteLog) -> T,
+) -> T {
+    partition.change_cold_log(|Uploaded(remote)| event(remote))
 }
 
 /// The first offset that stays in the local log.
 pub(crate) fn local_start(partition: &Partition) -> i64 {
-    partition.state.borrow().log_start_offset().max(partition.log.next_start_offset())
+    partition.state().log_start_offset().max(partition.log_summary().next_start_offset)
 }
 
 /// The first offset that is not uploaded.
 pub(crate) fn upload_start(partition: &Partition) -> i64 {
-    local_start(partition).max(partition.state.borrow().cold_end().unwrap_or(0))
+    local_start(partition).max(partition.state().cold_end().unwrap_or(0))
 }
 
 /// Whether the partition's closed segments are to be uploaded. The coordinators read only
 /// local segments.
 pub(crate) fn is_uploaded(partition: &Partition, image: &Image) -> bool {
-    let state = partition.state.borrow();
+    let state = partition.state();
     let topic = image.topic_by_id(partition.id.topic);
     let tiering = state.config().tiering;
     tiering.is_enabled

@@ -5,17 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use context::{Images, LogRateLimiter, NodeContext, Router, ShardContext, Sharded};
+use context::{Images, LogRateLimiter, Router, ShardContext, Sharded};
 use metadata::PartitionId;
 use remote_log::ObjectStore;
 use runtime::time::Instant;
 
 use crate::bucket::Bucket;
 
-/// Gives a node its object store. Call it before the shards start.
-pub fn attach_store(node: &NodeContext, store: Arc<dyn ObjectStore>) {
-    let _ = node.cold_store.set(Box::new(store));
-}
+/// The client of a node's object store, which its shards share.
+pub type StoreClient = Arc<dyn ObjectStore>;
 
 /// What a shard has seen of the store.
 #[derive(Default)]
@@ -48,14 +46,12 @@ pub(crate) struct Store {
     pub shard: ShardContext,
     pub images: Images,
     /// `None` if tiered storage is off on this node.
-    pub client: Option<Arc<dyn ObjectStore>>,
+    pub client: Option<StoreClient>,
     pub health: Health,
 }
 
 impl Store {
-    pub fn new(shard: &ShardContext, images: &Images) -> Rc<Store> {
-        let attached = shard.node.cold_store.get();
-        let client = attached.map(|it| it.downcast_ref().cloned().expect("set by `attach_store`"));
+    pub fn new(shard: &ShardContext, images: &Images, client: Option<StoreClient>) -> Rc<Store> {
         let (images, health) = (images.clone(), Health::default());
         shard.router.register(Store { shard: shard.clone(), images, client, health })
     }

@@ -108,11 +108,11 @@ impl Uploader {
         let Some((bucket, dir)) = self.store.locate(partition.id) else { return false };
         let (base_offset, end_offset, id) = (offsets.start, offsets.end, runtime::random::u64());
         let name = SegmentName { base_offset, end_offset, leader_epoch, id };
-        let (changes, uploaded) = (self.changes.clone(), partition.clone());
+        let uploaded = partition.clone();
         let is_wanted = move || {
-            let state = uploaded.state.borrow();
+            let state = uploaded.state();
             let tiering = state.config().tiering;
-            changes.leads_in(&uploaded, leader_epoch)
+            uploaded.leads_in(leader_epoch)
                 && tiering.is_enabled
                 && !tiering.is_copy_disabled
                 && state.earliest_offset() < end_offset
@@ -142,8 +142,8 @@ impl Uploader {
         name: SegmentName,
         finish: impl AsyncFnOnce(Uploaded) -> Option<BackupNote>,
     ) -> Option<BackupNote> {
-        let (changes, partition) = (self.changes.clone(), job.partition.clone());
-        let is_wanted = move || changes.leads_in(&partition, name.leader_epoch);
+        let partition = job.partition.clone();
+        let is_wanted = move || partition.leads_in(name.leader_epoch);
         let writer = ObjectWriter::new(job.bucket.clone(), self.window.clone(), is_wanted);
         let mut upload = self.begin(job.partition, writer, generation.dir(job.dir), name);
         let write = async {
@@ -338,7 +338,7 @@ impl Upload<'_> {
 
     async fn read(&self, offset: i64) -> Result<Salvaged, ReadError> {
         let name = self.index.name;
-        if !self.uploader.changes.leads_in(self.partition, name.leader_epoch) {
+        if !self.partition.leads_in(name.leader_epoch) {
             return Err(ReadError::NotLeader);
         }
         self.uploader.salvage.read(self.partition, offset..name.end_offset).await

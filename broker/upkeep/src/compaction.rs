@@ -18,18 +18,17 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::NodeConfig;
 use context::{Images, ShardContext};
-use local_store::log::{Compacted, CompactionBounds, LogError};
+use local_store::log::{Compacted, LogError};
 use metadata::{FormatVersion, Image, PartitionId};
 use partition::PeerCompaction;
 use record::BatchHeader;
 use replica::{
-    Backlog, CheckpointFailure, Checkpointer, Flusher, Membership, Observers, Partition,
-    Partitions, SegmentErrors, TailBytes, compacted_offset, pause_between_passes,
+    Backlog, CheckpointFailure, Checkpointer, Flusher, Membership, Observers, OnlineLog, Partition,
+    Partitions, SegmentErrors, pause_between_passes,
 };
 use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout, wall_clock_ms};
@@ -46,7 +45,7 @@ const LAG_PAUSE_MS_MIN: i64 = 1_000;
 
 /// A pass that is due.
 struct Pass {
-    partition: Rc<Partition>,
+    log: OnlineLog,
     /// An upper bound on the keys that are not compacted.
     dirty_offsets: u64,
     /// How far the other replicas allow it to purge.
@@ -59,7 +58,6 @@ pub(crate) struct Compactor {
     pub images: Images,
     pub partitions: Partitions,
     pub membership: Membership,
-    pub tail: TailBytes,
     pub backlog: Rc<Backlog>,
     pub observers: Observers,
     pub flusher: Rc<Flusher>,
@@ -123,9 +121,9 @@ impl Compactor {
             tracing::debug!(%error, "expired tombstones wait for the next checkpoint");
         }
         let mut has_progressed = false;
-        for pass in passes.into_iter().filter(|pass| self.partitions.still_has(&pass.partition)) {
-            let partition = &pass.partition;
-            let cleaned_offset = partition.log.cleaned_offset();
+        for pass in passes {
+            let partition = pass.log.partition();
+            let cleaned_offset = partition.log_summary().cleaned_offset;
             match self.compact(&pass).await {
                 Ok(compacted) => {
                     has_progressed |= compacted.cleaned_offset > cleaned_offset;
@@ -140,7 +138,7 @@ impl Compactor {
     }
 
     fn handle_failure(&self, partition: &Rc<Partition>, error: &LogError) {
-        if self.partitions.still_has(partition) {
+        if partition.is_online() {
             tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
             self.observers.notify(|it| it.file_error(partition, error));
         }
@@ -149,7 +147,7 @@ impl Compactor {
     /// Makes the purge offsets of `passes` durable. Without that, they purge no further than before.
     async fn checkpoint_purge_offsets(&self, passes: &[Pass]) -> Result<(), CheckpointFailure> {
         let is_pending = |pass: &Pass| {
-            pass.partition.state.borrow().purge().durable(pass.purge_offset) < pass.purge_offset
+            pass.log.partition().state().purge().durable(pass.purge_offset) < pass.purge_offset
         };
         if !passes.iter().any(is_pending) || !self.checkpointer.is_settled() {
             return Ok(());
@@ -157,7 +155,7 @@ impl Compactor {
         self.flusher.flush_throttled().await?;
         self.checkpointer.checkpoint_now().await?;
         for pass in passes.iter().filter(|pass| is_pending(pass)) {
-            pass.partition.state.borrow_mut().purge_mut().checkpointed(pass.purge_offset);
+            pass.log.partition().advance_purge(|purge| purge.checkpointed(pass.purge_offset));
         }
         Ok(())
     }
@@ -167,7 +165,8 @@ impl Compactor {
     async fn checkpoint_rolled_segments(&self) -> Result<(), CheckpointFailure> {
         let (now_ms, mut has_rolled) = (wall_clock_ms(), false);
         for partition in self.partitions.owned() {
-            has_rolled = has_rolled || (is_compacted(&partition) && rolls(&partition, now_ms));
+            has_rolled =
+                has_rolled || compacted_log(&partition).is_some_and(|log| rolls(&log, now_ms));
             task::yield_if_slice_used().await;
         }
         if !has_rolled || !self.checkpointer.is_settled() {
@@ -184,12 +183,12 @@ impl Compactor {
         if self.images.current().compaction_lag_ms_min().is_none_or(|lag_ms| lag_ms == i64::MAX) {
             return Ok(());
         }
-        let mut partitions = Vec::new();
+        let mut logs = Vec::new();
         for partition in self.partitions.owned() {
-            partitions.extend(lag_ms_max(&partition).map(|_| partition));
+            logs.extend(lag_ms_max(&partition).and_then(|_| OnlineLog::of(&partition).ok()));
             task::yield_if_slice_used().await;
         }
-        if partitions.is_empty() || !self.checkpointer.is_settled() {
+        if logs.is_empty() || !self.checkpointer.is_settled() {
             return Ok(());
         }
         let now_ms = wall_clock_ms();
@@ -202,27 +201,23 @@ impl Compactor {
             age_ms.zip(lag_ms_max(partition)).is_some_and(|(age_ms, lag_ms)| age_ms > lag_ms)
         };
         let is_active_overdue =
-            |it: &Partition| is_overdue(it, it.log.active_since_ms(backdated_ms_max));
-        if partitions
-            .iter()
-            .any(|it| is_overdue(it, unflushed_since_ms(it)) || is_active_overdue(it))
-        {
+            |log: &OnlineLog| is_overdue(log.partition(), log.active_since_ms(backdated_ms_max));
+        let is_tail_overdue = |it: &Partition| is_overdue(it, unflushed_since_ms(it));
+        if logs.iter().any(|log| is_tail_overdue(log.partition()) || is_active_overdue(log)) {
             self.flusher.flush_throttled().await?;
         }
         let mut needs_checkpoint = false;
-        for partition in partitions.iter().filter(|it| self.partitions.still_has(it)) {
-            let log = &partition.log;
+        for log in &logs {
+            let partition = log.partition();
             let close = async {
-                if is_active_overdue(partition) {
-                    log.roll_active(now_ms).await?;
-                    return Ok(true);
+                if is_active_overdue(log) {
+                    return log.roll().await.map(|()| true);
                 }
-                Ok::<_, LogError>(
-                    log.has_rolled_since_checkpoint() && log.dirty(now_ms).await?.overdue,
-                )
+                Ok(partition.log_summary().has_rolled && log.dirty().await?.overdue)
             };
             match close.await {
                 Ok(is_closed) => needs_checkpoint |= is_closed,
+                Err(_) if log.check().is_err() => {}
                 Err(error) => {
                     tracing::warn!(partition = partition.name(), %error, "failed to close an overdue segment");
                 }
@@ -243,17 +238,15 @@ impl Compactor {
         partition: &Rc<Partition>,
         continues: bool,
     ) -> Result<Option<Pass>, LogError> {
-        if !is_compacted(partition) {
-            return Ok(None);
-        }
-        let ratio = partition.state.borrow().config().min_cleanable_dirty_ratio;
-        let dirty = partition.log.dirty(wall_clock_ms()).await?;
+        let Some(log) = compacted_log(partition) else { return Ok(None) };
+        let ratio = partition.state().config().min_cleanable_dirty_ratio;
+        let dirty = log.dirty().await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
             return Ok(None);
         }
         let purge_offset = self.raise_purge_offset(partition).await;
-        Ok(Some(Pass { partition: partition.clone(), dirty_offsets: dirty.offsets, purge_offset }))
+        Ok(Some(Pass { log, dirty_offsets: dirty.offsets, purge_offset }))
     }
 
     /// Asks the other replicas, and returns how far the next pass may purge.
@@ -266,59 +259,37 @@ impl Compactor {
             false => PeerCompaction::NONE,
         };
         let absence_ms_max = (image.format_version() >= FormatVersion::V7)
-            .then(|| self.shard.node.replica_absence_ms_max.load(Ordering::Relaxed));
-        let (compacted, now_ms) = (compacted_offset(&partition.log), wall_clock_ms());
-        let mut state = partition.state.borrow_mut();
-        let purge = state.purge_mut();
-        if is_replicated && absence_ms_max.is_some() {
-            purge.start_storing();
-        }
-        purge.raise(compacted, peers, now_ms, absence_ms_max)
+            .then_some(self.shard.node.setup.replica_absence_ms_max);
+        let compacted = partition.log_summary().compacted_offset();
+        partition.advance_purge(|purge| {
+            if is_replicated && absence_ms_max.is_some() {
+                purge.start_storing();
+            }
+            purge.raise(compacted, peers, wall_clock_ms(), absence_ms_max)
+        })
     }
 
     async fn compact(&self, pass: &Pass) -> Result<Compacted, LogError> {
-        let Pass { partition, dirty_offsets, purge_offset } = pass;
-        let run = async |map_bytes| {
-            if !is_compacted(partition) {
-                return Ok(Compacted::default());
-            }
-            let bounds = {
-                let state = partition.state.borrow();
-                let purge_offset = state.purge().durable(*purge_offset);
-                CompactionBounds { stable_offset: state.flushed_stable_offset(), purge_offset }
-            };
-            partition.log.compact(wall_clock_ms(), bounds, map_bytes).await
-        };
+        let Pass { log, dirty_offsets, purge_offset } = pass;
+        log.check()?;
+        let run = async |map_bytes| log.compact(*purge_offset, map_bytes).await;
         let compacted = self.buffer.lend(*dirty_offsets, run).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);
-        if compacted.segments_before > 0 {
-            // Otherwise readers would still get the removed records from the tail cache.
-            let held = partition.state.borrow_mut().trim_cache(compacted.cleaned_offset);
-            self.tail.shrank(held);
-        }
         Ok(compacted)
     }
 }
 
-/// Whether the cleaner may work on the partition.
-fn is_compacted(partition: &Partition) -> bool {
-    let state = partition.state.borrow();
-    state.config().cleanup_policy.compact
-        && !state.is_untouched()
-        && !partition.files.are_resetting()
-        && !partition.is_offline()
+/// The log of a partition that the cleaner may work on.
+fn compacted_log(partition: &Rc<Partition>) -> Option<OnlineLog> {
+    let state = partition.state();
+    let applies = state.config().cleanup_policy.compact && !state.is_untouched();
+    applies.then(|| OnlineLog::of(partition).ok())?
 }
 
-/// Whether the next checkpoint records a newly closed segment of the partition.
-fn rolls(partition: &Partition, now_ms: i64) -> bool {
-    let state = partition.state.borrow();
-    let last = state.tail().iter_unflushed().last();
-    let last = last.and_then(|batch| BatchHeader::parse_prefix(&batch.bytes).ok());
-    partition.log.has_rolled_since_checkpoint()
-        || last.is_some_and(|last| {
-            partition.log.would_roll(&last, state.tail().unflushed_bytes(), now_ms)
-        })
+/// Whether the next checkpoint records a newly closed segment of the log.
+fn rolls(log: &OnlineLog, now_ms: i64) -> bool {
+    log.partition().log_summary().has_rolled || log.rolls_with_next_flush(now_ms)
 }
 
 /// The pause between two rounds.
@@ -330,16 +301,14 @@ fn pause(settings: &NodeConfig, image: &Image) -> Duration {
 
 /// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
 fn lag_ms_max(partition: &Partition) -> Option<i64> {
-    let state = partition.state.borrow();
-    let applies = state.config().cleanup_policy.compact
-        && !partition.files.are_resetting()
-        && !partition.is_offline();
+    let state = partition.state();
+    let applies = state.config().cleanup_policy.compact;
     Some(state.config().max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
 }
 
 /// The timestamp of the oldest batch that is not in a segment yet.
 fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
-    let state = partition.state.borrow();
+    let state = partition.state();
     let oldest = state.tail().iter_unflushed().next()?;
     BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
 }
@@ -353,7 +322,7 @@ mod tests {
     use bytes::Bytes;
     use cluster::ClusterShard;
     use record::BatchBuilder;
-    use replica::fixture::{TOPIC, on_a_shard};
+    use replica::fixture::{TOPIC, change_state, log_of, on_a_shard};
     use replica::{AppendPart, Origin};
 
     use super::*;
@@ -375,14 +344,14 @@ mod tests {
                 let origin = Origin::Client { api_version: 9, all: true };
                 let _ = shard.appender.append(vec![part], origin, None).await;
                 let end = 10 * i64::from(nth + 1);
-                bench.run_until(|| partition.state.borrow().high_watermark() == end).await;
+                bench.run_until(|| partition.state().high_watermark() == end).await;
                 shard.flusher.flush_throttled().await.unwrap();
-                partition.log.roll_active(1_000).await.unwrap();
+                log_of(&partition).roll_active(1_000).await.unwrap();
             }
             bench.run_with(shard.checkpointer.checkpoint_now()).await.unwrap();
-            let mut config = (**partition.state.borrow().config()).clone();
+            let mut config = (**partition.state().config()).clone();
             (config.cleanup_policy.compact, config.min_cleanable_dirty_ratio) = (true, 0.99);
-            partition.state.borrow_mut().reconfigure(Arc::new(config));
+            change_state(&partition, |state| state.reconfigure(Arc::new(config)));
             // Room for nine keys.
             let settings =
                 NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.images.settings()).clone() };
@@ -391,7 +360,7 @@ mod tests {
             while upkeep.compactor.run_round(&mut unfinished).await {
                 passes += 1;
             }
-            assert_eq!((passes, partition.log.cleaned_offset()), (9, 80));
+            assert_eq!((passes, partition.log_summary().cleaned_offset), (9, 80));
         });
     }
 
@@ -404,9 +373,9 @@ mod tests {
             bench.write(0, 1_000).await;
             let id = PartitionId { topic: TOPIC, index: 0 };
             let partition = shard.partitions.get(id).unwrap();
-            let mut config = (**partition.state.borrow().config()).clone();
+            let mut config = (**partition.state().config()).clone();
             config.cleanup_policy.compact = true;
-            partition.state.borrow_mut().reconfigure(Arc::new(config));
+            change_state(&partition, |state| state.reconfigure(Arc::new(config)));
             let mut resetting = Box::pin(shard.reassigned.reset_partition(&partition, 5));
             let replacement = loop {
                 let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
@@ -422,8 +391,8 @@ mod tests {
             let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(1);
             batch.push(1_000, None, Some(b"v"), &[]).unwrap();
             let batch = Bytes::copy_from_slice(batch.finish().unwrap());
-            local_store::log::append_copied(&replacement.log, &[batch], &[]).await.unwrap();
-            assert_eq!(replacement.log.end_offset(), 6);
+            local_store::log::append_copied(&log_of(&replacement), &[batch], &[]).await.unwrap();
+            assert_eq!(replacement.log_summary().end_offset, 6);
         });
     }
 }

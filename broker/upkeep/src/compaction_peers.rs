@@ -42,11 +42,12 @@ impl CompactionPeers {
         let (cleaned_offset, is_absent) = match self.partitions.get(id) {
             None => (0, true),
             // A rebuild that is under way must be awaited, or it would become stale again and again.
-            Some(partition) if partition.is_offline() => (0, partition.log.is_offline()),
+            Some(partition) if partition.is_offline() => (0, partition.log_summary().is_closed),
             // Compaction skips a corrupt segment, and reads of it rely on the others' tombstones.
-            Some(it) => {
-                (it.log.cleaned_offset().min(it.log.corrupt_segment().unwrap_or(i64::MAX)), false)
-            }
+            Some(it) => (
+                it.log_summary().cleaned_offset.min(it.corrupt_segment().unwrap_or(i64::MAX)),
+                false,
+            ),
         };
         Extended(cleaned_offset, Some(is_absent))
     }

@@ -61,7 +61,7 @@ pub struct DiskMonitor {
 impl DiskMonitor {
     /// Starts the checks; once per node, on shard 0.
     pub fn start(self: &Rc<Self>) {
-        let plan = self.shard.node.space();
+        let plan = &self.shard.data.space;
         tracing::debug!(plan.wal_file_bytes, plan.reserve_bytes, "sized for the data volume");
         // Under load the background class would let producers use up the reserve unchecked.
         self.spawn(Class::Latency, DiskMonitor::run_monitor_loop);
@@ -87,7 +87,7 @@ impl DiskMonitor {
 
     /// Whether the disk is full, and whether space is scarce.
     fn state_at(&self, available: u64) -> (bool, bool) {
-        let reserve = self.shard.node.space().reserve_bytes;
+        let reserve = self.shard.data.space.reserve_bytes;
         let scarce_below = (reserve / SCARCE_SHARE).max(SCARCE_BYTES_MIN);
         let full = is_below(self.disk.is_full(), available, reserve);
         (full, is_below(self.disk.is_scarce(), available, scarce_below))
@@ -117,7 +117,7 @@ impl DiskMonitor {
                 "{} has {available} bytes free, less than the reserve of {} (millrace.disk.reserve.bytes): produce is \
                  rejected until data is deleted or the volume grows",
                 self.shard.node.config.data_dir.display(),
-                self.shard.node.space().reserve_bytes
+                self.shard.data.space.reserve_bytes
             );
         }
         self.set_state(full || was_full, scarce || was_scarce);

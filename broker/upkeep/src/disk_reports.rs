@@ -79,7 +79,7 @@ impl DiskReports {
             return DiskReport::Full;
         }
         match available_bytes(&self.shard).await {
-            Some(available) if is_below(true, available, self.shard.node.space().reserve_bytes) => {
+            Some(available) if is_below(true, available, self.shard.data.space.reserve_bytes) => {
                 DiskReport::NearlyFull
             }
             _ => DiskReport::Free,

@@ -36,7 +36,7 @@ pub(crate) async fn available_bytes(shard: &ShardContext) -> Option<u64> {
 
 /// Measures all drives, each less the `unflushed` bytes, and returns the most.
 async fn measure_drives(shard: &ShardContext, unflushed: u64) -> Option<u64> {
-    let reserve = shard.node.space().reserve_bytes;
+    let reserve = shard.data.space.reserve_bytes;
     let (mut spaces, mut full_drives) = (Vec::new(), 0);
     for drive in shard.node.drives.online() {
         // A drive that does not respond is about to be failed.

@@ -14,7 +14,7 @@ use cluster::{Method, PeerCall, Peers};
 use context::Images;
 use futures_util::future::join_all;
 use metadata::PartitionId;
-use replica::{Partition, Partitions};
+use replica::{Obsolete, Partition, Partitions};
 use rpc::{CallError, CallFailure, PeerId};
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,7 @@ impl LogStartPeers {
     }
 
     fn serve(&self, id: PartitionId) -> Result<i64, CallFailure> {
-        let start = self.partitions.get(id).map(|it| it.state.borrow().log_start_offset());
+        let start = self.partitions.get(id).map(|it| it.state().log_start_offset());
         start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))
     }
 
@@ -85,7 +85,7 @@ impl LogStartPeers {
     async fn adopt_log_start(&self, leader: PeerId, partition: &Partition) -> bool {
         match self.peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
             Ok(start) => {
-                partition.log.request_log_start(start);
+                partition.delete_records_at_checkpoint(Obsolete::DeletedByPeer(start));
                 true
             }
             Err(error) => matches!(error, CallError::Failed(_)),

@@ -36,21 +36,21 @@ impl Upkeep {
     #[rustfmt::skip]
     pub fn new(cluster: &ClusterShard) -> Upkeep {
         let ReplicaShard {
-            shard, images, partitions, membership, tail, wal, log_store, maintenance, backlog, disk,
+            shard, images, partitions, membership, wal, log_store, maintenance, backlog, disk,
             observers, flusher, checkpointer, log_start, producers, segment_errors, reader,
             read_fallback, logs, reassigned, ..
         } = &*cluster.replicas;
         let (peers, router) = (&cluster.peers, &shard.router);
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
         let retention = Rc::new(part!(Retention:
-            shard, images, partitions, tail, wal, maintenance, backlog, disk, observers,
+            shard, images, partitions, wal, maintenance, backlog, disk, observers,
             checkpointer, log_start, producers, segment_errors, log_start_peers;
             queue: Default::default()));
         let buffer = router.register(part!(CleanerBuffer:
             shard, images; grants: Default::default()));
         let compaction_peers = CompactionPeers::new(partitions, peers);
         let compactor = Rc::new(part!(Compactor:
-            shard, images, partitions, membership, tail, backlog, observers, flusher, checkpointer,
+            shard, images, partitions, membership, backlog, observers, flusher, checkpointer,
             segment_errors, compaction_peers, buffer));
         let scrubber =
             Scrubber::new(shard, partitions, membership, backlog, observers, checkpointer);

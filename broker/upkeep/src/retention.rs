@@ -15,17 +15,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use local_store::log::{LogError, keep_segments};
+use local_store::log::LogError;
 use local_store::wal::Wal;
 use metadata::PartitionId;
 use replica::{
-    Backlog, Checkpointer, DiskState, LogStartProposer, Observers, Partition, Partitions,
-    ProducerLimiter, ReplicaObserver, SegmentErrors, TailBytes, pause_between_passes,
+    Backlog, Checkpointer, DiskState, LogStartProposer, Maintenance, Observers, Obsolete,
+    OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
+    pause_between_passes,
 };
 use runtime::Mutant;
-use runtime::sync::{Notify, Semaphore};
+use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use runtime::time::{self, Instant, wall_clock_ms};
+use runtime::time::{self, Instant};
 
 use crate::log_start_peers::LogStartPeers;
 
@@ -46,9 +47,8 @@ pub(crate) struct Retention {
     pub shard: ShardContext,
     pub images: Images,
     pub partitions: Partitions,
-    pub tail: TailBytes,
     pub wal: Rc<Wal>,
-    pub maintenance: Semaphore,
+    pub maintenance: Maintenance,
     pub backlog: Rc<Backlog>,
     pub disk: Rc<DiskState>,
     pub observers: Observers,
@@ -122,7 +122,7 @@ impl Retention {
             tracing::debug!(%error, "failed to release WAL files on a full disk");
         }
         let segment_bytes: u64 =
-            self.partitions.owned().iter().map(|partition| partition.log.bytes()).sum();
+            self.partitions.owned().iter().map(|partition| partition.log_summary().bytes).sum();
         if self.wal.spare_bytes() > segment_bytes {
             self.wal.delete_spare_files();
         }
@@ -132,30 +132,23 @@ impl Retention {
     async fn advance_log_starts(&self) {
         let mut followed = Vec::new();
         for partition in self.partitions.owned() {
-            let expired = self.retention_start(&partition).await;
-            if !partition.state.borrow().may_have_cold_log()
+            let expired = async { OnlineLog::of(&partition)?.expired().await }.await;
+            let expired = expired.inspect_err(|it| warn_not_deleted(&partition, it)).ok().flatten();
+            if !partition.state().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
-                expired.into_iter().for_each(|start| partition.log.request_log_start(start));
-            } else if partition.state.borrow().leads() {
-                self.log_start.replicate_log_start(&partition, expired.unwrap_or(0)).await;
-            } else if expired.is_some() || (self.disk.is_full() && partition.log.bytes() > 0) {
+                expired
+                    .inspect(|it| partition.delete_records_at_checkpoint(Obsolete::Expired(*it)));
+            } else if partition.state().leads() {
+                self.log_start.replicate_log_start(&partition, expired).await;
+            } else if expired.is_some()
+                || (self.disk.is_full() && partition.log_summary().bytes > 0)
+            {
                 followed.push(partition);
             }
             task::yield_now().await;
         }
         self.log_start_peers.adopt_leaders_log_starts(followed).await;
-    }
-
-    /// The log start offset that retention calls for, if a segment has expired.
-    async fn retention_start(&self, partition: &Partition) -> Option<i64> {
-        // The cold log is older, and its owner expires it first.
-        let has_cold = partition.state.borrow().cold_end().is_some();
-        if !partition.files.are_usable() || has_cold {
-            return None;
-        }
-        let start = partition.log.expired_until(wall_clock_ms()).await;
-        start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
     }
 
     /// Whether no other node has the partition or is receiving it.
@@ -173,12 +166,23 @@ impl Retention {
         }
         // Producers are waiting for the space, so a full disk does not wait for the interval.
         let is_urgent = self.disk.is_full() && self.checkpointer.is_settled();
-        if !is_urgent || self.checkpointer.checkpoint_now().await.is_err() {
+        if !is_urgent || !self.record_log_starts().await {
             // A checkpoint that ended during the pass has cleared the request.
             self.backlog.schedule_checkpoint();
             self.backlog.next_checkpoint().await;
         }
         self.retain_all(waiting).await;
+    }
+
+    /// Makes the log start offsets durable now. Amending the last checkpoint needs no space.
+    async fn record_log_starts(&self) -> bool {
+        let recorded = match self.checkpointer.checkpoint_now().await {
+            Err(error) if error.is_disk_full() => self.checkpointer.amend_checkpoint().await,
+            written => written,
+        };
+        recorded
+            .inspect_err(|error| tracing::debug!(%error, "deletions wait for the next checkpoint"))
+            .is_ok()
     }
 
     /// Returns the partitions that have more segments to delete after the next checkpoint.
@@ -196,21 +200,15 @@ impl Retention {
     /// Deletes the segments before a partition's log start offset and expires its producers.
     /// Returns whether more segments can be deleted after the next checkpoint.
     async fn retain(&self, partition: &Rc<Partition>) -> bool {
-        if !partition.files.are_usable() {
-            return false;
-        }
-        let now_ms = wall_clock_ms();
-        let retained = match keep_unrepairable_segments(partition).await {
-            Ok(kept) => partition.log.delete_segments(now_ms, &kept).await,
-            Err(error) => Err(error),
-        };
+        let Ok(log) = OnlineLog::of(partition) else { return false };
+        let retained = log.delete_obsolete_segments().await;
         self.segment_errors.repair_if_corrupt(partition);
-        let _lock = self.maintenance.acquire(1).await;
+        let lock = self.maintenance.lock().await;
         let mut waits = false;
         match retained {
             Ok(retained) => {
                 self.shard.metrics.segments_deleted.add(retained.deleted_segments as u64);
-                partition.follow_log_start(&self.tail);
+                partition.follow_log_start();
                 waits = retained.waits_for_checkpoint;
             }
             Err(error) => {
@@ -219,40 +217,17 @@ impl Retention {
             }
         }
         self.producers.expire_producers(partition);
-        if waits || partition.log.is_dirty() {
+        if waits || partition.log_summary().is_dirty {
             self.backlog.schedule_checkpoint();
-        } else if !partition.is_queued()
-            && let Err(error) = partition.log.hibernate().await
-        {
+        } else if let Err(error) = log.hibernate(&lock).await {
             tracing::debug!(partition = ?partition.id, %error, "an idle log keeps its files open");
         }
         waits
     }
 }
 
-/// Keeps the corrupt segments that are released to the cold log, which lacks some of their records.
-/// Returns the base offsets of those that stay in the log, because there is no space for a copy.
-async fn keep_unrepairable_segments(partition: &Partition) -> Result<Vec<i64>, LogError> {
-    let mut uncopied = Vec::new();
-    let earliest = partition.state.borrow().earliest_offset();
-    let released = partition.state.borrow().log_start_offset();
-    if earliest >= released {
-        return Ok(uncopied);
-    }
-    for offsets in partition.log.unrepairable_segments().await? {
-        let first = offsets.start.max(earliest);
-        if first < offsets.end.min(released) {
-            match keep_segments(&partition.log, first..first + 1).await {
-                Err(error) if error.is_disk_full() => uncopied.push(offsets.start),
-                copied => copied?,
-            }
-        }
-    }
-    Ok(uncopied)
-}
-
 fn warn_not_deleted(partition: &Partition, error: &LogError) {
-    if !matches!(error, LogError::Deleted { .. } | LogError::Offline { .. }) {
+    if !error.is_closed() {
         tracing::warn!(partition = ?partition.id, %error, "failed to delete old segments; will retry");
     }
 }
@@ -265,9 +240,9 @@ mod tests {
 
     use bytes::Bytes;
     use cluster::ClusterShard;
-    use local_store::log::{Log, LogConfig};
+    use local_store::log::{Log, LogConfig, keep_segments};
     use record::BatchBuilder;
-    use replica::fixture::on_a_shard;
+    use replica::fixture::{log_of, on_a_shard};
 
     use super::*;
     use crate::Upkeep;
@@ -293,7 +268,7 @@ mod tests {
     #[test]
     fn a_segment_that_must_stay_does_not_keep_the_later_ones() {
         on_a_shard(|bench| async move {
-            let log = &bench.shard.partitions.owned()[0].log;
+            let log = &log_of(&bench.shard.partitions.owned()[0]);
             fill(log).await;
             log.delete_before(35);
             log.mark_checkpointed(&log.sync().await.unwrap());
@@ -311,12 +286,10 @@ mod tests {
             let shard = &bench.shard;
             let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
             let partition = &shard.partitions.owned()[0];
-            fill(&partition.log).await;
-            let mut compaction = Box::pin(partition.log.compact(
-                0,
-                local_store::log::CompactionBounds::NONE,
-                1 << 20,
-            ));
+            let log = log_of(partition);
+            fill(&log).await;
+            let mut compaction =
+                Box::pin(log.compact(0, local_store::log::CompactionBounds::NONE, 1 << 20));
             assert!(waits(&mut compaction).await);
             let time_limit = Duration::from_secs(60);
             let checked = time::timeout(time_limit, upkeep.retention.advance_log_starts()).await;

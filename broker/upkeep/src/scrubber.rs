@@ -13,8 +13,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
-use local_store::log::{Corruption, LogError, SegmentScrub, restore_epochs};
-use replica::{Backlog, Checkpointer, Membership, Observers, Partition, Partitions};
+use local_store::log::LogError;
+use replica::{Backlog, Checkpointer, LogScrub, Membership, Observers, OnlineLog, Partitions};
 use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -109,8 +109,8 @@ impl Scrubber {
         ids.rotate_left(first as usize);
         self.corrupt_segments.set(0);
         for id in ids {
-            if let Some(partition) = self.partitions.get(id) {
-                self.scrub_partition(&partition).await;
+            if let Some(Ok(log)) = self.partitions.get(id).as_ref().map(OnlineLog::of) {
+                self.scrub_log(&log).await;
             }
             task::yield_if_needed().await;
         }
@@ -118,34 +118,33 @@ impl Scrubber {
         self.shard.metrics.scrub_passes.add(1);
     }
 
-    async fn scrub_partition(&self, partition: &Rc<Partition>) {
-        let (mut offset, end_offset) = (0, partition.log.end_offset());
-        while offset < end_offset && self.may_scrub(partition) {
-            let scrub = match partition.log.scrub(offset).await {
+    async fn scrub_log(&self, log: &OnlineLog) {
+        let (mut offset, end_offset) = (0, log.partition().log_summary().end_offset);
+        while offset < end_offset {
+            let scrub = match log.scrub(offset).await {
                 Ok(Some(scrub)) => scrub,
                 Ok(None) => return,
-                Err(error) => return self.report(partition, &error),
+                Err(error) => return self.report(log, &error),
             };
             offset = scrub.end_offset();
-            if let Err(error) = self.scrub_segment(partition, scrub).await {
-                self.report(partition, &error);
+            if let Err(error) = self.scrub_segment(log, scrub).await {
+                self.report(log, &error);
                 sleep(self.rate.pause_after(0)).await;
             }
         }
-        if end_offset > 0 && self.may_scrub(partition) {
-            let epochs = partition.state.borrow().epochs().clone();
-            match restore_epochs(&partition.log, epochs).await {
+        if end_offset > 0 {
+            match log.restore_epochs().await {
                 Ok(true) => self.backlog.schedule_checkpoint(),
                 Ok(false) => {}
-                Err(error) => self.report(partition, &error),
+                Err(error) => self.report(log, &error),
             }
         }
     }
 
     async fn scrub_segment(
         &self,
-        partition: &Partition,
-        mut scrub: SegmentScrub<'_>,
+        log: &OnlineLog,
+        mut scrub: LogScrub<'_>,
     ) -> Result<(), LogError> {
         loop {
             let step = scrub.step().await?;
@@ -153,7 +152,7 @@ impl Scrubber {
             if step.rebuilt_indexes {
                 self.shard.metrics.indexes_rebuilt.add(1);
                 tracing::warn!(
-                    partition = partition.name(),
+                    partition = log.partition().name(),
                     end_offset = scrub.end_offset(),
                     "rebuilt the invalid indexes of a segment; check this node's disk"
                 );
@@ -166,14 +165,11 @@ impl Scrubber {
         }
     }
 
-    fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
-        self.partitions.still_has(partition) && partition.files.are_usable()
-    }
-
-    fn report(&self, partition: &Rc<Partition>, error: &LogError) {
-        if !self.may_scrub(partition) {
+    fn report(&self, log: &OnlineLog, error: &LogError) {
+        if log.check().is_err() {
             return;
         }
+        let partition = log.partition();
         let metrics = &self.shard.metrics;
         metrics.scrub_errors.add(1);
         let Some(base_offset) = error.corrupt_segment() else {
@@ -189,7 +185,7 @@ impl Scrubber {
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
-        partition.log.note_corruption(base_offset, Corruption::Found);
+        log.note_corruption(base_offset);
         self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
     }
 }

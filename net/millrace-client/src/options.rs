@@ -47,8 +47,8 @@ pub struct Options {
     pub retry_backoff: Duration,
     /// A larger response closes its connection. Default: 128 MiB.
     pub response_bytes_max: usize,
-    /// Keeps a poll short: it reads about this much, and sends about this much of a backlog. Raise
-    /// it if you poll rarely. Default: 64 KiB.
+    /// Keeps a poll short: it reads about this much, and writes about this much. Raise it if you
+    /// poll rarely. Default: 64 KiB.
     pub poll_bytes_max: usize,
 
     /// The producer stops retrying a record after this time. Default: 30 s.

@@ -1,6 +1,6 @@
 //! A backlog in either direction is spread over many polls.
 
-use millrace_client::{ProducerRecord, Start};
+use millrace_client::{Action, Compression, Options, ProducerRecord, Start};
 use protocol::ApiKey;
 
 use crate::consuming::append;
@@ -44,26 +44,74 @@ fn send_large(world: &mut World) {
     }
 }
 
-#[test]
-fn new_records_leave_at_once_and_partitions_with_a_backlog_take_turns() {
-    let mut world = warm(options());
-    world.send(1, 0..1);
+/// The broker of each Produce request, by turn, until nothing more happens.
+fn produce_turns(world: &mut World) -> Vec<Vec<i32>> {
+    let mut turns = Vec::new();
     world.requests.clear();
+    while world.turn() {
+        let requests = world.requests.drain(..).filter(|it| it.1 == ApiKey::Produce);
+        turns.push(Vec::from_iter(requests.map(|it| it.0)));
+    }
+    turns.retain(|brokers| !brokers.is_empty());
+    turns
+}
+
+fn warm_for_both(options: Options) -> World {
+    let mut world = warm(options);
+    world.send(1, 0..1);
+    world
+}
+
+#[test]
+fn partitions_take_turns_with_a_burst_and_with_its_retries() {
+    let mut world = warm_for_both(options());
     world.silent.extend([0, 1]);
     send_large(&mut world);
-    world.turn();
-    assert_eq!(world.count(ApiKey::Produce), 6);
+    assert_eq!(produce_turns(&mut world), [[0], [1], [0], [1], [0], [1]]);
 
     (0..2).for_each(|_| world.fault(ApiKey::Produce, Fault::Drop));
     world.silent.clear();
     world.run_ms(0);
     world.now += options().retry_backoff;
-    world.requests.clear();
-    let mut brokers = Vec::new();
-    while world.turn() {
-        assert!(world.count(ApiKey::Produce) <= 1);
-        brokers
-            .extend(world.requests.drain(..).filter(|it| it.1 == ApiKey::Produce).map(|it| it.0));
+    assert_eq!(produce_turns(&mut world), [[0], [1], [0], [1], [0], [1]]);
+    assert_eq!(outcomes(&mut world), "W".repeat(7));
+}
+
+#[test]
+fn small_batches_leave_together_unless_they_take_long_to_compress() {
+    for (compression, turn_count) in [(Compression::None, 1), (Compression::Gzip, 2)] {
+        let mut options = options();
+        options.compression = compression;
+        let mut world = warm_for_both(options);
+        for partition in [0, 1] {
+            let record = ProducerRecord::to(world.topic).partition(partition);
+            world.session.producer(0).send(record.value(&[0; 10_000])).unwrap();
+        }
+        assert_eq!(produce_turns(&mut world).len(), turn_count);
     }
-    assert_eq!((brokers, outcomes(&mut world)), (vec![0, 1, 0, 1, 0, 1], "W".repeat(7)));
+}
+
+#[test]
+fn a_request_is_not_late_while_it_is_being_written_and_the_next_is_encoded_after_it() {
+    let mut world = warm_for_both(options());
+    let before = world.session.statistics().requests;
+    for _ in 0..2 {
+        let record = ProducerRecord::to(world.topic).partition(0);
+        world.session.producer(0).send(record.value(&vec![0; 200_000])).unwrap();
+    }
+    let mut io = world.session.io(world.now);
+    io.advance();
+    let Some(Action::Write(connection)) = io.next_action() else { panic!("nothing to write") };
+    for _ in 0..100 {
+        world.now += options().suspect_after / 2;
+        let mut io = world.session.io(world.now);
+        io.wrote(connection, 1000);
+        io.advance();
+    }
+    assert_eq!(world.session.statistics().requests, before + 1);
+    let mut io = world.session.io(world.now);
+    io.wrote(connection, io.output(connection).len());
+    assert_eq!(io.deadline(), world.now);
+    io.advance();
+    assert!(io.output(connection).len() > 200_000);
 }

@@ -81,9 +81,15 @@ fn assert_round_trip(options: Options, transport: Transport) {
     let mut client = Client::new(options).unwrap();
     let topic = client.open_topic("t", TIMEOUT).unwrap();
     let value = send_large(&mut client, topic);
-    client.flush(TIMEOUT).unwrap();
-    client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
     let (began, mut polls) = (Instant::now(), 0);
+    while !client.producer().is_idle() {
+        assert!(began.elapsed() < TIMEOUT);
+        let before = client.statistics().bytes_sent;
+        client.wait(TIMEOUT).unwrap();
+        let bytes = (client.statistics().bytes_sent - before) as usize;
+        assert!(bytes < 2 * poll_bytes_max, "one poll has written {bytes} bytes");
+    }
+    client.consumer().assign(topic.partition(0), Start::Earliest).unwrap();
     while !has_read(&mut client, &value) {
         assert!(began.elapsed() < TIMEOUT);
         client.wait(TIMEOUT).unwrap();

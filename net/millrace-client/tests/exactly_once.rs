@@ -159,6 +159,65 @@ fn offsets_from_before_an_abort_or_before_the_input_do_not_commit() {
     assert!(!commits(&mut world));
 }
 
+#[test]
+fn offsets_that_were_taken_before_the_input_do_not_commit_when_they_are_sent_last() {
+    let mut world = member(transactional(in_group()));
+    let offsets = world.session.consumer().offsets().unwrap();
+    copy(&mut world);
+    world.session.producer(0).send_offsets(offsets).unwrap();
+    assert!(!commits(&mut world));
+
+    // Records that are read ahead, before the transaction, may be left for the next one.
+    assert_eq!(world.next_number(), Ok(Some(0)));
+    let offsets = world.session.consumer().offsets().unwrap();
+    assert_eq!(world.read(), [1, 2]);
+    begin(&mut world);
+    world.send(1, 0..1);
+    world.session.producer(0).send_offsets(offsets).unwrap();
+    assert!(commits(&mut world));
+    assert_eq!(world.brokers.coordinators.committed[&0], 1);
+}
+
+#[test]
+fn the_offsets_cover_the_input_while_a_seek_looks_for_its_position() {
+    for start in [Start::Latest, Start::Earliest, Start::TimestampMs(0), Start::Committed] {
+        let mut world = copier();
+        for _ in 0..2 {
+            world.session.consumer().seek(world.topic.partition(0), start).unwrap();
+        }
+        send_offsets(&mut world);
+        assert!(commits(&mut world));
+        assert_eq!(world.brokers.coordinators.committed.get(&0), Some(&3), "{start:?}");
+    }
+}
+
+#[test]
+fn a_partition_that_is_denied_is_left_out_of_the_offsets_of_the_others() {
+    let mut world = World::new(transactional(in_group()));
+    append(&mut world, 0, 0..3);
+    world.fault(ApiKey::Fetch, Fault::Reject(ErrorCode::TopicAuthorizationFailed));
+    for partition in [1, 0] {
+        world
+            .session
+            .consumer()
+            .assign(world.topic.partition(partition), Start::Offset(0))
+            .unwrap();
+        world.run_ms(100);
+    }
+    assert!(matches!(world.next_number(), Err(Error::Stopped { .. })));
+    for (expected, resumes) in [(vec![0], true), (vec![0, 1], false)] {
+        copy(&mut world);
+        send_offsets(&mut world);
+        assert!(commits(&mut world));
+        assert_eq!(Vec::from_iter(world.brokers.coordinators.committed.keys().copied()), expected);
+        if resumes {
+            world.session.consumer().resume(world.topic.partition(1)).unwrap();
+            world.run_ms(500);
+            world.session.consumer().pause(world.topic.partition(1)).unwrap();
+        }
+    }
+}
+
 /// Begins a transaction of `writer` with the offsets after the three records of `reader`.
 fn copy_between(reader: &mut World, writer: &mut World) {
     reader.run_ms(500);
@@ -181,6 +240,23 @@ fn the_consumer_of_another_client_rewinds_even_if_the_abort_came_before_its_offs
     abort(&mut writer);
     copy_between(&mut reader, &mut writer);
     assert!(commits(&mut writer));
+}
+
+#[test]
+fn an_abort_that_has_the_offsets_of_one_consumer_also_rewinds_the_other() {
+    let (mut first, mut second) = (member(in_group()), member(in_group()));
+    let mut writer = World::new(transactional(options()));
+    copy_between(&mut first, &mut writer);
+    assert_eq!(second.read(), [0, 1, 2]);
+    abort(&mut writer);
+    for (records, is_committed) in [(vec![], false), (vec![0, 1, 2], true)] {
+        copy_between(&mut first, &mut writer);
+        second.run_ms(500);
+        assert_eq!(second.read(), records);
+        let offsets = second.session.consumer().offsets().unwrap();
+        writer.session.producer(0).send_offsets(offsets).unwrap();
+        assert_eq!(commits(&mut writer), is_committed);
+    }
 }
 
 #[test]

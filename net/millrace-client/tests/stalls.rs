@@ -8,8 +8,8 @@ use protocol::ApiKey;
 use crate::consuming::{append, reader};
 use crate::exactly_once::member;
 use crate::groups::{commit_results, in_group};
-use crate::mock::options;
-use crate::producing::{assert_written_in_order, warm};
+use crate::mock::{World, options};
+use crate::producing::{assert_written_in_order, outcomes, warm};
 
 #[test]
 fn a_silent_connection_to_a_broker_that_responds_is_replaced() {
@@ -19,6 +19,18 @@ fn a_silent_connection_to_a_broker_that_responds_is_replaced() {
     world.blocked = None;
     world.run_ms(1000);
     assert_written_in_order(&mut world, 4);
+}
+
+#[test]
+fn a_connection_that_falls_silent_during_its_handshake_is_replaced() {
+    let mut world = World::new(options());
+    world.session.consumer().assign(world.topic.partition(0), Start::Offset(0)).unwrap();
+    world.run_ms(100);
+    world.blocked = Some(ApiKey::ApiVersions);
+    world.send(0, 0..1);
+    world.blocked = None;
+    world.run_ms(1500);
+    assert_eq!(outcomes(&mut world), "W");
 }
 
 #[test]

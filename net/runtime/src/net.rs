@@ -205,16 +205,24 @@ impl TcpStream {
     /// build can accept. glommio and the simulation cannot.
     pub fn is_memory_offer(&self, _frame: &[u8]) -> bool {
         #[cfg(not(any(simulation, feature = "glommio")))]
-        return shared_memory::is_offer(_frame) && !self.shares_memory();
+        return shared_memory::offered(_frame).is_some() && !self.shares_memory();
         #[cfg(any(simulation, feature = "glommio"))]
         return false;
     }
 
-    /// Responds to that offer, and moves all further bytes through the memory. No write may be in
-    /// progress. After an error nothing has been sent, and the socket still works.
-    pub fn share_memory(&self) -> io::Result<()> {
+    /// The size of the memory for that offer, on a node that has this much left for sharing.
+    pub fn offered_memory_bytes(_offer: &[u8], _free_bytes: usize) -> Option<usize> {
         #[cfg(not(any(simulation, feature = "glommio")))]
-        return self.0.share_memory();
+        return shared_memory::offered(_offer).map(|traffic| traffic.region_bytes(_free_bytes));
+        #[cfg(any(simulation, feature = "glommio"))]
+        return None;
+    }
+
+    /// Responds to that offer with memory of that size, and moves all further bytes through it. No
+    /// write may be in progress. After an error nothing has been sent, and the socket still works.
+    pub fn share_memory(&self, _offer: &[u8], _bytes: usize) -> io::Result<()> {
+        #[cfg(not(any(simulation, feature = "glommio")))]
+        return self.0.share_memory(_offer, _bytes);
         #[cfg(any(simulation, feature = "glommio"))]
         return Err(io::ErrorKind::Unsupported.into());
     }

@@ -34,6 +34,21 @@ pub enum Rejection {
     Address { address: IpAddr, limit: usize },
 }
 
+/// Why a connection gets no shared memory.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SharingError {
+    #[error("the client has not logged in; millrace-client 0.4 and later log in first")]
+    BeforeLogin,
+    #[error("the connection has requests in progress")]
+    Busy,
+    #[error("{limit} connections have shared memory, which is the limit")]
+    Connections { limit: usize },
+    #[error("the node's {limit} bytes of shared memory are in use; raise millrace.memory.bytes")]
+    Memory { limit: usize },
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
 /// Limits and counts of one node. One per node, shared by its shards.
 #[derive(Debug)]
 pub struct ConnectionLimits {
@@ -48,9 +63,10 @@ struct State {
     per_address_max: usize,
     overrides: BTreeMap<IpAddr, usize>,
     total: usize,
-    /// The connections with shared memory, and their limit.
+    /// The connections with shared memory, its size, and the limit of that size.
     shared: usize,
-    shared_max: usize,
+    shared_bytes: usize,
+    shared_bytes_max: usize,
     /// The number of connections ever admitted, which is the id of the next.
     admitted: u64,
     by_address: BTreeMap<IpAddr, usize>,
@@ -60,7 +76,7 @@ impl ConnectionLimits {
     pub const PER_NODE_MAX: usize = 10_000;
     pub const PER_ADDRESS_MAX: usize = 1_000;
     /// A shard looks at each of its connections with shared memory in every turn.
-    pub const SHARED_MEMORY_MAX: usize = 256;
+    pub const SHARED_MEMORY_MAX: usize = 1024;
 
     /// Limits as in `max.connections`, `max.connections.per.ip` and
     /// `max.connections.per.ip.overrides`.
@@ -76,7 +92,8 @@ impl ConnectionLimits {
             overrides: canonical(overrides),
             total: 0,
             shared: 0,
-            shared_max: Self::SHARED_MEMORY_MAX,
+            shared_bytes: 0,
+            shared_bytes_max: usize::MAX,
             admitted: 0,
             by_address: BTreeMap::new(),
         };
@@ -101,9 +118,9 @@ impl ConnectionLimits {
         self.lock().room = room;
     }
 
-    /// Limits the connections with shared memory. Further ones stay on their sockets.
-    pub fn set_shared_memory_capacity(&self, connections: usize) {
-        self.lock().shared_max = connections;
+    /// Limits the memory that is shared with clients. Further connections stay on their sockets.
+    pub fn set_shared_memory_capacity(&self, bytes: usize) {
+        self.lock().shared_bytes_max = bytes;
     }
 
     /// The limits that are on by default.
@@ -130,7 +147,8 @@ impl ConnectionLimits {
         let id = ConnectionId(state.admitted);
         state.admitted += 1;
         drop(state);
-        Ok(Admission { limits: Arc::clone(self), address, id, shares_memory: Cell::new(false) })
+        let (shared_bytes, was_declined) = Default::default();
+        Ok(Admission { limits: Arc::clone(self), address, id, shared_bytes, was_declined })
     }
 
     /// How many connections the node has.
@@ -154,7 +172,8 @@ pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
     id: ConnectionId,
-    shares_memory: Cell<bool>,
+    shared_bytes: Cell<Option<usize>>,
+    was_declined: Cell<bool>,
 }
 
 impl Admission {
@@ -162,26 +181,44 @@ impl Admission {
         self.id
     }
 
-    /// Calls `share` if the node has room for one more connection with shared memory, and counts
-    /// this one if it succeeds.
-    pub fn share_memory(&self, share: impl FnOnce() -> bool) -> bool {
+    /// Counts shared memory for this connection, and returns its size, which `size` chooses from
+    /// the node's free bytes.
+    pub(crate) fn reserve_memory(
+        &self,
+        size: impl FnOnce(usize) -> Option<usize>,
+    ) -> Result<usize, SharingError> {
         let mut state = self.limits.lock();
-        if state.shared >= state.shared_max {
-            return false;
+        if state.shared >= ConnectionLimits::SHARED_MEMORY_MAX {
+            return Err(SharingError::Connections { limit: state.shared });
         }
+        let free_bytes = state.shared_bytes_max.saturating_sub(state.shared_bytes);
+        let bytes = size(free_bytes).filter(|bytes| *bytes <= free_bytes);
+        let bytes = bytes.ok_or(SharingError::Memory { limit: state.shared_bytes_max })?;
         state.shared += 1;
-        drop(state);
-        self.shares_memory.set(share());
-        self.limits.lock().shared -= usize::from(!self.shares_memory.get());
-        self.shares_memory.get()
+        state.shared_bytes += bytes;
+        self.shared_bytes.set(Some(bytes));
+        Ok(bytes)
+    }
+
+    pub(crate) fn release_memory(&self) {
+        if let Some(bytes) = self.shared_bytes.take() {
+            let mut state = self.limits.lock();
+            state.shared -= 1;
+            state.shared_bytes -= bytes;
+        }
+    }
+
+    /// Notes a declined offer of shared memory, and returns whether it is the connection's first.
+    pub(crate) fn note_declined_offer(&self) -> bool {
+        !self.was_declined.replace(true)
     }
 }
 
 impl Drop for Admission {
     fn drop(&mut self) {
+        self.release_memory();
         let mut state = self.limits.lock();
         state.total -= 1;
-        state.shared -= usize::from(self.shares_memory.get());
         if let Some(count) = state.by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {

@@ -9,7 +9,6 @@
 
 use std::{
     future::{Future, poll_fn},
-    io,
     rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -18,6 +17,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use protocol::RequestHeader;
 use runtime::{
+    net::TcpStream,
     task::yield_if_needed,
     time::{Instant, sleep_until, timeout},
 };
@@ -28,6 +28,7 @@ use crate::{
     close_reason::CloseReason,
     connection::{Connection, Session},
     connection_info::ConnectionInfo,
+    connection_limits::SharingError,
     frame::LENGTH_BYTES,
     read_buffer::ReadBuffer,
     service::{Pipelining, Reply, Request, Service},
@@ -153,26 +154,36 @@ where
     /// Moves the connection to shared memory if `frame` offers that. An offer that is declined is
     /// an ordinary ApiVersions request.
     fn accept_shared_memory(&self, frame: &[u8]) -> bool {
-        let Connection { shard, info, deadlines, transport, admission, .. } = &self.connection;
+        let Connection { shard, info, transport, admission, .. } = &self.connection;
         if !transport.is_memory_offer(frame) {
             return false;
         }
-        let is_idle = self.requests.borrow().is_empty() && deadlines.unsent.get() == 0;
-        let share = || {
-            let log = |error: &io::Error| {
+        let result = self.share_memory(frame);
+        match &result {
+            Ok(()) => shard.counters.shared_memory_accepted.add(1),
+            Err(reason) if admission.note_declined_offer() => {
+                shard.counters.shared_memory_declined.add(1);
                 if shard.may_log() {
-                    warn!(%error, "failed to share memory with a client; it will use the socket");
+                    warn!(%reason, "a local client gets no shared memory, and stays on the socket");
                 }
-            };
-            transport.share_memory().inspect_err(log).is_ok()
-        };
-        let is_accepted = is_idle && admission.share_memory(share);
-        match is_accepted {
-            true => shard.counters.shared_memory_accepted.add(1),
-            false => shard.counters.shared_memory_declined.add(1),
+            }
+            Err(_) => {}
         }
         info.sends_files.set(transport.is_plain());
-        is_accepted
+        result.is_ok()
+    }
+
+    fn share_memory(&self, offer: &[u8]) -> Result<(), SharingError> {
+        let Connection { deadlines, transport, admission, gate, .. } = &self.connection;
+        if !gate.is_open() {
+            return Err(SharingError::BeforeLogin);
+        }
+        if !self.requests.borrow().is_empty() || deadlines.unsent.get() > 0 {
+            return Err(SharingError::Busy);
+        }
+        let bytes =
+            admission.reserve_memory(|free| TcpStream::offered_memory_bytes(offer, free))?;
+        Ok(transport.share_memory(offer, bytes).inspect_err(|_| admission.release_memory())?)
     }
 
     /// Passes a frame to the login gate, as a barrier.

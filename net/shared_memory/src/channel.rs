@@ -1,7 +1,7 @@
 //! One side of the stream: it writes to one ring and reads from the other.
 //!
 //! Each side keeps its own positions privately and only publishes them. Of the other side it uses
-//! one position per ring, which must satisfy `0 <= written - read <= RING_BYTES`. Bytes are copied
+//! one position per ring, which must satisfy `0 <= written - read <= ring size`. Bytes are copied
 //! out before anything looks at them, so they cannot change between a check and their use.
 //!
 //! Before a side sleeps on the socket, it sets a flag and looks at the rings again. After moving a
@@ -17,7 +17,7 @@ use bytes::BufMut;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 
-use crate::region::{RING_BYTES, Region, RingHeader, Word};
+use crate::region::{Region, RingHeader, Word};
 
 /// What a side waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,13 @@ pub struct Channel {
 
 impl Channel {
     pub(crate) fn new(region: Region) -> Channel {
-        Channel { region, written: Cell::new(0), read: Cell::new(0), room: Cell::new(RING_BYTES) }
+        let room = Cell::new(region.ring_bytes(region.side));
+        Channel { region, written: Cell::new(0), read: Cell::new(0), room }
+    }
+
+    #[inline]
+    fn outgoing_bytes(&self) -> usize {
+        self.region.ring_bytes(self.region.side)
     }
 
     #[inline]
@@ -65,14 +71,17 @@ impl Channel {
     pub fn is_ready(&self, interest: Interest) -> bool {
         match interest {
             Interest::Bytes => self.unread() != 0,
-            Interest::Room => self.room.get() > 0 || self.undelivered() != RING_BYTES as u64,
+            Interest::Room => {
+                self.room.get() > 0 || self.undelivered() != self.outgoing_bytes() as u64
+            }
         }
     }
 
     /// Appends what has arrived, up to the end of the buffer's current chunk; 0 if nothing has.
     #[inline]
     pub fn read(&self, socket: BorrowedFd<'_>, into: &mut impl BufMut) -> io::Result<usize> {
-        let count = check(self.unread())?.min(into.chunk_mut().len());
+        let ring_bytes = self.region.ring_bytes(self.region.side.other());
+        let count = check(self.unread(), ring_bytes)?.min(into.chunk_mut().len());
         if count > 0 {
             self.region.get(self.read.get(), count, into);
             let ring = self.incoming();
@@ -85,7 +94,8 @@ impl Channel {
     #[inline]
     pub fn write(&self, socket: BorrowedFd<'_>, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
         if parts.iter().map(|part| part.as_ref().len()).sum::<usize>() > self.room.get() {
-            self.room.set(RING_BYTES - check(self.undelivered())?);
+            let ring_bytes = self.outgoing_bytes();
+            self.room.set(ring_bytes - check(self.undelivered(), ring_bytes)?);
         }
         let mut count = 0;
         for part in parts.iter().map(AsRef::as_ref) {
@@ -127,11 +137,11 @@ impl Channel {
 
 /// The bytes in a ring, if it can hold them.
 #[inline]
-fn check(bytes: u64) -> io::Result<usize> {
-    if bytes <= RING_BYTES as u64 {
+fn check(bytes: u64, ring_bytes: usize) -> io::Result<usize> {
+    if bytes <= ring_bytes as u64 {
         return Ok(bytes as usize);
     }
-    let problem = format!("the shared memory claims {bytes} bytes in a ring of {RING_BYTES}");
+    let problem = format!("the shared memory claims {bytes} bytes in a ring of {ring_bytes}");
     Err(io::Error::new(ErrorKind::InvalidData, problem))
 }
 

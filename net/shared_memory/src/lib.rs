@@ -6,11 +6,13 @@
 //!
 //! - `negotiation` turns a connection into such a stream, or leaves it as it is.
 //! - `channel` is the stream: two rings, and the rules for sleeping.
-//! - `region` is the memory.
+//! - `region` is the memory, and `layout` its sizes.
 
 mod channel;
+mod layout;
 mod negotiation;
 mod region;
 
 pub use channel::{Channel, Interest, drain_wake_ups};
-pub use negotiation::{Negotiation, Offer, accept, is_offer};
+pub use layout::Traffic;
+pub use negotiation::{Negotiation, Offer, accept, offered};

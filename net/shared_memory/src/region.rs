@@ -16,11 +16,7 @@ use bytes::BufMut;
 use rustix::fs::{self, FallocateFlags, MemfdFlags, SealFlags};
 use rustix::mm::{self, MapFlags, ProtFlags};
 
-/// About what the kernel buffers for a Unix socket. A larger frame passes in pieces.
-pub(crate) const RING_BYTES: usize = 256 << 10;
-const HEADER_BYTES: usize = 4 << 10;
-/// The node's memory budget counts with this size.
-const REGION_BYTES: usize = HEADER_BYTES + 2 * RING_BYTES;
+use crate::layout::{HEADER_BYTES, Layout, Traffic};
 
 /// An end of the stream, and the ring that it writes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +55,7 @@ const _: () = assert!(size_of::<Header>() <= HEADER_BYTES);
 /// One side's mapping.
 pub(crate) struct Region {
     start: NonNull<u8>,
+    layout: Layout,
     pub side: Side,
 }
 
@@ -67,30 +64,38 @@ unsafe impl Send for Region {}
 
 impl Region {
     /// The node's mapping of new memory, and the file for the client.
-    pub fn create() -> io::Result<(Region, OwnedFd)> {
+    pub fn create(traffic: Traffic, bytes: usize) -> io::Result<(Region, OwnedFd)> {
+        let layout = Layout::of(traffic, bytes).ok_or(ErrorKind::InvalidInput)?;
         let file = fs::memfd_create("millrace", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         // A lack of memory is an error here, and would be a signal at the first access.
-        fs::fallocate(&file, FallocateFlags::empty(), 0, REGION_BYTES as u64)?;
+        fs::fallocate(&file, FallocateFlags::empty(), 0, bytes as u64)?;
         fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
-        Ok((Region::map(&file, Side::Node)?, file))
+        Ok((Region::map(&file, layout, Side::Node)?, file))
     }
 
     /// The client's mapping of the file that it was sent.
-    pub fn open(file: &OwnedFd) -> io::Result<Region> {
+    pub fn open(file: &OwnedFd, traffic: Traffic) -> io::Result<Region> {
         let is_sealed = fs::fcntl_get_seals(file).is_ok_and(|it| it.contains(SealFlags::SHRINK));
-        if !is_sealed || fs::fstat(file)?.st_size as u64 != REGION_BYTES as u64 {
+        let layout = Layout::of(traffic, fs::fstat(file)?.st_size as usize);
+        let Some(layout) = layout.filter(|_| is_sealed) else {
             let problem = "the shared memory is not sealed, or has the wrong size";
             return Err(io::Error::new(ErrorKind::InvalidData, problem));
-        }
-        Region::map(file, Side::Client)
+        };
+        Region::map(file, layout, Side::Client)
     }
 
-    fn map(file: impl AsFd, side: Side) -> io::Result<Region> {
+    fn map(file: impl AsFd, layout: Layout, side: Side) -> io::Result<Region> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
         let flags = MapFlags::SHARED | MapFlags::POPULATE;
         // SAFETY: a new mapping touches nothing that exists.
-        let start = unsafe { mm::mmap(ptr::null_mut(), REGION_BYTES, access, flags, file, 0) }?;
-        Ok(Region { start: NonNull::new(start.cast()).expect("a mapping is not at zero"), side })
+        let start = unsafe { mm::mmap(ptr::null_mut(), layout.bytes(), access, flags, file, 0) }?;
+        let start = NonNull::new(start.cast()).expect("a mapping is not at zero");
+        Ok(Region { start, layout, side })
+    }
+
+    #[inline]
+    pub fn ring_bytes(&self, writer: Side) -> usize {
+        self.layout.ring(writer as usize).1
     }
 
     #[inline]
@@ -103,9 +108,9 @@ impl Region {
     /// The address of a position of the stream, and how many bytes of the ring follow it.
     #[inline]
     fn locate(&self, writer: Side, position: u64) -> (*mut u8, usize) {
-        let offset = (position % RING_BYTES as u64) as usize;
-        let at = HEADER_BYTES + writer as usize * RING_BYTES + offset;
-        (self.start.as_ptr().wrapping_add(at), RING_BYTES - offset)
+        let (start, bytes) = self.layout.ring(writer as usize);
+        let offset = position as usize & (bytes - 1);
+        (self.start.as_ptr().wrapping_add(start + offset), bytes - offset)
     }
 
     /// Copies `bytes` to a position of this side's ring.
@@ -142,7 +147,7 @@ impl Region {
 impl Drop for Region {
     fn drop(&mut self) {
         // SAFETY: mapped in `map` with this length, and no longer borrowed.
-        let _ = unsafe { mm::munmap(self.start.as_ptr().cast(), REGION_BYTES) };
+        let _ = unsafe { mm::munmap(self.start.as_ptr().cast(), self.layout.bytes()) };
     }
 }
 
@@ -152,9 +157,11 @@ mod tests {
 
     use super::*;
 
+    const REGION_BYTES: usize = 516 << 10;
+
     #[test]
     fn a_client_can_neither_resize_the_memory_nor_seal_it() {
-        let (_region, file) = Region::create().unwrap();
+        let (_region, file) = Region::create(Traffic::Both, REGION_BYTES).unwrap();
         for bytes in [0, 2 * REGION_BYTES as u64] {
             assert_eq!(fs::ftruncate(&file, bytes), Err(Errno::PERM));
         }
@@ -167,7 +174,10 @@ mod tests {
             let file = fs::memfd_create("test", MemfdFlags::ALLOW_SEALING).unwrap();
             fs::ftruncate(&file, bytes as u64).unwrap();
             fs::fcntl_add_seals(&file, seals).unwrap();
-            assert_eq!(Region::open(&file).err().unwrap().kind(), ErrorKind::InvalidData);
+            assert_eq!(
+                Region::open(&file, Traffic::Both).err().unwrap().kind(),
+                ErrorKind::InvalidData
+            );
         }
     }
 }

@@ -120,8 +120,8 @@ impl Stream {
     }
 
     /// As [`TcpStream::share_memory`].
-    pub fn share_memory(&self) -> io::Result<()> {
-        self.socket.share_memory()
+    pub fn share_memory(&self, offer: &[u8], bytes: usize) -> io::Result<()> {
+        self.socket.share_memory(offer, bytes)
     }
 
     /// Writes all of `range`: from the page cache if possible, and otherwise through memory. The

@@ -70,3 +70,16 @@ fn a_log_whose_directory_was_removed_while_idle_recovers_after_a_recheck() {
         assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
     });
 }
+
+#[test]
+fn a_retention_check_with_nothing_to_expire_allocates_no_future() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let log = model::open(&store(), &dir, model::small(), LogState::new(0, NOW));
+        write(&log, 0).await;
+        let check = log.expired_until(NOW);
+        assert_eq!(size_of_val(&*check), 0);
+        assert_eq!(check.await.expect("no file is read"), None);
+    });
+}

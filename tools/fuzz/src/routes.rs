@@ -19,7 +19,8 @@ const REQUESTS_MAX: usize = 16;
 static BROKER: LazyLock<Broker> = LazyLock::new(|| {
     let text = "node.id=1\nlog.dirs=/nonexistent\nlisteners=PLAINTEXT://127.0.0.1:0";
     let (config, _) = NodeConfig::from_properties(text).expect("a valid configuration");
-    Broker::new(NodeContext::new(config, 1, |_| ()), NoShards).expect("a client listener")
+    let setup = context::NodeSetup::load(&config, 1).expect("a usable configuration");
+    Broker::new(NodeContext::new(config, setup), NoShards).expect("a client listener")
 });
 
 struct NoShards;

@@ -6,8 +6,7 @@
 use crate::shared::topic_name;
 use crate::wire::Connection;
 use crate::workload::{of_size, send_once};
-use config::NodeConfig;
-use millrace::node::{NodeContext, shard_main};
+use millrace::node::NodeContext;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use runtime::sim::{DiskFaults, NodeHandle, World};
@@ -75,9 +74,8 @@ impl Trio {
              millrace.wal.file.bytes=2097152\nmillrace.memory.bytes=68719476736\n{}",
             self.settings
         );
-        let context = NodeContext::new(NodeConfig::from_properties(&text).unwrap().0, 2, |_| ());
-        self.contexts.borrow_mut()[index] = Some(context.clone());
-        self.nodes[index].start(2, move |shard| shard_main(shard, context.clone()));
+        let context = crate::incarnation::start(&self.nodes[index], &text, 2);
+        self.contexts.borrow_mut()[index] = Some(context);
     }
 
     /// Waits until every node knows that all replicas are in sync.

@@ -3,8 +3,7 @@
 use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
 use crate::run::Run;
-use config::NodeConfig;
-use millrace::node::{NodeContext, shard_main};
+use millrace::node::NodeContext;
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
@@ -20,11 +19,8 @@ pub fn start(run: &Run) {
 /// Starts the node with this number of shards.
 pub fn start_with(run: &Run, shards: usize) {
     let text = run.plan.properties(run.address, shards) + run.settings.get();
-    let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
     check_last_exit(run);
-    let context = NodeContext::new(config, shards, |_| ());
-    run.context.replace(Some(context.clone()));
-    run.node.start(shards, move |shard| shard_main(shard, context.clone()));
+    run.context.replace(Some(crate::incarnation::start(&run.node, &text, shards)));
 }
 
 /// Reports a violation if the last incarnation exited with an error. Faults that justify an exit

@@ -28,6 +28,8 @@ mod gate_seeds;
 #[cfg(simulation)]
 mod group;
 #[cfg(simulation)]
+mod incarnation;
+#[cfg(simulation)]
 mod kept;
 #[cfg(simulation)]
 mod last_copy;

@@ -6,8 +6,7 @@
 
 use crate::shared::topic_name;
 use crate::wire::Connection;
-use config::NodeConfig;
-use millrace::node::{NodeContext, shard_main};
+use millrace::node::NodeContext;
 use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -17,7 +16,6 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const CLIENT_PORT: u16 = 9092;
@@ -169,13 +167,13 @@ impl Cluster {
             index + 1,
             voters.join(","),
         );
-        let (config, _) = NodeConfig::from_properties(&text).expect("a valid configuration");
-        let context = NodeContext::new(config, shards, |_| ());
-        if self.size.direct {
-            context.relay_nodes_min.store(usize::MAX, Ordering::Relaxed);
-        }
-        self.contexts.borrow_mut()[index] = Some(context.clone());
-        self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
+        let context =
+            crate::incarnation::start_with(&self.nodes[index], &text, shards, None, |setup| {
+                if self.size.direct {
+                    setup.relay_nodes_min = usize::MAX;
+                }
+            });
+        self.contexts.borrow_mut()[index] = Some(context);
     }
 
     fn running(&self) -> Vec<Arc<NodeContext>> {

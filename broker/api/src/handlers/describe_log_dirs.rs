@@ -155,7 +155,7 @@ async fn topics(
 fn replicas(shard: &Rc<ApiShard>) -> Vec<Replica> {
     let relocations = shard.node.drives.relocations();
     let describe = |partition: Rc<replica::Partition>| {
-        let (state, moving) = (partition.state.borrow(), relocations.get(&partition.id).copied());
+        let (state, moving) = (partition.state(), relocations.get(&partition.id).copied());
         let drive = moving.and_then(|it| it.from).unwrap_or_else(|| partition.drive().id);
         let records = state.high_watermark() - state.log_start_offset();
         Replica { id: partition.id, drive, bytes: partition.size_bytes(), records, moving }

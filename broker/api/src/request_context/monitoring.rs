@@ -25,7 +25,7 @@ impl RequestContext {
 
     /// The log levels of the process, if it has a log.
     pub(crate) fn log_levels<T>(&self, _checked: &Authorized<T>) -> Option<&'static LogLevels> {
-        self.shard.node.log_levels.get().copied()
+        self.shard.node.setup.log_levels
     }
 
     /// Records a change that is not a change of metadata in the audit log.

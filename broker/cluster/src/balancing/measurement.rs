@@ -104,7 +104,7 @@ impl LoadMeter {
         let mut partitions = Vec::new();
         for partition in self.partitions.owned() {
             let (bytes_in, bytes_out) = partition.load.take();
-            let leads = partition.state.borrow().leads();
+            let leads = partition.state().leads();
             let size_bytes = if leads { partition.size_bytes() } else { 0 };
             if bytes_in + bytes_out + size_bytes > 0 {
                 partitions.push(PartitionSample {

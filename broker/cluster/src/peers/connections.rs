@@ -86,7 +86,7 @@ impl Peers {
         if let Some(security) = self.security.get() {
             connections.set_security(security.clone());
         }
-        let identity = node.identity.get().expect("the data directory is open");
+        let identity = &self.shard.data.identity;
         if let Some(id) = cluster_bytes(&identity.cluster_id) {
             connections.set_cluster_id(id);
         }
@@ -126,7 +126,7 @@ impl Peers {
 
     fn options(&self) -> rpc::Options {
         let node = &self.shard.node;
-        let directory = node.identity.get().expect("the data directory is open").directory.0;
+        let directory = self.shard.data.identity.directory.0;
         let mut options =
             rpc::Options::new(node.node_id().0, directory, self.shard.id, self.shard.count as u16);
         for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
@@ -138,8 +138,7 @@ impl Peers {
     }
 
     fn bind(&self) -> Result<TcpListener, String> {
-        let listener =
-            self.shard.node.addresses.get().and_then(|addresses| addresses.peers.as_ref());
+        let listener = self.shard.node.setup.addresses.peers.as_ref();
         let address = listener.ok_or("a node of a cluster needs a listener for its peers")?.address;
         TcpListener::bind(address, rpc::BACKLOG)
             .map_err(|error| format!("cannot listen on {address} for other nodes: {error}"))

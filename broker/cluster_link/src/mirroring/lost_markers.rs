@@ -39,7 +39,7 @@ impl Gap {
         records: &[u8],
     ) -> Option<Gap> {
         let partition = partitions.get(member.cursor.id)?;
-        let state = partition.state.borrow();
+        let state = partition.state();
         if state.producers().is_empty() {
             return None;
         }

@@ -88,7 +88,7 @@ impl ListingCall {
         // The group, start and stable offset, and whether the partition is read-only.
         let led = || {
             let (partition, image) = (shard.partitions.get(id)?, shard.images.current());
-            let state = partition.state.borrow();
+            let state = partition.state();
             let is_read_only = state.config().read_only;
             let is_stopped = is_read_only
                 && image.links.reversal_of(id.topic) == self.reversal

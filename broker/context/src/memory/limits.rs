@@ -5,7 +5,6 @@
 
 use config::NodeConfig;
 use raft_group::RaftOptions;
-use server::ConnectionLimits;
 
 use super::budget::MemoryBudget;
 use super::share::MemoryShare;
@@ -29,8 +28,8 @@ const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
 pub const CONNECTION_BYTES: usize = 2 * KIB;
 /// The same with a TLS session that holds most of a record.
 const TLS_CONNECTION_BYTES: usize = 24 * KIB;
-/// The memory that a node shares with a local client, for each connection.
-const SHARED_CONNECTION_BYTES: usize = 516 * KIB;
+/// The most memory that a node shares with local clients: 256 connections of release 0.3.
+const SHARED_MEMORY_BYTES_MAX: usize = 256 * 516 * KIB;
 /// The most memory of a peer's or an HTTP client's connection before its login.
 const HANDSHAKE_BYTES: usize = 256 * KIB;
 /// A batch may expand to this size even if a shard's share of memory is smaller.
@@ -63,9 +62,8 @@ impl MemoryBudget {
         let has_tls = protocols.any(|protocol| protocol.tls);
         let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
         let has_socket = !config.socket_listeners.is_empty();
-        let shared = if has_socket { self.shared_memory_connections_max() } else { 0 };
-        let unshared_bytes =
-            self.bytes(MemoryShare::Connections) - shared * SHARED_CONNECTION_BYTES;
+        let shared = if has_socket { self.shared_memory_bytes_max() } else { 0 };
+        let unshared_bytes = self.bytes(MemoryShare::Connections) - shared;
         let connections = unshared_bytes / connection_bytes;
         let series = self.bytes(MemoryShare::ClientState) / 2 / TELEMETRY_SERIES_BYTES;
         [
@@ -184,10 +182,9 @@ impl MemoryBudget {
         default.min(self.shard_bytes(MemoryShare::Peers).max(4 * MIB))
     }
 
-    /// The node's connections with shared memory, which may fill a quarter of their share.
-    pub fn shared_memory_connections_max(&self) -> usize {
-        let fitting = self.bytes(MemoryShare::Connections) / 4 / SHARED_CONNECTION_BYTES;
-        fitting.min(ConnectionLimits::SHARED_MEMORY_MAX)
+    /// The memory that the node shares with local clients: a quarter of the connections' share.
+    pub fn shared_memory_bytes_max(&self) -> usize {
+        (self.bytes(MemoryShare::Connections) / 4).min(SHARED_MEMORY_BYTES_MAX)
     }
 
     /// How many items of `item_bytes` one kind of client state may have on a shard, at most

@@ -91,7 +91,7 @@ impl MetricsPages {
             let rows = Vec::from_iter(labels.map(|labels| (labels.join(","), ())));
             page.gauge(name, help, &rows, |()| Some(1));
         };
-        let build = self.node.build.get();
+        let build = self.node.setup.build;
         let build =
             build.map(|(version, commit)| [label("version", version), label("commit", commit)]);
         info("millrace_build_info", "1, labelled with the version and commit of the binary", build);

@@ -44,7 +44,7 @@ pub(super) fn inspect(options: &StartOptions) -> Vec<Finding> {
     findings
 }
 
-fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<Finding> {
+fn inspect_prepared(Prepared { context, options }: Prepared) -> Vec<Finding> {
     let config = &context.config;
     let summary = format!(
         "node {} with {} shard(s) and its data in {}",
@@ -56,7 +56,7 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
     let (data, is_running) = data_findings(config);
     findings.extend(data);
     findings.extend(audit_log(&config.access.audit, &config.data_dir));
-    findings.push(listeners(addresses, &config.data_dir, is_running));
+    findings.push(listeners(context.setup.addresses.clone(), &config.data_dir, is_running));
     findings.extend(
         optional::check_ports(&context, is_running).err().map(|text| fatal("listeners", text)),
     );

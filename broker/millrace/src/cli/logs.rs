@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use config::LogFormat;
-use context::{LogLevels, NodeContext};
+use context::{LogLevels, NodeContext, NodeSetup};
 use tracing::{Level, Metadata};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::{MakeWriter, format};
@@ -84,13 +84,14 @@ fn filter_of(directives: &str) -> EnvFilter {
     EnvFilter::builder().parse_lossy(format!("{directives}{fail_stop}"))
 }
 
-/// Connects a node to the log, and logs what is starting.
-pub fn attach(node: &NodeContext) {
+/// Connects a node to the log.
+pub fn attach(setup: &mut NodeSetup) {
+    (setup.build, setup.log_levels) = (Some((version::RELEASE, version::commit())), LEVELS.get());
+}
+
+/// Logs what is starting.
+pub fn log_start(node: &NodeContext) {
     let (config, version, commit) = (&node.config, version::RELEASE, version::commit());
-    let _ = node.build.set((version, commit));
-    if let Some(levels) = LEVELS.get() {
-        let _ = node.log_levels.set(levels);
-    }
     tracing::info!(
         version,
         commit,

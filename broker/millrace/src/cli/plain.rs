@@ -85,8 +85,8 @@ pub fn dev_properties(_: &Path, _has_usual_ports: bool, _set: &[String]) -> Stri
     String::new()
 }
 
-pub fn start(_: &Arc<NodeContext>) -> Result<(), String> {
-    Ok(())
+pub fn start(_: &Arc<NodeContext>) -> Result<Option<tiering::StoreClient>, String> {
+    Ok(None)
 }
 
 pub fn attach(_: &Mailbox<Message>) {}

@@ -137,25 +137,27 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
 
 fn run(mut config: NodeConfig) -> Result<(), String> {
     super::file_access::check_node(&config)?;
-    // `prepare` checks this too, but only after the lock has created the data directory.
-    optional::check_config(&config)?;
     let _locks = lock_all(&mut config)?;
     optional::check_data(&config)?;
     super::audit_log::install(&config.access.audit)?;
-    let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
-    logs::attach(&context);
+    let Prepared { context, options } = startup::prepare(config, |setup| {
+        setup.on_ready = announce;
+        logs::attach(setup);
+    })?;
+    logs::log_start(&context);
+    let addresses = &context.setup.addresses;
     if context.memory.is_tight() {
         runtime::memory::prefer_small_footprint();
     }
-    free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
+    free_ports::wait_until_free(addresses).map_err(|e| e.to_string())?;
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }
-    optional::start(&context)?;
+    let extras = node::Extras { store: optional::start(&context)?, hook: None };
     let shared = context.clone();
     shards::run(options, move |shard| {
         optional::attach(&shard.mailbox);
-        node::shard_main(shard, shared.clone())
+        node::shard_main(shard, shared.clone(), extras.clone())
     })
     .map_err(|e| e.to_string())?;
     match context.failure.get() {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use config::{CpuLatency, NodeConfig, Realtime, Warning, parse_properties};
 use context::memory::HostMemory;
-use context::{Addresses, Descriptors, NodeContext};
+use context::{Descriptors, NodeContext, NodeSetup};
 use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
@@ -60,6 +60,7 @@ pub(crate) fn load(
     strict: bool,
 ) -> Result<(NodeConfig, Vec<Warning>), String> {
     let (config, warnings) = config_file::load(text, overrides, strict)?;
+    super::optional::check_config(&config)?;
     // A node bootstrapped with `--standalone` stays clustered, or its peers could not reach it.
     if !config.quorum.is_clustered() && context::data_dir::is_clustered(&config.data_dir) {
         return config_file::load(text, &[overrides, &[STANDALONE.to_owned()]].concat(), strict);
@@ -70,39 +71,41 @@ pub(crate) fn load(
 /// A node that has bound no socket and written no file yet.
 pub(crate) struct Prepared {
     pub context: Arc<NodeContext>,
-    pub addresses: Addresses,
     pub options: shards::Options,
 }
 
 /// Resolves the listeners and reads the key stores, keytabs and JAAS modules.
-pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<Prepared, String> {
+pub(super) fn prepare(
+    config: NodeConfig,
+    adjust: impl FnOnce(&mut NodeSetup),
+) -> Result<Prepared, String> {
     // The shards raise the soft limit to the hard one, so the hard one counts. Below the minimum,
     // startup fails with its own error, so no warning is needed.
     let limit = check::limit("Max open files").map(|(_, hard)| hard);
     let limit = limit.filter(|limit| *limit >= shards::Options::default().descriptors_min);
-    prepare_within(config, on_ready, limit)
+    prepare_within(config, adjust, limit)
 }
 
 /// Like [`prepare`], for a node that may open `descriptors_max` descriptors.
 pub(crate) fn prepare_within(
     config: NodeConfig,
-    on_ready: fn(&NodeContext),
+    adjust: impl FnOnce(&mut NodeSetup),
     descriptors_max: Option<u64>,
 ) -> Result<Prepared, String> {
     let host = HostMemory::detect();
     let options = shard_options(&config, host);
-    super::optional::check_config(&config)?;
-    let addresses = Addresses::resolve_blocking(&config)
-        .and_then(|addresses| addresses.with_shard_ports(&config, options.count))
-        .map_err(|e| e.to_string())?;
-    let context = NodeContext::new(config, options.count, on_ready);
-    let _ = context.addresses.set(addresses.clone());
-    context.load_authentication().map_err(|e| e.to_string())?;
-    if let Some(limit) = descriptors_max {
-        share_descriptors(&context, &options, limit);
+    let mut setup = NodeSetup::load(&config, options.count).map_err(|e| e.to_string())?;
+    let limit = descriptors_max.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    setup.descriptors = limit.map(|limit| Descriptors::share(limit, options.count));
+    adjust(&mut setup);
+    let context = NodeContext::new(config, setup);
+    // The memory budget may have lowered the limit on connections.
+    let wanted = context.config.limits.connections_max;
+    if let Some(shortage) = limit.and_then(|it| Descriptors::shortage(it, options.count, wanted)) {
+        tracing::warn!("{shortage}");
     }
     memory_plan::log_warnings(&context, host);
-    Ok(Prepared { context, addresses, options })
+    Ok(Prepared { context, options })
 }
 
 fn shard_options(config: &NodeConfig, host: HostMemory) -> shards::Options {
@@ -162,14 +165,4 @@ fn realtime(configured: Realtime) -> shards::Realtime {
         Realtime::IfGranted => shards::Realtime::IfGranted,
         Realtime::Priority(priority) => shards::Realtime::Priority(priority),
     }
-}
-
-fn share_descriptors(context: &NodeContext, options: &shards::Options, limit: u64) {
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let descriptors = Descriptors::share(limit, options.count);
-    let wanted = context.config.limits.connections_max;
-    if let Some(shortage) = Descriptors::shortage(limit, options.count, wanted) {
-        tracing::warn!("{shortage}");
-    }
-    context.limit_descriptors(descriptors);
 }

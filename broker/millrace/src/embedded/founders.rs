@@ -44,11 +44,8 @@ impl Founders {
     /// Waits until every node accepts peers, and records their directory ids. Learning one later
     /// would close the connection to that node, and lose the messages in flight.
     pub async fn meet(&self, shard: &Shard) {
-        let (Some(identity), Some(connections)) =
-            (shard.node.identity.get(), shard.cluster.peers.connections())
-        else {
-            return;
-        };
+        let identity = &shard.replicas.shard.data.identity;
+        let Some(connections) = shard.cluster.peers.connections() else { return };
         let _ = self.nodes[identity.node_id as usize - 1].directory.set(identity.directory.0);
         wait_until(|| self.nodes.iter().all(|node| node.directory.get().is_some())).await;
         for (id, node) in (1..).zip(&self.nodes).filter(|(id, _)| *id != identity.node_id) {

@@ -16,7 +16,7 @@ use super::Error;
 use super::founders::Founders;
 use crate::cli::free_ports;
 use crate::cli::startup::{self, Prepared};
-use crate::node::{BootHook, BootStep, Shard, shard_main_with};
+use crate::node::{BootHook, BootStep, Extras, NodeSetup, Shard, shard_main};
 
 /// With fewer descriptors in its budget, a node would accept hardly any connections.
 const DESCRIPTORS_MIN: u64 = 256;
@@ -46,12 +46,14 @@ impl RunningNode {
         warnings.iter().for_each(|warning| tracing::debug!("{warning}"));
         let limit = getrlimit(Resource::Nofile).current;
         let descriptors = limit.map(|limit| (limit / nodes as u64).max(DESCRIPTORS_MIN));
-        let Prepared { context, addresses, options } =
-            startup::prepare_within(config, |_| (), descriptors).map_err(invalid)?;
-        context.wants_small_wal_files.store(true, Ordering::Relaxed);
+        let small = |setup: &mut NodeSetup| setup.wants_small_wal_files = true;
+        let Prepared { context, options } =
+            startup::prepare_within(config, small, descriptors).map_err(invalid)?;
         // A child process that the program has just forked still holds the previous run's sockets.
-        free_ports::wait_until_free_with(&addresses, |message| tracing::warn!("{message}"))
-            .map_err(|error| Error::NodeFailed { node: id, reason: error.to_string() })?;
+        free_ports::wait_until_free_with(&context.setup.addresses, |message| {
+            tracing::warn!("{message}")
+        })
+        .map_err(|error| Error::NodeFailed { node: id, reason: error.to_string() })?;
         let options = shards::Options {
             pin: Pinning::Never,
             realtime: Realtime::Never,
@@ -67,7 +69,7 @@ impl RunningNode {
             async move {
                 // Held across awaits on purpose: every task of this thread belongs to the node.
                 let _entered = span.entered();
-                Box::pin(shard_main_with(shard, node, Some(hook))).await;
+                shard_main(shard, node, Extras { store: None, hook: Some(hook) }).await;
             }
         };
         let thread = embedding.spawn(format!("node-{id}"), move || {

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cluster::{StartError, configured_voters, predecessor};
-use context::{DataDirError, Message, NodeContext, Router, Sharded};
-use futures_util::future::{Either, join_all, select};
+use context::{DataDirError, Message, NodeContext, OpenedData, Router, ShardContext, Sharded};
+use futures_util::future::{Either, LocalBoxFuture, join_all, select};
 use local_store::checkpoint::LogCheckpoint;
 use local_store::wal::{Wal, WalError, WalReader};
 use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
@@ -36,6 +36,7 @@ use runtime::fs::MountedMirror;
 use runtime::shards::{Context, Mailbox, ShardId};
 use runtime::task::{self, Class};
 use runtime::time::Instant;
+use tiering::StoreClient;
 use upkeep::ReassignedDirs;
 
 use super::boot_hook::{BootHook, BootStep, reach};
@@ -56,7 +57,7 @@ pub struct Recovered {
 /// Messages between shards during startup.
 pub enum BootMessage {
     /// From shard 0: the data directory is open and contains these streams.
-    Opened(Arc<Streams>),
+    Opened(Arc<OpenedData>, Arc<Streams>),
     /// To shard 0: the contents of the sender's streams.
     Recovered(Recovered),
     /// From shard 0: the groups that the receiver hosts, and the segments of all partitions.
@@ -122,49 +123,48 @@ pub enum BootError {
     Stopped,
 }
 
-/// Runs one shard from startup to shutdown.
-pub async fn shard_main(context: Context<Message>, node: Arc<NodeContext>) {
-    Box::pin(shard_main_with(context, node, None)).await;
+/// What only some nodes have.
+#[derive(Clone)]
+pub struct Extras {
+    /// The object store, if tiered storage is on.
+    pub store: Option<StoreClient>,
+    /// Called at each [`BootStep`].
+    pub hook: Option<Arc<dyn BootHook>>,
 }
 
-/// Like [`shard_main`], and calls `hook` at each [`BootStep`].
-pub async fn shard_main_with(
+/// Runs one shard from startup to shutdown.
+pub fn shard_main(
     context: Context<Message>,
     node: Arc<NodeContext>,
-    hook: Option<Arc<dyn BootHook>>,
-) {
+    extras: Extras,
+) -> LocalBoxFuture<'static, ()> {
     let (id, count, mailbox) = (context.id, context.count, context.mailbox);
-    let result = run_shard(id, count, mailbox.clone(), node.clone(), hook.as_deref()).await;
-    if let Err(error) = result {
-        if !matches!(error, BootError::Aborted | BootError::Stopped) {
-            node.fail(error.to_string());
+    let router = Router::new(id, count, mailbox.clone());
+    Box::pin(async move {
+        let boot = Boot { id, count, mailbox, node };
+        if let Err(error) = run_shard(&boot, &router, extras).await {
+            if !matches!(error, BootError::Aborted | BootError::Stopped) {
+                boot.node.fail(error.to_string());
+            }
+            router.abort_all();
         }
-        for to in (0..count as u16).map(ShardId).filter(|to| *to != id) {
-            mailbox.send(to, Message::Abort);
-        }
-    }
+    })
 }
 
-async fn run_shard(
-    id: ShardId,
-    count: usize,
-    mailbox: Mailbox<Message>,
-    node: Arc<NodeContext>,
-    hook: Option<&dyn BootHook>,
-) -> Result<(), BootError> {
-    let (boot, began) = (Boot { id, count, mailbox, node }, Instant::now());
-    let (streams, drives) = boot.open().await?;
-    let (start, found) = boot.recover(&streams).await?;
+async fn run_shard(boot: &Boot, router: &Rc<Router>, extras: Extras) -> Result<(), BootError> {
+    let (id, hook, began) = (boot.id, extras.hook.as_deref(), Instant::now());
+    let (data, streams, drives) = boot.open().await?;
+    let (start, found) = boot.recover(&data, &streams).await?;
     let (raft_groups, logs, took) = (found.groups.len(), start.carried.len(), began.elapsed());
     tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
-    let wal_options = boot.node.space().fit_wal(replica::wal_options(&boot.node.config));
+    let wal_options = data.space.fit_wal(replica::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
     if let Some(mirror) = &start.mirror {
         WalCopies::start(&boot.node, id.0, mirror).await;
     }
     wal.protect_last_write();
-    let shard = Shard::new(Router::new(id, count, boot.mailbox.clone()), boot.node.clone(), wal);
+    let shard = Shard::new(ShardContext::new(router, boot.node.clone(), data), wal, extras.store);
     shard.replicas.logs.open_file_system().await;
     shard.replicas.group_host.keep_recovered(hosted.groups).await?;
     shard.replicas.logs.keep_recovered_logs(hosted.logs);
@@ -192,7 +192,7 @@ async fn run_shard(
         }
         start_log::log_ready(&shard, began.elapsed());
         shard.node.set_ready(true);
-        (shard.node.on_ready)(&shard.node);
+        (shard.node.setup.on_ready)(&shard.node);
         reach(hook, BootStep::Ready, &shard).await;
     }
     shard.router.finished().await;
@@ -229,32 +229,36 @@ impl Boot {
         self.mailbox.send(to, Message::Boot(Box::new(message)));
     }
 
-    async fn open(&self) -> Result<(Arc<Streams>, Option<DriveSet>), BootError> {
+    async fn open(&self) -> Result<(Arc<OpenedData>, Arc<Streams>, Option<DriveSet>), BootError> {
         if self.id != METADATA_SHARD {
             return match self.receive().await? {
-                (_, BootMessage::Opened(streams)) => Ok((streams, None)),
+                (_, BootMessage::Opened(data, streams)) => Ok((data, streams, None)),
                 _ => Err(BootError::Aborted),
             };
         }
-        let (streams, drives) = drives::open(&self.node).await?;
+        let (data, streams, drives) = drives::open(&self.node).await?;
         let streams = Arc::new(streams);
         for to in self.others() {
-            self.send(to, BootMessage::Opened(streams.clone()));
+            self.send(to, BootMessage::Opened(data.clone(), streams.clone()));
         }
-        Ok((streams, drives))
+        Ok((data, streams, drives))
     }
 
     /// Reads this shard's stream and the leftover streams assigned to it.
     ///
     /// The result is durable, because a group that changes shards supersedes an older copy in its
     /// new stream before it is completely written there.
-    async fn recover(&self, streams: &Streams) -> Result<(Start, Recovered), BootError> {
+    async fn recover(
+        &self,
+        data: &OpenedData,
+        streams: &Streams,
+    ) -> Result<(Start, Recovered), BootError> {
         let config = &self.node.config;
         let (own, mirror) = streams.read(&self.node, self.id.0).await?;
         let RecoveredStream { mut groups, logs, metadata, mut reader } = own;
         let (mut carried, mut logs) = (logs.clone(), vec![(self.id.0, logs)]);
         reader.make_durable().await?;
-        let wal_file_bytes = self.node.space().fit_wal(replica::wal_options(config)).file_bytes;
+        let wal_file_bytes = data.space.fit_wal(replica::wal_options(config)).file_bytes;
         reader.shrink_files(wal_file_bytes).await?;
         for stream in left_over_streams(&streams.numbers, self.count) {
             if usize::from(stream) % self.count == self.id.index() {

@@ -22,9 +22,9 @@ mod stored_node;
 mod stream_count;
 mod takeover;
 
-pub use boot::{BootError, shard_main, shard_main_with};
+pub use boot::{BootError, Extras, shard_main};
 pub use boot_hook::{BootHook, BootStep};
-pub use context::{NodeContext, ShardMetrics};
+pub use context::{NodeContext, NodeSetup, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
 pub use shard::Shard;

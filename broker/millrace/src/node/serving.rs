@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use api::KafkaService;
 use config::{NodeConfig, SocketListener};
-use context::{Addresses, ListenError, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
+use context::{ListenError, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
 use futures_util::future::join_all;
 use runtime::net::{PortClaim, UnixListener};
 use runtime::task::{self, Class};
@@ -13,19 +13,9 @@ use server::{Listener, Options, Server};
 use super::takeover::{self, final_offsets};
 use crate::node::shard::Shard;
 
-async fn resolved(node: &NodeContext) -> Result<&Addresses, String> {
-    if let Some(addresses) = node.addresses.get() {
-        return Ok(addresses);
-    }
-    let addresses = (Addresses::resolve(&node.config).await)
-        .and_then(|addresses| addresses.with_shard_ports(&node.config, node.metrics.shards.len()))
-        .map_err(|e| e.to_string())?;
-    Ok(node.addresses.get_or_init(|| addresses))
-}
-
 /// Claims the port for peers; hold the result until the shards have bound it.
 pub(super) async fn claim_peer_port(node: &NodeContext) -> Result<PortClaim, String> {
-    addresses::claim(resolved(node).await?.peers.as_slice()).await.map_err(|e| e.to_string())
+    addresses::claim(node.setup.addresses.peers.as_slice()).await.map_err(|e| e.to_string())
 }
 
 /// The memory of a running request beyond its bytes: its future, its parts and its waiters.
@@ -65,7 +55,7 @@ impl Shard {
     /// wait until `Shard::open_listeners`. Returns the addresses of shard 0, followed by the
     /// shard-direct ones of each further shard.
     pub(super) async fn bind_first(self: &Rc<Self>) -> Result<Vec<Listener>, String> {
-        let addresses = resolved(&self.node).await?;
+        let addresses = &self.node.setup.addresses;
         let all: Vec<Listener> = addresses.for_clients().cloned().collect();
         let _claim = addresses::claim(&all).await.map_err(|e| e.to_string())?;
         let mut bound = self.bind(&addresses.clients)?;

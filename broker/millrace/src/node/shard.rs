@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ApiShard;
 use cluster::ClusterShard;
 use cluster::PeerTransport;
-use context::{NodeContext, Router, ShardMetrics, Sharded};
+use context::{NodeContext, Router, ShardContext, ShardMetrics, Sharded};
 use groups::{GroupService, GroupShard};
 use local_store::wal::Wal;
 use metadata::Image;
@@ -19,7 +19,7 @@ use runtime::shards::ShardId;
 use runtime::task::Class;
 use schema_validation::SchemaValidator;
 use server::Server;
-use tiering::TieringShard;
+use tiering::{StoreClient, TieringShard};
 use transactions::Transactions;
 use upkeep::Upkeep;
 
@@ -52,14 +52,15 @@ pub struct Shard {
 
 impl Shard {
     /// A shard without groups or partitions, writing to `wal`.
-    pub fn new(router: Rc<Router>, node: Arc<NodeContext>, wal: Rc<Wal>) -> Rc<Shard> {
-        let replicas = ReplicaShard::new(&router, node, wal);
+    pub fn new(context: ShardContext, wal: Rc<Wal>, store: Option<StoreClient>) -> Rc<Shard> {
+        let router = context.router.clone();
+        let replicas = ReplicaShard::new(context, wal);
         let cluster = ClusterShard::new(&replicas);
         let upkeep = Upkeep::new(&cluster);
         let recovery = Recovery::new(&cluster);
         let groups = GroupService::runtime(&cluster);
         let transactions = Transactions::new(&cluster, &groups);
-        let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs);
+        let tiering = TieringShard::new(&cluster, &groups, &recovery.remote_logs, store);
         let api = ApiShard::new(&cluster, &groups, &transactions, &recovery);
         let shard = router.register(Shard {
             id: replicas.shard.id,

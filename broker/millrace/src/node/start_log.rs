@@ -16,14 +16,13 @@ pub(super) fn log_ready(shard: &Shard, took: Duration) {
     let advertised = image.nodes.get(&image.node).into_iter().flat_map(|it| &*it.endpoints);
     let advertised: Vec<String> =
         advertised.map(|(name, _, host, port)| format!("{name}://{host}:{port}")).collect();
-    let addresses = node.addresses.get();
     let shown = |address: Option<SocketAddr>| address.map(tracing::field::display);
     tracing::info!(
         cluster_id = &*image.cluster_id,
-        directory_id = node.identity.get().map(|it| tracing::field::display(it.directory)),
+        directory_id = %shard.replicas.shard.data.identity.directory,
         listeners = bound.join(","),
         advertised = advertised.join(","),
-        peer_address = shown(addresses.and_then(|it| Some(it.peers.as_ref()?.address))),
+        peer_address = shown(node.setup.addresses.peers.as_ref().map(|it| it.address)),
         metrics_address = shown(node.metrics_address.get().copied()),
         metadata_leader = image.controller.map(|leader| leader.0),
         format_version = %image.format_version(),

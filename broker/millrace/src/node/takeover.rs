@@ -23,9 +23,9 @@ const RECOVERED_BYTES_MAX: u64 = 1 << 20;
 pub(super) async fn final_offsets(shard: &Rc<Shard>, is_closed: bool) -> Vec<FinalOffsets> {
     let image = shard.image();
     let left = |partition: Rc<replica::Partition>| {
-        let state = partition.state.borrow();
+        let state = partition.state();
         let (start, end) = (state.log_start_offset(), state.high_watermark());
-        if !is_closed && start == 0 && partition.log.bytes() <= RECOVERED_BYTES_MAX {
+        if !is_closed && start == 0 && partition.log_summary().bytes <= RECOVERED_BYTES_MAX {
             return None;
         }
         let topic = image.topic_by_id(partition.id.topic)?;

@@ -6,12 +6,14 @@ use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use bytes::Bytes;
-use millrace_client::{AsyncClient, Client, Error, Options, ProducerRecord, Sasl, Start, Topic};
+use millrace_client::{
+    AsyncClient, Client, Error, Event, Options, ProducerRecord, Sasl, Start, Topic, Transport,
+};
 use protocol::messages::ApiVersionsRequest;
 use protocol::{ApiKey, RequestHeader};
-use shared_memory::{Channel, Interest, Negotiation, Offer};
+use shared_memory::{Channel, Interest, Negotiation, Offer, Traffic};
 
-use super::steps::{TIMEOUT, assign_all, create, open, read, send, until, write};
+use super::steps::{TIMEOUT, assign_all, create, event, open, read, send, until, write};
 use super::{records, transactions};
 use crate::node::address::free_port;
 use crate::node::segments::metric;
@@ -45,11 +47,11 @@ impl Host {
         ["accepted", "declined"].map(|it| metric(&self.http, &format!("shared_memory_{it}_total")))
     }
 
-    /// A connection, and its memory unless the node has declined.
+    /// A connection as release 0.3 opens it, and its memory unless the node has declined.
     fn offer(&self) -> (UnixStream, Option<Channel>) {
         let socket = UnixStream::connect(&self.site.socket).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let mut offer = Offer::send(socket.as_fd()).unwrap();
+        let mut offer = Offer::send(socket.as_fd(), Traffic::Both).unwrap();
         let channel = eventually("a response", || match offer.receive(socket.as_fd()).unwrap() {
             Negotiation::Pending => None,
             Negotiation::Accepted(channel) => Some(Some(channel)),
@@ -176,16 +178,18 @@ fn records_in_flight_when_the_node_is_killed_are_written_once() {
 }
 
 #[test]
-fn a_login_follows_the_offer() {
+fn only_a_connection_that_has_logged_in_gets_memory() {
     let (host, node) = Host::start(
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOCAL:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.\
          PlainLoginModule required user_ada=\"right\";",
     );
+    assert!(host.offer().1.is_none());
     let mut options = host.options();
     options.sasl = Some(Sasl::plain("ada", "right"));
     let (mut client, topic) = create(&options, "t", 1, 1);
     write(&mut client, topic, 0..1);
+    assert_only_memory(&client);
     let mut mixed = options.clone();
     for bootstrap in [[&node.address, &host.site.address], [&host.site.address, &node.address]] {
         mixed.bootstrap = bootstrap.map(String::as_str).join(",");
@@ -195,6 +199,47 @@ fn a_login_follows_the_offer() {
     options.sasl = Some(Sasl::plain("ada", "wrong"));
     let error = Client::new(options).unwrap().open_topic("t", TIMEOUT).unwrap_err();
     assert!(matches!(error, Error::Authentication { .. }), "{error}");
+    assert_eq!(host.offers()[1], 1.0);
+}
+
+fn assert_only_memory(client: &Client) {
+    let transports = Vec::from_iter(client.transports().map(|(_, transport)| transport));
+    assert!(transports.len() > 1, "{transports:?}");
+    assert!(transports.iter().all(|it| *it == Transport::SharedMemory), "{transports:?}");
+}
+
+#[test]
+fn a_node_in_a_container_of_2_gib_serves_64_clients_that_read_and_write_in_transactions() {
+    let (host, _node) = Host::start(
+        "millrace.memory.bytes=1503238520\ntransaction.state.log.num.partitions=1\n\
+         max.connection.creation.rate=10000",
+    );
+    let (mut writer, input) = create(&host.options(), "input", 1, 1);
+    write(&mut writer, input, 0..1);
+    drop((writer, create(&host.options(), "output", 1, 1)));
+    let copier = |number: usize| {
+        let mut options = host.options();
+        options.group_id = Some(format!("copier-{number}"));
+        options.transactional_id = options.group_id.clone();
+        // These clients are not polled while the later ones start.
+        options.fetch_wait = TIMEOUT;
+        let (mut client, output) = open(&options, "output");
+        let input = client.open_topic("input", TIMEOUT).unwrap();
+        for _ in 0..2 {
+            assign_all(&mut client, input, Start::Offset(0));
+            until(&mut client, |client| {
+                let (mut producer, mut consumer) = client.split();
+                let record = ProducerRecord::to(output).value(&[7; 20_000]);
+                let count = producer.transact(&mut consumer, 1, |_, it| it.send(record).map(drop));
+                (count.unwrap() == 1).then_some(())
+            });
+            assert_eq!(event(&mut client), Event::TransactionCommitted);
+        }
+        client.consumer().commit().unwrap();
+        client.flush(TIMEOUT).unwrap();
+        client
+    };
+    Vec::from_iter((0..64).map(copier)).iter().for_each(assert_only_memory);
     assert_eq!(host.offers()[1], 0.0);
 }
 
@@ -203,9 +248,15 @@ fn above_the_limit_clients_stay_on_the_socket_until_there_is_room_again() {
     let (host, _node) = Host::start("millrace.memory.bytes=268435456");
     let held: Vec<_> = (0..9).map(|_| host.offer()).filter(|it| it.1.is_some()).collect();
     assert_eq!((held.len(), host.offers()), (5, [5.0, 4.0]));
+    let mut others = vec![create(&host.options(), "t", 1, 1).0];
+    eventually("a client reports the socket", || {
+        others.push(open(&host.options(), "t").0);
+        let mut transports = others.iter().flat_map(Client::transports);
+        transports.any(|it| it.1 == Transport::UnixSocket).then_some(())
+    });
+    assert!(host.offers()[1] > 4.0);
     records::many_records_reach_their_partitions_once(&host.options());
-    assert_eq!(host.offers()[0], 5.0);
-    drop(held);
+    drop((held, others));
     host.await_no_connections();
     eventually("an offer is accepted", || host.offer().1);
 }

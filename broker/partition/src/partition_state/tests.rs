@@ -157,3 +157,15 @@ fn offsets_out_of_order_are_reported_with_their_values() {
     let (header, bytes) = batch(0);
     empty_partition().reset_to(5).extend(&header, &bytes, 0);
 }
+
+#[test]
+#[should_panic = "cannot lead as Adding"]
+fn a_replica_that_is_still_being_copied_cannot_lead() {
+    check("add 1 | | Adding | 0 0 0 0").lead(1);
+}
+
+#[test]
+#[should_panic = "cannot be added as Leader"]
+fn a_leader_cannot_become_an_adding_replica() {
+    check("lead 1 | | Leader | 0 0 0 0").begin_adding(None);
+}

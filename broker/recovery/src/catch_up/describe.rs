@@ -122,7 +122,7 @@ impl StateSource {
         &self,
         id: PartitionId,
     ) -> Result<Extended<PartitionCopy, RemoteMark>, CallFailure> {
-        let partition = self.partitions.get(id).filter(|it| it.state.borrow().leads());
+        let partition = self.partitions.get(id).filter(|it| it.state().leads());
         let copy = partition.map(|partition| PartitionCopy::of(&partition));
         let copy = copy.ok_or_else(|| CallFailure::new(UNAVAILABLE, "not the leader"))?;
         // With `memory` durability, a crash could lose batches on the leader that the copy keeps.

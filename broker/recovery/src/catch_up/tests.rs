@@ -35,7 +35,7 @@ fn a_late_copy_does_not_overwrite_the_producer_state_of_a_leader() {
         let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
         let partition = bench.shard.partitions.get(ID).unwrap();
         assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
-        bench.run_until(|| partition.state.borrow().high_watermark() == 1).await;
+        bench.run_until(|| partition.state().high_watermark() == 1).await;
         let copy = PartitionCopy::of(&partition);
         assert_eq!(bench.append_sequence(1).await.unwrap(), 1);
         recovery.part::<PartitionCopier>().copy_partition(OTHER, &copy, false, 0).await.unwrap();
@@ -82,8 +82,10 @@ fn a_compaction_gap_may_overlap_records_that_arrived_as_entries() {
         let partition = bench.shard.partitions.get(ID).unwrap();
         let gap = replica::without_records(0, 5, 0);
         let gap = BatchHeader::parse(&gap).unwrap();
-        partition.state.borrow_mut().commit_stored([(&gap, &[][..])], &[], 5, 0);
-        assert_eq!(partition.state.borrow().high_watermark(), 5);
+        replica::fixture::change_state(&partition, |it| {
+            it.commit_stored([(&gap, &[][..])], &[], 5, 0)
+        });
+        assert_eq!(partition.state().high_watermark(), 5);
     });
 }
 
@@ -94,7 +96,7 @@ fn a_copy_stops_when_log_entries_advance_its_partition() {
         let recovery = Recovery::new(&cluster);
         cluster.enter_cluster();
         let partition = bench.shard.partitions.get(ID).unwrap();
-        let mut copied = CopyBuffer::after(&partition.state.borrow());
+        let mut copied = CopyBuffer::after(&partition.state());
         bench.write(0, 1_000).await;
         let copy = PartitionCopy { end: 5, ..PartitionCopy::of(&partition) };
         let fetched = recovery

@@ -88,8 +88,7 @@ impl Copier {
         let (before, format) = (copied.end, self.images.current().format_version());
         let mut failed: Option<CopyError> = None;
         let id = ask.partition();
-        let is_tiered =
-            self.partitions.get(id).is_some_and(|it| it.state.borrow().may_have_cold_log());
+        let is_tiered = self.partitions.get(id).is_some_and(|it| it.state().may_have_cold_log());
         let mut others = self.peers.other_replicas(id);
         others.retain(|other| *other != peer);
         let mut is_confirmed = true;
@@ -142,7 +141,7 @@ impl Copier {
 
     async fn read_chunk(&self, peer: PeerId, ask: ReadBatches) -> Result<Chunk, CallError> {
         let id = ask.partition();
-        let is_compacted = self.partitions.get(id).is_some_and(|it| it.log.config().compact);
+        let is_compacted = self.partitions.get(id).is_some_and(|it| it.log_summary().is_compacted);
         // Before version 7, an attempt that an older node rejects is worth it only for compacted
         // logs.
         if is_compacted || self.images.current().format_version() >= FormatVersion::V7 {
@@ -192,8 +191,7 @@ impl Copier {
         limit: i64,
     ) -> Result<Fetched, CopyError> {
         // The first batch may begin below the log start offset, where nothing can be requested.
-        let log_start =
-            self.partitions.get(id).map_or(0, |it| it.state.borrow().log_start_offset());
+        let log_start = self.partitions.get(id).map_or(0, |it| it.state().log_start_offset());
         let ask = ReadBatches::at_once(id, copied.end.max(log_start), limit);
         let mut failure = CopyError::UnknownNode;
         for peer in self.peers.other_replicas(id) {

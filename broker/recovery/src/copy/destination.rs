@@ -37,7 +37,7 @@ pub(crate) struct Destination<'a> {
 impl<'a> Destination<'a> {
     /// A copy that continues the log at `offset`.
     pub fn extending(partition: &'a Partition, offset: i64) -> Self {
-        let state = partition.state.borrow();
+        let state = partition.state();
         let preceding = match offset {
             _ if partition.is_offline() && offset >= state.high_watermark() => {
                 Preceding::Unknown(offset)
@@ -55,7 +55,7 @@ impl<'a> Destination<'a> {
     /// Fails with [`CopyError::Stale`] if `chunk` must not be added to the log.
     pub fn check(&self, chunk: &Chunk, from: NodeId) -> Result<(), CopyError> {
         let Some(preceding) = self.preceding else { return Ok(()) };
-        let purge = self.partition.state.borrow().purge();
+        let purge = self.partition.state().purge();
         // An older release does not wait for this copy, which might then restart for ever.
         let is_exempt = chunk.is_estimate && purge.is_copied(preceding);
         match purge.is_stale(preceding, chunk.source) && !is_exempt {
@@ -75,21 +75,21 @@ impl<'a> Destination<'a> {
 
     /// Records that the copy may skip corrupt offsets up to `end`.
     pub fn skip(&self, end: i64, format: FormatVersion) {
-        if let Some(preceding) = self.preceding.filter(|_| self.partition.log.config().compact) {
+        if let Some(preceding) =
+            self.preceding.filter(|_| self.partition.log_summary().is_compacted)
+        {
             self.update(format, |purge| purge.skipped(preceding, end));
         }
     }
 
     fn update(&self, format: FormatVersion, change: impl FnOnce(&mut Purge)) {
-        let before = self.partition.state.borrow().purge();
-        let mut purge = before;
-        change(&mut purge);
-        if purge != before {
-            if format >= FormatVersion::V7 {
+        self.partition.advance_purge(|purge| {
+            let before = *purge;
+            change(purge);
+            if *purge != before && format >= FormatVersion::V7 {
                 purge.start_storing();
             }
-            *self.partition.state.borrow_mut().purge_mut() = purge;
-        }
+        });
     }
 }
 

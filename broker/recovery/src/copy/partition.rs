@@ -15,7 +15,7 @@ use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use record::BatchHeader;
 use replica::{
-    Backlog, DiskState, HandoverStages, Hook, Partition, Partitions, ProducerLimiter,
+    Backlog, DiskState, HandoverStages, Hook, Obsolete, Partition, Partitions, ProducerLimiter,
     ReassignedReplicas, ReplicaShard, without_records,
 };
 use rpc::PeerId;
@@ -126,16 +126,14 @@ impl PartitionCopier {
             }
             None => LeaderEpochs::default(),
         };
-        if partition.state.borrow().high_watermark() < copy.log_start {
+        if partition.state().high_watermark() < copy.log_start {
             let begin = self.begin_of_copy(peer, copy).await?;
-            if partition.state.borrow().high_watermark() < begin {
+            if partition.state().high_watermark() < begin {
                 partition = self.reassigned.reset_partition(&partition, begin).await?;
             }
         }
-        if remote_epochs.latest().is_some() && !partition.state.borrow().leads() {
-            partition.state.borrow_mut().merge_epochs(&remote_epochs);
-        }
-        let mut copied = CopyBuffer::after(&partition.state.borrow());
+        partition.merge_epochs(&remote_epochs);
+        let mut copied = CopyBuffer::after(&partition.state());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
         self.writer.store_copied(&partition, &mut copied).await?;
@@ -146,16 +144,14 @@ impl PartitionCopier {
             }
             fetched => fetched?,
         }
-        let mut state = partition.state.borrow_mut();
+        // The replica that has taken its place lacks what was copied.
+        partition.check_owned()?;
         if !Mutant::CopyForgetsProducers.is_on() {
             let producers = self.producers.restore(&copy.producers);
-            state.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
+            partition.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
         }
-        if copy.log_start > state.log_start_offset() {
-            state.advance_log_start(copy.log_start);
-            partition.log.delete_before(copy.log_start);
-        }
-        partition.wake(state.announce());
+        partition.delete_records(Obsolete::DeletedByPeer(copy.log_start));
+        partition.wake(partition.state().announce());
         Ok(())
     }
 
@@ -176,7 +172,7 @@ impl PartitionCopier {
             if can_wait && round.elapsed() >= ROUND_MAX {
                 return Err(CopyError::Paused);
             }
-            if partition.state.borrow().high_watermark() > copied.written {
+            if partition.state().high_watermark() > copied.written {
                 return Err(CopyError::NotNeeded);
             }
             if can_wait && !self.throttle.may_copy(id, Side::Follower) {

@@ -56,7 +56,7 @@ impl SkipDelays {
 
     /// Whether the copy of `partition` may skip a corrupt range now.
     pub(crate) fn may_skip(&self, partition: &Partition, is_confirmed: bool) -> bool {
-        if !partition.state.borrow().is_adding() {
+        if !partition.state().is_adding() {
             return true;
         }
         let now = Instant::now();

@@ -32,8 +32,8 @@ impl SkippedEntries {
 
     /// Durably keeps the partition's batches between its high watermark and `end`.
     pub(crate) async fn keep(&self, partition: &Partition, end: i64) -> Result<(), LogError> {
-        let (id, group) = (partition.id, partition.state.borrow().group());
-        let skipped = partition.state.borrow().high_watermark()..end;
+        let (id, group) = (partition.id, partition.state().group());
+        let skipped = partition.state().high_watermark()..end;
         let is_skipped = |batch: &Bytes| {
             BatchHeader::parse(batch).is_ok_and(|it| skipped.contains(&it.base_offset))
         };

@@ -12,7 +12,7 @@ use cluster::{
 use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use partition::SourceOffsets;
-use replica::{AbortLookup, AbortQuery, PartitionReader, Partitions, ReadError, compacted_offset};
+use replica::{AbortLookup, AbortQuery, OnlineLog, PartitionReader, Partitions, ReadError};
 use rpc::CallFailure;
 use serde::{Deserialize, Serialize};
 
@@ -94,8 +94,7 @@ impl CopySource {
     pub(crate) async fn read(&self, ask: ReadBatches) -> Result<Vec<Bytes>, CallFailure> {
         let ReadBatches { topic, index, offset, bytes_max, can_wait, end } = ask;
         let id = PartitionId { topic, index };
-        let known =
-            self.partitions.get(id).map(|partition| partition.state.borrow().high_watermark());
+        let known = self.partitions.get(id).map(|partition| partition.state().high_watermark());
         if let Some(known) = known.filter(|known| *known < end) {
             // After a restart a replica relearns its high watermark. A response would wrongly imply
             // that no batches follow it.
@@ -120,24 +119,22 @@ impl CopySource {
         let ReadBatches { topic, index, .. } = ask;
         let gone = || CallFailure::new(UNAVAILABLE, "the partition does not exist here");
         let partition = self.partitions.get(PartitionId { topic, index }).ok_or_else(gone)?;
-        let purged = || partition.state.borrow().purge().offset();
+        let purged = || partition.state().purge().offset();
         // A copied log reflects the tombstones that its source purged before it is compacted
         // itself.
-        let compacted = compacted_offset(&partition.log).max(purged());
+        let compacted = partition.log_summary().compacted_offset().max(purged());
         let mut response = self.read(ask).await?;
-        if !self.partitions.still_has(&partition) {
-            return Err(gone());
-        }
+        partition.check_owned().map_err(|_| gone())?;
         response.insert(0, encode(&SourceOffsets { compacted, purged: purged() }));
         Ok(response)
     }
 
     async fn resume_point(&self, call: FindResumePoint) -> Result<(i64, i64), CallFailure> {
         let FindResumePoint(id, offset) = call;
-        let partition = self.partitions.get(id).filter(|it| !it.files.are_resetting());
+        let partition = self.partitions.get(id);
         let partition =
             partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?;
-        let point = partition.log.resume_point(offset).await;
+        let point = async { OnlineLog::of(&partition)?.resume_point(offset).await }.await;
         let point = point.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
         Ok((point.offset, point.read_offset))
     }
@@ -153,11 +150,12 @@ impl CopySource {
     }
 
     async fn checkpointed_end(&self, id: PartitionId) -> Option<i64> {
-        let partition = self.partitions.get(id).filter(|partition| !partition.is_offline())?;
-        partition.log.list_segments().await.ok()?;
-        let end = partition.log.checkpointed_end();
+        let partition = self.partitions.get(id)?;
+        let log = OnlineLog::of(&partition).ok()?;
+        log.list_segments().await.ok()?;
+        let end = partition.log_summary().checkpointed_end;
         // The repairer does not queue the segments of an only replica.
-        let holes = [self.repairer.first_hole(&partition), partition.log.first_known_hole()];
+        let holes = [self.repairer.first_hole(&partition), log.first_known_hole()];
         Some(holes.into_iter().flatten().fold(end, i64::min))
     }
 }
@@ -170,7 +168,7 @@ fn read_failure(error: ReadError) -> CallFailure {
 #[cfg(test)]
 mod tests {
     use metadata::TopicId;
-    use replica::fixture::{TOPIC, on_a_shard};
+    use replica::fixture::{TOPIC, log_of, on_a_shard};
 
     use super::*;
     use crate::Recovery;
@@ -180,7 +178,7 @@ mod tests {
         on_a_shard(|bench| async move {
             let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
             let id = PartitionId { topic: TOPIC, index: 0 };
-            let log = &bench.shard.partitions.get(id).unwrap().log;
+            let log = log_of(&bench.shard.partitions.get(id).unwrap());
             bench.write(0, 10).await;
             bench.shard.flusher.flush_throttled().await.unwrap();
             log.append_missing(1..5).await.unwrap();

@@ -24,13 +24,15 @@ impl PartitionCopy {
     }
 
     pub fn of(partition: &Partition) -> PartitionCopy {
-        let state = partition.state.borrow();
+        let state = partition.state();
         let end = state.high_watermark();
         PartitionCopy {
             topic: partition.id.topic,
             index: partition.id.index,
             // A sole replica may have decided on a start offset that awaits its checkpoint.
-            log_start: state.log_start_offset().max(partition.log.next_start_offset().min(end)),
+            log_start: state
+                .log_start_offset()
+                .max(partition.log_summary().next_start_offset.min(end)),
             end,
             producers: state.producers().snapshot(end),
             remote: RemoteMark::of(partition),
@@ -48,7 +50,7 @@ pub struct RemoteMark {
 impl RemoteMark {
     /// The mark of the local replica.
     pub fn of(partition: &Partition) -> RemoteMark {
-        let state = partition.state.borrow();
+        let state = partition.state();
         let (version, start) =
             state.cold_log().map(partition::ColdLog::progress).unwrap_or_default();
         RemoteMark { version, start }

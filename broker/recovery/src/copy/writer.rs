@@ -6,15 +6,10 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
 use context::ShardContext;
-use local_store::log::{LogError, append_copied};
+use local_store::log::LogError;
 use record::BatchHeader;
-use replica::{
-    Backlog, DiskState, Flusher, Pace, Partition, ProducerLimiter, ReplicaShard, Spills, TailBytes,
-};
-use runtime::sync::Semaphore;
-use runtime::time::wall_clock_ms;
+use replica::{DiskState, LogLocks, Partition, ReplicaShard};
 
 use super::buffer::CopyBuffer;
 use super::copier::Copier;
@@ -28,13 +23,8 @@ pub(crate) struct CopyWriter {
     offline: Rc<OfflineReplicas>,
     skipped: SkippedEntries,
     shard: ShardContext,
-    tail: TailBytes,
-    maintenance: Semaphore,
-    backlog: Rc<Backlog>,
-    spills: Rc<Spills>,
     disk: Rc<DiskState>,
-    producers: Rc<ProducerLimiter>,
-    flusher: Rc<Flusher>,
+    log_locks: Rc<LogLocks>,
 }
 
 impl CopyWriter {
@@ -48,19 +38,12 @@ impl CopyWriter {
             offline: offline.clone(),
             skipped: SkippedEntries::new(replicas),
             shard: replicas.shard.clone(),
-            tail: replicas.tail.clone(),
-            maintenance: replicas.maintenance.clone(),
-            backlog: replicas.backlog.clone(),
-            spills: replicas.spills.clone(),
             disk: replicas.disk.clone(),
-            producers: replicas.producers.clone(),
-            flusher: replicas.flusher.clone(),
+            log_locks: replicas.log_locks.clone(),
         })
     }
 
-    /// Writes committed batches that bypassed the Raft log directly to the segments, and drops the
-    /// older batches from the tail cache. They are not cached: no reader waits for them at the log
-    /// end, and they would evict batches that are being read.
+    /// Writes committed batches that bypassed the Raft log directly to the segments.
     pub(crate) async fn store_copied(
         &self,
         partition: &Rc<Partition>,
@@ -71,32 +54,17 @@ impl CopyWriter {
         if batches.is_empty() {
             return Ok(());
         }
-        let _lock = self.maintenance.acquire(1).await;
-        if partition.state.borrow().tail().is_dirty() || partition.is_offline() {
-            self.flusher.flush_to_segments(Pace::Throttled).await?;
-        }
-        let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
-        let log = partition.flush_log();
-        let stored = append_copied(&log, &batches, &aborted).await;
-        // The append may have stored only some of the batches.
-        let end = log.end_offset();
-        let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
-        let written = headers.zip(batches.iter().map(|batch| &batch[..]));
-        let now_ms = self.producers.clock_ms();
-        let freed = partition.state.borrow_mut().commit_stored(written, &aborted, end, now_ms);
-        self.producers.bound_copied_producers(partition);
-        self.tail.shrank(freed);
-        self.backlog.schedule_checkpoint();
-        match stored {
-            Ok(stored) => {
-                self.shard.metrics.destaged_bytes.add(stored.bytes);
+        let log = self.log_locks.lock(partition).await?;
+        match log.append(batches, &aborted).await {
+            Ok(bytes) => {
+                self.shard.metrics.destaged_bytes.add(bytes);
                 Ok(())
             }
             Err(error) => {
                 if error.is_disk_full() && !self.offline.isolates_full_drive(partition) {
                     self.disk.found_disk_full();
                 } else if error.is_file_failure() || error.is_disk_full() {
-                    self.offline.take_offline(partition, &error);
+                    self.offline.take_offline(log.lock(), partition, &error);
                 }
                 Err(error.into())
             }
@@ -110,33 +78,9 @@ impl CopyWriter {
         partition: &Rc<Partition>,
         gap: &BatchHeader,
     ) -> Result<bool, LogError> {
-        let _lock = self.maintenance.acquire(1).await;
-        if partition.state.borrow().tail().is_dirty() {
-            self.flusher.flush_to_segments(Pace::Throttled).await?;
-        }
+        let log = self.log_locks.lock(partition).await?;
         self.skipped.keep(partition, gap.next_offset()).await?;
-        if partition.is_offline() {
-            // The skip sets the spill log aside, and no checkpoint syncs it after that.
-            partition.flush_log().sync().await?;
-        }
-        if partition.state.borrow().high_watermark() != gap.base_offset {
-            return Ok(false);
-        }
-        if partition.is_offline() {
-            self.spills.skip_to(partition, gap.next_offset());
-            return Ok(true);
-        }
-        partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;
-        let now_ms = wall_clock_ms();
-        let freed = partition.state.borrow_mut().commit_stored(
-            [(gap, &[][..])],
-            &[],
-            gap.next_offset(),
-            now_ms,
-        );
-        self.tail.shrank(freed);
-        self.backlog.schedule_checkpoint();
-        Ok(true)
+        log.append_missing(gap).await
     }
 }
 

@@ -8,8 +8,10 @@ use std::time::Duration;
 use context::drives::Drive;
 use context::{Images, ShardContext};
 use local_store::log::LogStore;
-use replica::{Backlog, Membership, Partition, Partitions, ReplicaObserver, ReplicaShard, Spills};
-use runtime::sync::Semaphore;
+use replica::{
+    Backlog, Maintenance, Membership, OfflineLog, Partition, Partitions, ReplicaObserver,
+    ReplicaShard, Spill, Spills,
+};
 use runtime::task::{self, Class, yield_if_slice_used};
 use runtime::time::sleep;
 
@@ -25,7 +27,7 @@ pub(crate) struct DriveFailures {
     partitions: Partitions,
     membership: Membership,
     log_store: Rc<LogStore>,
-    maintenance: Semaphore,
+    maintenance: Maintenance,
     backlog: Rc<Backlog>,
     spills: Rc<Spills>,
 }
@@ -81,14 +83,13 @@ impl DriveFailures {
     }
 
     async fn take_replicas_offline(&self) {
-        let _lock = self.maintenance.acquire(1).await;
+        let lock = self.maintenance.lock().await;
         for partition in self.partitions.owned() {
             if !partition.drive().is_online() {
-                match partition.is_offline() {
-                    true if partition.log.is_offline() => {}
-                    // Interrupts a rebuild.
-                    true => partition.log.take_offline(),
-                    false => self.offline.take_offline(&partition, &"its drive has failed"),
+                match OfflineLog::of(&partition) {
+                    Some(_) if partition.log_summary().is_closed => {}
+                    Some(log) => log.close(),
+                    None => self.offline.take_offline(&lock, &partition, &"its drive has failed"),
                 }
             }
             yield_if_slice_used().await;
@@ -99,16 +100,17 @@ impl DriveFailures {
     /// what follows, and other replicas have what precedes.
     async fn restart_spills(&self) {
         let mut partitions = self.spills.partitions();
-        partitions.retain(|partition| self.must_restart_spill(partition));
+        partitions.retain(|partition| self.spill_to_restart(partition).is_some());
         if partitions.is_empty() {
             return;
         }
-        let _lock = self.maintenance.acquire(1).await;
-        for partition in partitions.iter().filter(|partition| self.must_restart_spill(partition)) {
-            let synced = partition.flush_log().synced_state().end_offset;
+        let lock = self.maintenance.lock().await;
+        for partition in &partitions {
+            let Some(spill) = self.spill_to_restart(partition) else { continue };
+            let synced = spill.summary().synced_end;
             match self.membership.has_other_replicas(partition.id) {
-                true => self.spills.restart(partition, synced),
-                false => self.spills.abandon(partition, synced),
+                true => self.spills.restart(&lock, partition, synced),
+                false => self.spills.abandon(&lock, partition, synced),
             }
             self.backlog.mark_dirty(partition);
         }
@@ -116,17 +118,13 @@ impl DriveFailures {
 
     /// The only replica of a partition keeps a spill log with records for as long as it need not
     /// write to it, because the drive may come back.
-    fn must_restart_spill(&self, partition: &Partition) -> bool {
-        let Some(spill) = partition.files.spill().filter(|it| !it.drive.is_online()) else {
-            return false;
-        };
-        let is_idle = spill.log.state_if_synced().is_some()
-            && spill.log.end_offset() == partition.state.borrow().high_watermark();
+    fn spill_to_restart(&self, partition: &Partition) -> Option<Spill> {
+        let spill = partition.spill().filter(|it| !it.drive.is_online())?;
+        let summary = spill.summary();
+        let is_idle = spill.is_synced() && summary.end_offset == partition.state().high_watermark();
         let is_given_up = spill.drive.is_retired() && self.images.settings().drives.discards_lost;
-        !is_idle
-            || is_given_up
-            || spill.log.bytes() == 0
-            || self.membership.has_other_replicas(partition.id)
+        let is_needed = summary.bytes > 0 && !self.membership.has_other_replicas(partition.id);
+        (!is_idle || is_given_up || !is_needed).then_some(spill)
     }
 }
 

@@ -11,16 +11,15 @@ use context::drives::Drive;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    FUTURE_DIR_SUFFIX, Log, LogError, LogStore, Proof, RenameReason, last_batch_in, rename_dirs,
+    FUTURE_DIR_SUFFIX, LogError, LogStore, Proof, RenameReason, last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
-use replica::{Checkpointer, Membership, Partition, Partitions, ReplicaShard};
+use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
 use runtime::fs::{self, File, OpenOptions};
-use runtime::sync::Semaphore;
 use runtime::task::yield_if_slice_used;
 use upkeep::partition_of;
 
-use crate::offline::{UnusedSpills, has_batch};
+use crate::offline::UnusedSpills;
 
 const BATCH_HEADER_BYTES: usize = 61;
 
@@ -34,7 +33,7 @@ pub struct Leftovers {
     partitions: Partitions,
     membership: Membership,
     log_store: Rc<LogStore>,
-    maintenance: Semaphore,
+    maintenance: Maintenance,
     checkpointer: Rc<Checkpointer>,
 }
 
@@ -159,7 +158,7 @@ impl Leftovers {
         }
         for ((id, drive), checkpointed) in due.into_iter().zip(checkpointed) {
             // A replica changes its drive only under this lock, or while it is offline.
-            let _lock = self.maintenance.acquire(1).await;
+            let _lock = self.maintenance.lock().await;
             let deleted = match self.partitions.get(id) {
                 Some(it) if it.is_offline() || Some(it.drive().id) != checkpointed => {
                     self.note(id, drive);
@@ -175,11 +174,11 @@ impl Leftovers {
     }
 
     async fn delete_duplicate(&self, partition: &Partition, drive: &Drive) -> Result<(), LogError> {
-        let (own, dir) = (partition.log.dir(), drive.path.join(partition.name()));
+        let (own, dir) = (partition.dir(), drive.path.join(partition.name()));
         if *own == dir {
             return Ok(());
         }
-        if partition.log.bytes() > 0 && !fs::exists(&**own).await.unwrap_or(false) {
+        if partition.log_summary().bytes > 0 && !fs::exists(&**own).await.unwrap_or(false) {
             tracing::error!(
                 dir = %dir.display(), expected = %own.display(),
                 "a partition directory is on the wrong drive; stop the node and move it back"
@@ -188,10 +187,10 @@ impl Leftovers {
         }
         // Its records may exist nowhere else: they were discarded, or it was moved here by hand.
         let is_last_copy = match self.membership.has_other_replicas(partition.id) {
-            true => drive.was_retired && partition.state.borrow().log_start_offset() > 0,
-            false => !continues(&own, &dir).await || !has_last_batch(&partition.log, &dir).await?,
+            true => drive.was_retired && partition.state().log_start_offset() > 0,
+            false => !continues(&own, &dir).await || !has_last_batch(partition, &dir).await?,
         };
-        let is_last_copy = is_last_copy || has_more_than(&dir, &partition.log).await?;
+        let is_last_copy = is_last_copy || has_more_than(&dir, partition).await?;
         let reason = if is_last_copy {
             RenameReason::Stray
         } else {
@@ -232,7 +231,7 @@ impl Leftovers {
 }
 
 /// Whether the directory `old` ends after `own`, or has offsets that `own` has recorded as missing.
-async fn has_more_than(old: &Path, own: &Log) -> Result<bool, LogError> {
+async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
     let Some(old_end) = last_batch_in(old).await?.map(|it| it.next_offset()) else {
         return Ok(false);
     };
@@ -241,7 +240,7 @@ async fn has_more_than(old: &Path, own: &Log) -> Result<bool, LogError> {
         (1..BATCH_HEADER_BYTES as u64).contains(&file.len) && base.is_some_and(|it| it < old_end)
     };
     let files = fs::read_dir(&**own.dir()).await.unwrap_or_default();
-    Ok(old_end > own.end_offset() || files.iter().any(is_gap))
+    Ok(old_end > own.log_summary().end_offset || files.iter().any(is_gap))
 }
 
 /// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.
@@ -260,7 +259,7 @@ async fn continues(own: &Path, old: &Path) -> bool {
 
 /// Whether `own` has the last batch in the directory `old`, or its log start offset has passed it.
 /// Two histories of a log may fork within a segment.
-async fn has_last_batch(own: &Log, old: &Path) -> Result<bool, LogError> {
+async fn has_last_batch(own: &Partition, old: &Path) -> Result<bool, LogError> {
     let Some(last) = last_batch_in(old).await? else { return Ok(true) };
-    Ok(last.next_offset() <= own.log_start_offset() || has_batch(own, &last).await)
+    Ok(last.next_offset() <= own.log_summary().start_offset || own.has_flushed(&last).await)
 }

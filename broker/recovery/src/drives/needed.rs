@@ -89,10 +89,10 @@ impl DriveContents {
         let mut used = Vec::new();
         for partition in self.partitions.owned() {
             if partition.drive().id == drive.id {
-                used.push((partition.log.dir().to_path_buf(), None));
+                used.push((partition.dir().to_path_buf(), None));
             }
-            if let Some(spill) = partition.files.spill().filter(|it| it.drive.id == drive.id) {
-                used.push((spill.log.dir().to_path_buf(), Some(Need::SpillLog)));
+            if let Some(spill) = partition.spill().filter(|it| it.drive.id == drive.id) {
+                used.push((spill.dir().to_path_buf(), Some(Need::SpillLog)));
             }
         }
         let (node, stream) = (&self.shard.node, self.shard.id.0);

@@ -8,7 +8,8 @@ use std::rc::Rc;
 
 use context::drives::DriveLease;
 use context::{Images, ShardContext};
-use replica::{Membership, Partition, ReplicaShard};
+use local_store::log::LogError;
+use replica::{Discard, Membership, OfflineLog, Partition, ReplicaShard};
 use runtime::Mutant;
 
 use super::leftovers::Leftovers;
@@ -48,29 +49,28 @@ impl Refill {
 
     /// Assigns the replica to another drive if that is due. The caller then writes a checkpoint
     /// before it reopens the log.
-    pub(crate) fn prepare_rebuild(&self, partition: &Partition) -> Readiness {
-        let drives = &self.shard.node.drives;
-        let Some(spill) = partition.files.spill().filter(|_| drives.is_several()) else {
-            return Readiness::Ready;
-        };
+    pub(crate) fn prepare_rebuild(&self, log: &OfflineLog) -> Result<Readiness, LogError> {
+        let (drives, partition, spill) = (&self.shard.node.drives, log.partition(), log.spill()?);
+        if !drives.is_several() {
+            return Ok(Readiness::Ready);
+        }
         let returned = drives.find(Some(partition.drive().id));
         if partition.drive().is_retired() && returned.is_online() {
-            partition.log.take_offline();
-            partition.assign_drive(DriveLease::new(returned));
+            log.return_to(DriveLease::new(returned))?;
         }
         if !spill.drive.is_online() {
-            return if spill.drive.is_retired() { Readiness::Lost } else { Readiness::Waiting };
+            return Ok(if spill.drive.is_retired() { Readiness::Lost } else { Readiness::Waiting });
         }
         let drive = partition.drive();
         let (log_start, spill_start) =
-            (partition.state.borrow().log_start_offset(), spill.log.log_start_offset());
-        let synced_end = partition.log.synced_state().end_offset;
+            (partition.state().log_start_offset(), spill.summary().start_offset);
+        let synced_end = partition.log_summary().synced_end;
         let (has_source, is_last) = self.other_replicas(partition);
         let discards = is_last && self.images.settings().drives.discards_lost;
         let target = drives.relocation_of(partition.id).map(|it| drives.find(Some(it.to)));
         let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
         // Records that are in the object store are not lost with the segments.
-        let remote_end = partition.state.borrow().cold_end();
+        let remote_end = partition.state().cold_end();
         let lost = remote_end.unwrap_or(0).max(log_start).min(spill_start)..spill_start;
         let can_restart = has_source || lost.is_empty();
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
@@ -87,19 +87,19 @@ impl Refill {
                 Some(_) if !self.membership.has_other_replicas(partition.id) => lost.start,
                 _ => spill_start,
             };
-            self.restart_elsewhere(partition, start);
-            return Readiness::Ready;
+            self.restart_elsewhere(log, start)?;
+            return Ok(Readiness::Ready);
         }
         // A spill log that was restarted on another drive may have left a gap.
         let has_gap = !self.membership.has_other_replicas(partition.id)
             && synced_end.max(log_start) < spill_start;
         if drive.is_retired() || (has_gap && drive.is_online() && !discards) {
-            return if is_last { Readiness::Lost } else { Readiness::Waiting };
+            return Ok(if is_last { Readiness::Lost } else { Readiness::Waiting });
         }
         // On a full drive the copy would only use up the reserve, unless it replaces expired
         // segments.
         let lacks_space = drive.is_full() && has_source && synced_end >= log_start;
-        if drive.is_online() && !lacks_space { Readiness::Ready } else { Readiness::Waiting }
+        Ok(if drive.is_online() && !lacks_space { Readiness::Ready } else { Readiness::Waiting })
     }
 
     /// Whether another replica is in sync, and whether all others are known to be offline.
@@ -113,19 +113,17 @@ impl Refill {
         )
     }
 
-    /// Restarts the segments at `start`: on the requested drive, else on the replacement, else
+    /// Restarts the segments at `restart_at`: on the requested drive, else on the replacement, else
     /// anywhere.
-    fn restart_elsewhere(&self, partition: &Partition, start: i64) {
+    fn restart_elsewhere(&self, log: &OfflineLog, restart_at: i64) -> Result<(), LogError> {
+        let partition = log.partition();
         let old = partition.drive();
         let drive = self.shard.node.drives.place(partition.id, Some(&old.path));
         tracing::info!(partition = partition.name(), dir = %drive.path.display(), "refilling a replica");
-        partition.state.borrow_mut().advance_log_start(start);
-        partition.log.delete_before(start);
-        partition.log.discard_until(start);
         self.shard.node.drives.note_switched(partition.id, old.id, drive.id);
         if old.is_online() {
             self.leftovers.note(partition.id, old);
         }
-        partition.assign_drive(drive);
+        log.discard(Discard::OnAnotherDrive { restart_at, drive })
     }
 }

@@ -7,12 +7,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use context::drives::{Drive, DriveLease};
+use context::drives::Drive;
 use context::{Images, ShardContext};
 use limiter::TokenBucket;
-use local_store::log::{LogError, LogStore, Relocation};
-use replica::{Checkpointer, Partition, Partitions, ReplicaObserver, ReplicaShard, Spills};
-use runtime::sync::Semaphore;
+use local_store::log::{LogError, LogStore};
+use replica::{
+    Checkpointer, LogRelocation, Maintenance, OnlineLog, Partition, Partitions, ReplicaObserver,
+    ReplicaShard,
+};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
@@ -31,8 +33,7 @@ pub(crate) struct Relocator {
     images: Images,
     partitions: Partitions,
     log_store: Rc<LogStore>,
-    maintenance: Semaphore,
-    spills: Rc<Spills>,
+    maintenance: Maintenance,
     checkpointer: Rc<Checkpointer>,
 }
 
@@ -45,7 +46,6 @@ impl Relocator {
             partitions: replicas.partitions.clone(),
             log_store: replicas.log_store.clone(),
             maintenance: replicas.maintenance.clone(),
-            spills: replicas.spills.clone(),
             checkpointer: replicas.checkpointer.clone(),
         });
         replicas.observers.add(&part);
@@ -93,10 +93,9 @@ impl Relocator {
             }
             return;
         }
+        let Ok(log) = OnlineLog::of(partition) else { return };
         // The last checkpoint may still name a directory that has not been deleted.
-        if partition.is_offline()
-            || partition.files.are_resetting()
-            || self.leftovers.has(partition.id, |drive| drive.id == to.id)
+        if self.leftovers.has(partition.id, |drive| drive.id == to.id)
             || !drives.note_progress(partition.id, to.id, Some(0))
         {
             return;
@@ -104,14 +103,12 @@ impl Relocator {
         let (name, dir) = (partition.name(), to.path.display());
         let failure = match to.is_online() && !to.is_full() {
             false => "the directory is full or has failed".to_owned(),
-            true => match self.transfer_and_switch(partition, &to).await {
+            true => match self.transfer_and_switch(&log, &to).await {
                 Ok(true) => {
                     tracing::info!(partition = name, %dir, "moved a replica to another directory");
                     return self.leftovers.note(partition.id, from);
                 }
-                Err(error) if self.partitions.still_has(partition) && !partition.is_offline() => {
-                    error.to_string()
-                }
+                Err(error) if log.check().is_ok() => error.to_string(),
                 Ok(false) | Err(_) => {
                     drives.note_progress(partition.id, to.id, None);
                     return;
@@ -125,14 +122,16 @@ impl Relocator {
     /// Returns false if the relocation was interrupted.
     async fn transfer_and_switch(
         &self,
-        partition: &Rc<Partition>,
+        log: &OnlineLog,
         to: &Arc<Drive>,
     ) -> Result<bool, LogError> {
-        let mut relocation = Relocation::begin(partition.log.clone(), &to.path).await?;
-        let switched = self.transfer_until_switched(partition, to, &mut relocation).await;
+        let mut relocation = log.begin_relocation(to.clone()).await?;
+        let switched = self.transfer_until_switched(log, to, &mut relocation).await;
         match switched {
             Ok(true) => {}
-            _ if relocation.copied_bytes() > 0 && self.leftovers.may_be_lost(partition.id) => {
+            _ if relocation.copied_bytes() > 0
+                && self.leftovers.may_be_lost(log.partition().id) =>
+            {
                 relocation.keep().await?
             }
             _ => relocation.abort().await,
@@ -142,14 +141,13 @@ impl Relocator {
 
     async fn transfer_until_switched(
         &self,
-        partition: &Rc<Partition>,
+        log: &OnlineLog,
         to: &Arc<Drive>,
-        relocation: &mut Relocation,
+        relocation: &mut LogRelocation<'_>,
     ) -> Result<bool, LogError> {
-        let failures = self.spills.failures();
-        let continues = |relocation: &Relocation| {
-            self.partitions.still_has(partition)
-                && self.spills.failures() == failures
+        let partition = log.partition();
+        let continues = |relocation: &LogRelocation<'_>| {
+            log.check().is_ok()
                 && to.is_online()
                 && !to.is_full()
                 && self.shard.node.drives.note_progress(
@@ -176,13 +174,13 @@ impl Relocator {
                 }
             }
             if is_short {
-                let lock = self.maintenance.acquire(1).await;
+                let lock = self.maintenance.lock().await;
                 if !continues(relocation) {
                     return Ok(false);
                 }
-                if relocation.finish(LAST_PASS_BYTES_MAX).await? {
-                    self.shard.node.drives.note_switched(partition.id, partition.drive().id, to.id);
-                    partition.assign_drive(DriveLease::new(to.clone()));
+                let from = partition.drive().id;
+                if relocation.switch(&lock, LAST_PASS_BYTES_MAX).await? {
+                    self.shard.node.drives.note_switched(partition.id, from, to.id);
                     return Ok(true);
                 }
                 drop(lock);

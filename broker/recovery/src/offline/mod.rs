@@ -25,4 +25,4 @@ pub(crate) use announcer::OfflineAnnouncer;
 pub(crate) use monitor::OfflineMonitor;
 pub(crate) use rebuild::Rebuilder;
 pub(crate) use replicas::OfflineReplicas;
-pub(crate) use unused_spills::{UnusedSpills, has_batch};
+pub(crate) use unused_spills::UnusedSpills;

@@ -12,16 +12,15 @@ use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
 use replica::{
-    Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, Partition, Raft, ReplicaObserver,
-    Spills,
+    Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, OfflineLog, Partition, Raft,
+    ReplicaObserver, SpillObsolete, Spills,
 };
 use rpc::PeerId;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
+use runtime::time::{Instant, sleep, timeout};
 
 use super::announcer::OfflineAnnouncer;
-use super::rebuild::batch_start;
 
 /// The pause between two rounds while a replica is offline.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -81,7 +80,7 @@ impl OfflineMonitor {
             self.shard
                 .metrics
                 .spill_bytes
-                .set(partitions.iter().map(|it| it.flush_log().bytes()).sum());
+                .set(partitions.iter().filter_map(|it| Some(it.spill()?.summary().bytes)).sum());
             let offline = offline_set(&partitions);
             if offline != reported {
                 reported = offline;
@@ -132,39 +131,31 @@ impl OfflineMonitor {
         loop {
             sleep(INTERVAL).await;
             let is_large = |partition: &Rc<Partition>| {
-                let spill = partition.flush_log();
-                spill.bytes() > u64::from(spill.config().segment_bytes)
+                let spill = partition.spill().map(|spill| spill.summary());
+                spill.is_some_and(|spill| spill.bytes > u64::from(spill.segment_bytes))
             };
             let large: Vec<_> = self.spills.partitions().into_iter().filter(is_large).collect();
             let ids: Vec<_> = large.iter().map(|partition| partition.id).collect();
             let stored = self.checkpointed_by_peers(&ids).await;
             for partition in large {
                 // A rebuild in progress reads the spill log.
-                if partition.is_offline()
-                    && partition.log.is_offline()
+                if let Some(log) = OfflineLog::of(&partition)
+                    && partition.log_summary().is_closed
                     && !self.peers.other_replicas(partition.id).is_empty()
                 {
-                    let deleted = partition.state.borrow().log_start_offset();
-                    let offset = stored.get(&partition.id).map_or(deleted, |end| deleted.max(*end));
-                    self.trim(&partition, offset).await;
+                    let stored = stored.get(&partition.id).copied();
+                    self.trim(
+                        &log,
+                        stored.map_or(SpillObsolete::Deleted, SpillObsolete::StoredByPeers),
+                    )
+                    .await;
                 }
             }
         }
     }
 
-    async fn trim(&self, partition: &Partition, offset: i64) {
-        let spill = partition.flush_log();
-        let offset = offset.max(spill.log_start_offset()).min(spill.end_offset());
-        // A rebuild may restart the segments where the spill log starts, and a log start offset may
-        // lie within a batch.
-        let start = batch_start(&spill, offset).await;
-        // The read yields, and a rebuild that has begun meanwhile reads the spill log.
-        if let Ok(start) = start
-            && partition.log.is_offline()
-        {
-            spill.delete_before(start);
-        }
-        match spill.apply_retention(wall_clock_ms()).await {
+    async fn trim(&self, log: &OfflineLog, proof: SpillObsolete) {
+        match log.trim_spill(proof).await {
             Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),
@@ -225,7 +216,7 @@ fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<Node
 
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
-    let states = partitions.iter().map(|partition| partition.state.borrow());
+    let states = partitions.iter().map(|partition| partition.state());
     states.filter(|state| !state.is_adding()).map(|state| (state.id(), state.group())).collect()
 }
 

@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
-use local_store::log::{Log, LogError, Probe, ReadRequest, append_copied};
-use record::BatchHeader;
+use local_store::log::{LogError, Probe};
 use replica::{
-    Backlog, Checkpointer, Flusher, Pace, Partition, Partitions, ReplicaObserver, Spills,
+    Backlog, Checkpointer, Discard, Flusher, Maintenance, Obsolete, OfflineLog, Pace, Partition,
+    Partitions, ReplicaObserver, Spill, Spills,
 };
-use runtime::sync::{Notify, Semaphore};
+use runtime::sync::Notify;
 use runtime::task::{self, Class, yield_if_needed};
 use runtime::time::{Instant, sleep};
 use upkeep::log_start_of_peers;
@@ -70,7 +70,7 @@ impl Attempts {
         self.back_off();
         let error = error.to_string();
         if error != self.error {
-            let dir = partition.log.dir();
+            let dir = partition.dir();
             tracing::warn!(dir = %dir.display(), error, "failed to rebuild a replica; will retry");
             self.error = error;
         }
@@ -86,7 +86,7 @@ pub(crate) struct Rebuilder {
     shard: ShardContext,
     images: Images,
     partitions: Partitions,
-    maintenance: Semaphore,
+    maintenance: Maintenance,
     backlog: Rc<Backlog>,
     spills: Rc<Spills>,
     flusher: Rc<Flusher>,
@@ -129,45 +129,46 @@ impl Rebuilder {
             // After a change of the shard count, an old checkpoint may still refer to a spill log.
             self.checkpointer.wait_checkpoints_pruned().await;
             sleep(ROUND_INTERVAL).await;
-            let partitions = self.spills.partitions();
+            let logs = self.spills.partitions().into_iter().filter_map(|it| OfflineLog::of(&it));
+            let logs: Vec<OfflineLog> = logs.collect();
             attempts.retain(|id, _| self.partitions.get(*id).is_some_and(|it| it.is_offline()));
             let mut ready = Vec::new();
-            for partition in partitions {
+            for log in logs {
+                let partition = log.partition();
                 let attempts = attempts.entry(partition.id).or_insert_with(Attempts::new);
-                // Reopening truncates extents, so the checkpoint below must cover their batches.
-                if attempts.due > Instant::now() || partition.extents.has_unapplied_reference() {
+                if attempts.due > Instant::now() || !log.may_reopen() {
                     continue;
                 }
-                match self.refill.prepare_rebuild(&partition) {
-                    Readiness::Ready => {}
-                    Readiness::Waiting => continue,
-                    Readiness::Lost => {
-                        attempts.failed(&partition, &LOST);
+                match self.refill.prepare_rebuild(&log) {
+                    Ok(Readiness::Ready) => {}
+                    Ok(Readiness::Waiting) | Err(_) => continue,
+                    Ok(Readiness::Lost) => {
+                        attempts.failed(partition, &LOST);
                         continue;
                     }
                 }
-                match !partition.log.is_offline()
-                    || attempts.accepts(&partition.log.probe_files().await)
+                match !partition.log_summary().is_closed
+                    || attempts.accepts(&log.probe_files().await)
                 {
-                    true => ready.push(partition),
+                    true => ready.push(log),
                     false => attempts.back_off(),
                 }
             }
             // Reopening truncates the segments to a state that must be in a checkpoint first.
-            let reopens = ready.iter().any(|partition| partition.log.is_offline());
+            let reopens = ready.iter().any(|log| log.partition().log_summary().is_closed);
             if reopens && self.checkpointer.checkpoint_now().await.is_err() {
                 sleep(BACKOFF_MAX).await;
                 continue;
             }
-            for partition in ready {
-                if let Err(error) = self.rebuild(&partition).await
-                    && self.partitions.still_has(&partition)
-                    && let Some(attempts) = attempts.get_mut(&partition.id)
+            for log in ready {
+                if let Err(error) = self.rebuild(&log).await
+                    && log.spill().is_ok()
+                    && let Some(attempts) = attempts.get_mut(&log.partition().id)
                 {
                     if matches!(error, CopyError::Log(_)) {
-                        partition.log.take_offline();
+                        log.close();
                     }
-                    attempts.failed(&partition, &error);
+                    attempts.failed(log.partition(), &error);
                 }
             }
         }
@@ -175,85 +176,70 @@ impl Rebuilder {
 
     /// Works on one replica for about [`SLICE_MAX`], and brings it online if it is complete by
     /// then.
-    pub(crate) async fn rebuild(&self, partition: &Rc<Partition>) -> Result<(), CopyError> {
-        let log = &partition.log;
-        log.reopen().await;
-        // Truncates the files, or creates the directory.
-        log.append(&[], &[]).await?;
-        if self.discard_expired(partition).await? {
-            return Ok(());
+    pub(crate) async fn rebuild(&self, log: &OfflineLog) -> Result<(), CopyError> {
+        log.reopen().await?;
+        if let Some(proof) = self.find_expired(log).await? {
+            // The next round checkpoints that and reopens the log.
+            return Ok(log.discard(proof)?);
         }
         let deadline = Instant::now() + SLICE_MAX;
-        while log.end_offset() < partition.flush_log().end_offset() {
+        while lags(log)? {
             if Instant::now() >= deadline {
                 log.sync().await?;
                 self.backlog.schedule_checkpoint();
                 return Ok(());
             }
-            match self.extend(partition).await {
+            match self.extend(log).await {
                 Err(cause @ CopyError::Stale { .. }) => {
-                    tracing::warn!(dir = %log.dir().display(), %cause, "copying a stale replica again");
-                    // The next round checkpoints that and reopens the log.
-                    log.discard_until(0);
-                    log.all_may_be_surplus();
-                    return Ok(());
+                    let dir = log.partition().dir();
+                    tracing::warn!(dir = %dir.display(), %cause, "copying a stale replica again");
+                    return Ok(log.discard(Discard::Stale)?);
                 }
                 extended => extended?,
             }
         }
         log.sync().await?;
-        self.go_online(partition).await
+        self.go_online(log).await
     }
 
-    /// Restarts the segments at the log start offset if the batches that would follow them are
-    /// gone. Returns whether it did; the next round then checkpoints that and reopens the log.
-    async fn discard_expired(&self, partition: &Partition) -> Result<bool, CopyError> {
-        let end = partition.log.end_offset();
-        let spill_start = spill_start_from(&partition.flush_log(), end).await;
+    /// Why the segments must restart at the log start offset, if the batches that would follow them
+    /// are gone.
+    async fn find_expired(&self, log: &OfflineLog) -> Result<Option<Discard>, CopyError> {
+        let partition = log.partition();
+        let end = partition.log_summary().end_offset;
+        let spill_start = spill_start_from(&log.spill()?, end).await;
         if end >= spill_start {
             // Empty segments that begin within the spill log's first batch could not take it.
-            let discards =
-                end > spill_start && partition.log.bytes() == 0 && partition.is_offline();
-            if discards {
-                partition.log.discard_until(spill_start);
-            }
-            return Ok(discards);
+            let discards = end > spill_start && partition.log_summary().bytes == 0;
+            return Ok(discards.then_some(Discard::Empty { restart_at: spill_start }));
         }
         let elsewhere = log_start_of_peers(&self.peers, partition.id).await.unwrap_or(0);
-        let log_start = {
-            let mut state = partition.state.borrow_mut();
-            state.advance_log_start(elsewhere);
-            state.log_start_offset()
-        };
-        partition.log.delete_before(log_start);
-        let start = match log_start {
-            _ if log_start <= end => return Ok(false),
+        partition.delete_records(Obsolete::DeletedByPeer(elsewhere));
+        let log_start = partition.state().log_start_offset();
+        let restart_at = match log_start {
+            _ if log_start <= end => return Ok(None),
             _ if log_start >= spill_start => spill_start,
             _ => self.copier.batch_start_on_any(partition.id, log_start).await?,
         };
-        let discards = start > end && partition.is_offline();
-        if discards {
-            partition.log.discard_until(start);
-        }
-        Ok(discards)
+        Ok((restart_at > end).then_some(Discard::Expired { restart_at }))
     }
 
     /// Appends the next batches to the segments.
-    async fn extend(&self, partition: &Partition) -> Result<(), CopyError> {
-        let (log, spill) = (&partition.log, partition.flush_log());
-        let end = log.end_offset();
-        let epoch = partition.state.borrow().epochs().epoch_of(end).unwrap_or(0);
+    async fn extend(&self, log: &OfflineLog) -> Result<(), CopyError> {
+        let (partition, spill) = (log.partition(), log.spill()?);
+        let end = partition.log_summary().end_offset;
+        let epoch = partition.state().epochs().epoch_of(end).unwrap_or(0);
         let mut copied = CopyBuffer::at(end, epoch);
         let (spill_start, mut corrupt_until) = (spill_start_from(&spill, end).await, None);
         if end >= spill_start {
             if let Err(error) = read_spill(&spill, &mut copied).await {
-                let spill_end = spill.end_offset();
+                let spill_end = spill.summary().end_offset;
                 match self.copier.fetch_from_any(partition.id, &mut copied, spill_end).await {
                     Ok(Fetched::Bytes(_)) => {}
                     Err(stale @ CopyError::Stale { .. }) => {
                         // The source has all these offsets, and the next attempt takes them from
                         // it.
-                        spill.delete_before(spill_end);
+                        log.give_up_spill(&spill, spill_end);
                         return Err(stale);
                     }
                     Ok(Fetched::CorruptUntil(_)) | Err(_) => return Err(error),
@@ -261,7 +247,7 @@ impl Rebuilder {
             }
         } else if self.is_only_replica(partition) {
             tracing::error!(
-                dir = %log.dir().display(), offsets = ?(end..spill_start),
+                dir = %partition.dir().display(), offsets = ?(end..spill_start),
                 "records are lost: the replicas that stored them were removed from the cluster"
             );
             copied.fill_gap(spill_start);
@@ -274,10 +260,10 @@ impl Rebuilder {
             }
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
-        append_copied(log, &batches, &aborted).await?;
+        log.append(&batches, &aborted).await?;
         if let Some(until) = corrupt_until {
             tracing::error!(
-                dir = %log.dir().display(), offsets = ?(copied.end..until),
+                dir = %partition.dir().display(), offsets = ?(copied.end..until),
                 "rebuild skipped records that are corrupt on every available replica"
             );
             log.append_missing(copied.end..until).await?;
@@ -292,27 +278,20 @@ impl Rebuilder {
     }
 
     /// Copies the last spilled batches and directs further flushes to the segments.
-    async fn go_online(&self, partition: &Rc<Partition>) -> Result<(), CopyError> {
-        let log = &partition.log;
-        let _lock = self.maintenance.acquire(1).await;
+    async fn go_online(&self, log: &OfflineLog) -> Result<(), CopyError> {
+        let (partition, lock) = (log.partition(), self.maintenance.lock().await);
         // Includes the batch whose write failed, so a fault that the probe missed shows up here.
-        self.flusher.flush_to_segments(Pace::Urgent).await?;
-        let spill = partition.flush_log();
-        if log.end_offset() < spill.log_start_offset() {
+        self.flusher.flush_to_segments(&lock, Pace::Urgent).await?;
+        if partition.log_summary().end_offset < log.spill()?.summary().start_offset {
             // The spill log was restarted; the next round fetches the gap without holding the lock.
             return Ok(());
         }
-        while log.end_offset() < spill.end_offset() {
-            self.extend(partition).await?;
+        while lags(log)? {
+            self.extend(log).await?;
         }
-        log.sync().await?;
-        let epochs = log.leader_epochs().await?;
-        if self.partitions.still_has(partition) {
-            partition.state.borrow_mut().merge_epochs(&epochs);
-            self.spills.detach(partition);
-            self.shard.metrics.replicas_rebuilt.add(1);
-            tracing::warn!(dir = %log.dir().display(), "replica was rebuilt and is online again");
-        }
+        log.go_online(&lock, &self.spills).await?;
+        self.shard.metrics.replicas_rebuilt.add(1);
+        tracing::warn!(dir = %partition.dir().display(), "replica was rebuilt and is online again");
         Ok(())
     }
 }
@@ -329,27 +308,23 @@ impl ReplicaObserver for Rebuilder {
     }
 }
 
-/// The base offset of the batch that contains `offset`, which may also be the end of the log.
-pub(super) async fn batch_start(spill: &Log, offset: i64) -> Result<i64, LogError> {
-    let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-    let first = spill.read(request).await?;
-    Ok(BatchHeader::parse(&first.bytes).map_or(offset, |header| header.base_offset))
+/// Whether the segments end before the spill log.
+fn lags(log: &OfflineLog) -> Result<bool, LogError> {
+    Ok(log.partition().log_summary().end_offset < log.spill()?.summary().end_offset)
 }
 
 /// Where the spill log can continue segments that reach `end`, at the earliest. That lies before its
 /// log start offset if an earlier version has trimmed it to an offset within a batch.
-async fn spill_start_from(spill: &Log, end: i64) -> i64 {
-    match spill.log_start_offset() {
+async fn spill_start_from(spill: &Spill, end: i64) -> i64 {
+    match spill.summary().start_offset {
         start if start < end => end,
-        start => batch_start(spill, start).await.unwrap_or(start),
+        start => spill.batch_start(start).await.unwrap_or(start),
     }
 }
 
-async fn read_spill(spill: &Log, copied: &mut CopyBuffer) -> Result<(), CopyError> {
-    let offset = copied.end.max(spill.log_start_offset());
-    let request =
-        ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end: i64::MAX };
+async fn read_spill(spill: &Spill, copied: &mut CopyBuffer) -> Result<(), CopyError> {
+    let offset = copied.end.max(spill.summary().start_offset);
     let corrupt = |error: &dyn std::fmt::Display| CopyError::Invalid(format!("spill log: {error}"));
-    let read = spill.read(request).await.map_err(|error| corrupt(&error))?;
+    let read = spill.read(offset, READ_BYTES).await.map_err(|error| corrupt(&error))?;
     copied.take(&read.bytes, i64::MAX).map_err(|error| corrupt(&error))
 }

@@ -12,11 +12,10 @@ use context::ShardContext;
 use local_store::log::{LogError, PARTITION_METADATA};
 use metadata::PartitionId;
 use replica::{
-    CheckpointFailure, Checkpointer, Pace, Partition, Partitions, ReplicaObserver, ReplicaShard,
-    Spills,
+    CheckpointFailure, Checkpointer, Maintenance, MaintenanceLock, OnlineLog, Pace, Partition,
+    Partitions, ReplicaObserver, ReplicaShard, Spills,
 };
 use runtime::Mutant;
-use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 
@@ -33,7 +32,7 @@ pub(crate) struct OfflineReplicas {
     skipped: SkippedEntries,
     shard: ShardContext,
     partitions: Partitions,
-    maintenance: Semaphore,
+    maintenance: Maintenance,
     spills: Rc<Spills>,
     checkpointer: Rc<Checkpointer>,
 }
@@ -53,19 +52,20 @@ impl OfflineReplicas {
         part
     }
 
-    /// Takes an online replica offline. The caller holds the maintenance lock.
-    pub(crate) fn take_offline(&self, partition: &Rc<Partition>, cause: &dyn Display) {
-        if partition.is_offline()
-            || !self.partitions.still_has(partition)
-            || Mutant::NeverOffline.is_on()
-        {
+    /// Takes a replica offline, if it is online.
+    pub(crate) fn take_offline(
+        &self,
+        lock: &MaintenanceLock,
+        partition: &Rc<Partition>,
+        cause: &dyn Display,
+    ) {
+        if Mutant::NeverOffline.is_on() || !self.spills.begin(lock, partition) {
             return;
         }
         tracing::error!(
-            dir = %partition.log.dir().display(), %cause,
+            dir = %partition.dir().display(), %cause,
             "replica is offline; it is rebuilt automatically once its files work again"
         );
-        self.spills.begin(partition);
         self.shard.metrics.replica_failures.add(1);
     }
 
@@ -76,15 +76,13 @@ impl OfflineReplicas {
         offset: i64,
         cause: &dyn Display,
     ) -> Result<(), CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
+        let lock = self.maintenance.lock().await;
         // Secures what this replica already has.
         self.skipped.keep(partition, offset).await?;
-        self.checkpointer.checkpoint(Pace::Urgent).await?;
-        if self.partitions.still_has(partition)
-            && partition.state.borrow().high_watermark() < offset
-        {
-            self.take_offline(partition, cause);
-            self.spills.skip_to(partition, offset);
+        self.checkpointer.checkpoint(&lock, Pace::Urgent).await?;
+        if partition.check_owned().is_ok() && partition.state().high_watermark() < offset {
+            self.take_offline(&lock, partition, cause);
+            self.spills.skip_to(&lock, partition, offset);
         }
         Ok(())
     }
@@ -109,10 +107,10 @@ impl OfflineReplicas {
                 pending = self.partitions.ids();
             }
             for id in pending.split_off(pending.len().saturating_sub(CHECKS_PER_ROUND)) {
-                if let Some(partition) = self.partitions.get(id).filter(|it| !it.is_offline())
-                    && let Err(error) = partition.log.open_one_file().await
+                if let Some(Ok(log)) = self.partitions.get(id).as_ref().map(OnlineLog::of)
+                    && let Err(error) = log.open_one_file().await
                 {
-                    self.clone().file_error(&partition, &error);
+                    self.clone().file_error(log.partition(), &error);
                 }
             }
             sleep(self.shard.node.config.checkpoint_interval.max(CHECK_INTERVAL_MIN)).await;
@@ -125,15 +123,20 @@ impl ReplicaObserver for OfflineReplicas {
         task::spawn(Class::Background, self.run_check_loop()).detach();
     }
 
-    fn write_failed(self: Rc<Self>, partition: &Rc<Partition>, error: &LogError) {
+    fn write_failed(
+        self: Rc<Self>,
+        lock: &MaintenanceLock,
+        partition: &Rc<Partition>,
+        error: &LogError,
+    ) {
         match error {
             _ if error.is_disk_full() && !self.isolates_full_drive(partition) => {}
             LogError::Deleted { .. } => {
                 let topic = partition.id.topic;
                 let cause = format!("{PARTITION_METADATA} must name `topic_id: {topic}`");
-                self.take_offline(partition, &cause);
+                self.take_offline(lock, partition, &cause);
             }
-            _ => self.take_offline(partition, error),
+            _ => self.take_offline(lock, partition, error),
         }
     }
 
@@ -141,18 +144,16 @@ impl ReplicaObserver for OfflineReplicas {
     /// a deletion could cause a failover.
     fn file_error(self: Rc<Self>, partition: &Partition, error: &LogError) {
         let Some(partition) = self.partitions.get(partition.id) else { return };
-        if !error.is_file_failure()
-            || partition.is_offline()
-            || !self.probing.borrow_mut().insert(partition.id)
-        {
+        let Ok(log) = OnlineLog::of(&partition) else { return };
+        if !error.is_file_failure() || !self.probing.borrow_mut().insert(partition.id) {
             return;
         }
         let probe = async move {
-            if let Err(error) = partition.log.probe_files().await
+            if let Err(error) = log.probe_files().await
                 && error.is_file_failure()
             {
-                let _lock = self.maintenance.acquire(1).await;
-                self.take_offline(&partition, &error);
+                let lock = self.maintenance.lock().await;
+                self.take_offline(&lock, &partition, &error);
             }
             self.probing.borrow_mut().remove(&partition.id);
         };

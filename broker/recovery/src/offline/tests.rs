@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::checkpoint_path;
+use futures_util::FutureExt;
 use local_store::checkpoint::Checkpoint;
 use local_store::log::ReadRequest;
 use metadata::PartitionId;
@@ -12,8 +13,12 @@ use record::BatchBuilder;
 use runtime::fs;
 
 use cluster::ClusterShard;
-use replica::fixture::{Bench, TOPIC, on_a_shard};
-use replica::{AppendError, AppendPart, OfflineCheckpoint, Origin, Partition};
+use replica::fixture::{
+    Bench, TOPIC, change_state, evict_cache, log_of, on_a_shard, reassigned_away,
+};
+use replica::{
+    AppendError, AppendPart, Discard, OfflineCheckpoint, OfflineLog, OnlineLog, Origin, Partition,
+};
 
 use super::Rebuilder;
 use crate::Recovery;
@@ -21,19 +26,24 @@ use crate::Recovery;
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 
 async fn replace_dir_by_file(partition: &Partition) {
-    let dir = partition.log.dir();
+    let dir = partition.dir();
     fs::rename(&**dir, dir.with_extension("moved")).await.unwrap();
     fs::write_atomic(&**dir, b"").await.unwrap();
 }
 
 async fn restore_dir(partition: &Partition) {
-    let dir = partition.log.dir();
+    let dir = partition.dir();
     fs::remove_file(&**dir).await.unwrap();
     fs::rename(dir.with_extension("moved"), &**dir).await.unwrap();
 }
 
 async fn checkpoint(bench: &Bench) {
     bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
+}
+
+async fn rebuild(bench: &Bench, recovery: &Recovery, partition: &Rc<Partition>) {
+    let log = OfflineLog::of(partition).unwrap();
+    bench.run_with(recovery.part::<Rebuilder>().rebuild(&log)).await.unwrap();
 }
 
 async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
@@ -48,8 +58,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
 
 /// The timestamps of all batches, which the tests use as record numbers.
 async fn timestamps(bench: &Bench, partition: &Rc<Partition>) -> Vec<i64> {
-    let freed = partition.state.borrow_mut().evict_cache(usize::MAX);
-    bench.shard.tail.shrank(freed);
+    evict_cache(partition);
     let bytes = bench.shard.reader.read_committed_batches(ID, 0, 1 << 20).await.unwrap().concat();
     record::batches(&bytes).map(|batch| batch.unwrap().header.max_timestamp).collect()
 }
@@ -71,17 +80,17 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
         replace_dir_by_file(&partition).await;
 
         checkpoint(&bench).await;
-        let spill = partition.flush_log();
-        assert_eq!((spill.log_start_offset(), spill.end_offset()), (1, 4));
+        let spill = partition.spill().unwrap();
+        assert_eq!((spill.summary().start_offset, spill.summary().end_offset), (1, 4));
         assert!(matches!(append(&bench, Duration::ZERO).await, AppendError::Offline));
         let stored = Checkpoint::load(&checkpoint_path(&shard.shard.node.config.data_dir, 0)).await;
         let logs = stored.unwrap().unwrap().logs.into_values();
         let ends = logs.map(|log| (log.state.end_offset, OfflineCheckpoint::matches(&log.blob)));
         assert_eq!(ends.collect::<Vec<_>>(), [(4, true), (2, false)]);
 
-        assert!(partition.log.probe_files().await.is_err());
+        assert!(log_of(&partition).probe_files().await.is_err());
         restore_dir(&partition).await;
-        bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+        rebuild(&bench, &recovery, &partition).await;
         assert!(!partition.is_offline());
         assert_eq!(timestamps(&bench, &partition).await, [10, 11, 12, 13]);
         assert!(fs::exists(&**spill.dir()).await.unwrap(), "the last checkpoint needs it");
@@ -102,7 +111,7 @@ fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
             checkpoint(&bench).await;
             assert!(partition.is_offline());
             restore_dir(&partition).await;
-            bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+            rebuild(&bench, &recovery, &partition).await;
         }
         assert_eq!(timestamps(&bench, &partition).await, [0, 1, 2]);
     });
@@ -117,11 +126,11 @@ fn an_offline_replica_that_skips_unavailable_offsets_keeps_the_batches_it_had_sp
         bench.shard.flusher.flush_throttled().await.unwrap();
         replace_dir_by_file(&partition).await;
         checkpoint(&bench).await;
-        let spilled = partition.flush_log().bytes();
+        let spilled = partition.spill().unwrap().summary().bytes;
         assert!(partition.is_offline() && spilled > 0);
 
-        let _ = partition.state.borrow_mut().become_follower();
-        bench.shard.spills.skip_to(&partition, 5);
+        let _ = change_state(&partition, |state| state.become_follower());
+        bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
         checkpoint(&bench).await;
         let strays = upkeep::list_strays(&bench.shard.shard.node.config.data_dir).await.unwrap();
         assert!(matches!(&strays[..], [kept] if kept.bytes >= spilled), "{strays:?}");
@@ -143,11 +152,11 @@ async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool)
     replace_dir_by_file(&partition).await;
     checkpoint(&bench).await;
     assert!(partition.is_offline());
-    partition.state.borrow_mut().advance_log_start(1);
-    partition.log.delete_before(1);
-    partition.flush_log().delete_before(1);
+    change_state(&partition, |state| state.advance_log_start(1));
+    log_of(&partition).delete_before(1);
+    OfflineLog::of(&partition).unwrap().give_up_spill(&partition.spill().unwrap(), 1);
     if has_restarted_segments {
-        partition.log.discard_until(1);
+        log_of(&partition).discard_until(1);
     }
 
     restore_dir(&partition).await;
@@ -155,14 +164,14 @@ async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool)
     for _ in 0..2 {
         if partition.is_offline() {
             checkpoint(&bench).await;
-            bench.run_with(recovery.part::<Rebuilder>().rebuild(&partition)).await.unwrap();
+            rebuild(&bench, &recovery, &partition).await;
         }
     }
     assert!(!partition.is_offline());
     let request = ReadRequest { offset: 1, bytes_max: 1 << 20, min_one_batch: true, offset_end: 4 };
-    let read = partition.log.read(request).await.unwrap();
+    let read = log_of(&partition).read(request).await.unwrap();
     let batches = record::batches(&read.bytes).map(|batch| batch.unwrap().header.base_offset);
-    assert_eq!((partition.log.log_start_offset(), batches.collect()), (1, vec![0, 3]));
+    assert_eq!((log_of(&partition).log_start_offset(), batches.collect()), (1, vec![0, 3]));
 }
 
 #[test]
@@ -173,4 +182,43 @@ fn a_replica_is_rebuilt_from_a_spill_log_that_starts_within_a_batch() {
 #[test]
 fn a_replica_whose_segments_were_restarted_within_a_batch_is_rebuilt() {
     on_a_shard(|bench| rebuild_from_within_a_batch(bench, true));
+}
+
+#[test]
+fn a_handle_from_before_a_rebuild_is_stale_afterwards() {
+    on_a_shard(|bench| async move {
+        let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        let online = OnlineLog::of(&partition).unwrap();
+        bench.write(0, 10).await;
+        bench.shard.flusher.flush_throttled().await.unwrap();
+        replace_dir_by_file(&partition).await;
+        checkpoint(&bench).await;
+        let offline = OfflineLog::of(&partition).unwrap();
+        assert!(OnlineLog::of(&partition).is_err());
+        restore_dir(&partition).await;
+        rebuild(&bench, &recovery, &partition).await;
+
+        assert!(online.roll().await.unwrap_err().is_closed());
+        assert!(offline.discard(Discard::Stale).unwrap_err().is_closed());
+        offline.close();
+        OnlineLog::of(&partition).unwrap().roll().await.unwrap();
+        assert_eq!(timestamps(&bench, &partition).await, [10]);
+    });
+}
+
+#[test]
+fn an_operation_fails_if_its_replica_is_reassigned_away_while_it_waits() {
+    on_a_shard(|bench| async move {
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        bench.write(0, 10).await;
+        let (log, lock) =
+            (OnlineLog::of(&partition).unwrap(), bench.shard.maintenance.lock().await);
+        let mut locking = bench.shard.log_locks.lock(&partition);
+        assert!((&mut locking).now_or_never().is_none());
+        bench.change(&reassigned_away()).await;
+        drop(lock);
+        assert!(locking.await.is_err_and(|error| error.is_closed()));
+        assert!(log.dirty().await.unwrap_err().is_closed());
+    });
 }

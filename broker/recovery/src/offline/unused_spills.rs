@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use context::{Images, Router, ShardContext, Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{Log, LogError, LogStore, Proof, ReadRequest, RenameReason, last_batch_in};
+use local_store::log::{LogError, LogStore, Proof, RenameReason, last_batch_in};
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
@@ -110,11 +110,11 @@ impl UnusedSpills {
     /// Whether the replica has this batch, or its log start offset has passed it.
     async fn is_in_replica(self: Rc<Self>, id: PartitionId, batch: BatchHeader) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
-        let (start, end) = (partition.state.borrow().log_start_offset(), batch.next_offset());
+        let (start, end) = (partition.state().log_start_offset(), batch.next_offset());
         let is_synced = partition.is_offline()
             && partition.drive().is_online()
-            && end <= partition.log.synced_state().end_offset;
-        end <= start || is_synced || has_batch(&partition.flush_log(), &batch).await
+            && end <= partition.log_summary().synced_end;
+        end <= start || is_synced || partition.has_flushed(&batch).await
     }
 }
 
@@ -126,14 +126,6 @@ impl ReplicaObserver for UnusedSpills {
             }
         }
     }
-}
-
-/// Whether `log` has exactly this batch.
-pub(crate) async fn has_batch(log: &Log, batch: &BatchHeader) -> bool {
-    let offset = batch.base_offset;
-    let request = ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-    let read = log.read(request).await;
-    read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|found| found == *batch))
 }
 
 #[cfg(test)]
@@ -158,7 +150,7 @@ mod tests {
             bench.write(0, 10).await;
             bench.shard.flusher.flush_throttled().await.unwrap();
             let with_a_batch = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 });
-            let (spills, dir) = (UnusedSpills::new(&bench.shard), with_a_batch.unwrap().log.dir());
+            let (spills, dir) = (UnusedSpills::new(&bench.shard), with_a_batch.unwrap().dir());
             let disposal = spills.disposal_of(PartitionId { topic, index: 0 }, &dir).await;
             assert_eq!(disposal.unwrap(), RenameReason::UnconfirmedStray);
         });

@@ -166,7 +166,7 @@ impl AddingReplicas {
         }
         let lagging = small.iter().filter(|source| source.lag > 0);
         let mut new: Vec<_> = lagging.filter_map(|it| self.partitions.get(it.id)).collect();
-        new.retain(|partition| partition.state.borrow().is_untouched());
+        new.retain(|partition| partition.state().is_untouched());
         if new.len() > 1 && !self.disk.is_scarce() {
             self.reassigned.make_dirs(&new).await;
         }
@@ -262,7 +262,7 @@ impl AddingReplicas {
         let peer = PeerId { node: leader.0, shard };
         let Extended(mut copy, remote) = self.paged.call(peer, DescribePartition(id)).await?;
         copy.remote = remote.unwrap_or_default();
-        let lag = copy.end - partition.state.borrow().high_watermark();
+        let lag = copy.end - partition.state().high_watermark();
         Ok(Some(Source { id, reassignment: reassignment.id, peer, copy, lag }))
     }
 

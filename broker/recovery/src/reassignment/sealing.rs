@@ -13,7 +13,9 @@ use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use metadata::{Image, PartitionId, RaftGroupId};
 use raft_group::RaftIndex;
-use replica::{Backlog, Checkpointer, DiskState, HandoverStages, LeaderTracker, Partitions};
+use replica::{
+    Backlog, Checkpointer, DiskState, HandoverStages, LeaderTracker, OnlineLog, Partitions,
+};
 use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::time::{Instant, sleep, timeout};
@@ -155,7 +157,7 @@ impl SealResponder {
         let Some(partition) = self.partitions.get(id) else { return false };
         let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
-        let is_busy = partition.log.is_under_maintenance() || self.disk.is_full();
+        let is_busy = partition.is_under_maintenance() || self.disk.is_full();
         self.checkpointer.is_settled() && !self.handovers.is_in_progress(id) && (stays || !is_busy)
     }
 
@@ -175,7 +177,9 @@ impl SealResponder {
     /// replicas.
     async fn knows_holes(&self, id: PartitionId) -> bool {
         match self.partitions.get(id).filter(|_| is_shrinking(&self.images.current(), id)) {
-            Some(partition) => partition.log.list_segments().await.is_ok(),
+            Some(partition) => {
+                async { OnlineLog::of(&partition)?.list_segments().await }.await.is_ok()
+            }
             None => true,
         }
     }
@@ -246,7 +250,7 @@ impl SealResponder {
                 true => self.adding.copy_round(id, false).await.is_ok(),
                 false => self.has_applied_for(id, at.entry),
             };
-            let reached = self.partitions.get(id).map(|p| p.state.borrow().high_watermark());
+            let reached = self.partitions.get(id).map(|p| p.state().high_watermark());
             if is_whole && reached == Some(at.end) {
                 return true;
             }
@@ -259,7 +263,7 @@ impl SealResponder {
 
     /// Whether the partition's group has applied `entry` here, including log start offset changes.
     fn has_applied_for(&self, id: PartitionId, entry: u64) -> bool {
-        let group = self.partitions.get(id).map(|partition| partition.state.borrow().group());
+        let group = self.partitions.get(id).map(|partition| partition.state().group());
         let applied = group.and_then(|group| self.backlog.applied(group));
         applied.is_some_and(|applied| applied.0 >= entry)
     }
@@ -269,7 +273,7 @@ impl SealResponder {
         let sealed = self.check_seals(&asked).await;
         let group = |reassignment: &ReassignmentRef| {
             let partition = self.partitions.get(reassignment.partition())?;
-            let state = partition.state.borrow();
+            let state = partition.state();
             (state.leads() && state.is_sealed()).then_some(state.group())
         };
         let groups: Vec<Option<RaftGroupId>> = asked
@@ -289,7 +293,7 @@ impl SealResponder {
 
     fn end_under(&self, reassignment: &ReassignmentRef, barrier: RaftIndex) -> Option<SealedAt> {
         let partition = self.partitions.get(reassignment.partition())?;
-        let state = partition.state.borrow();
+        let state = partition.state();
         let is_whole = state.log_end_offset() == state.high_watermark();
         let holds = state.leads()
             && state.is_sealed()
@@ -352,7 +356,7 @@ mod tests {
         on_a_shard(|bench| async move {
             let (recovery, asked) = shrinking(&bench).await;
             let partition = bench.shard.partitions.get(asked.partition()).unwrap();
-            partition.log.append_missing(0..5).await.unwrap();
+            replica::fixture::log_of(&partition).append_missing(0..5).await.unwrap();
             let responder = recovery.part::<SealResponder>();
             bench.run_until(|| responder.remaining.is_verified(partition.id, asked.id)).await;
             assert_eq!(responder.near_copies(vec![asked]), [false]);

@@ -89,11 +89,11 @@ impl UncleanResponder {
         let Some(partition) = self.partitions.get(id) else {
             return if is_adding { Surveyed::Unusable } else { Surveyed::Unknown };
         };
-        if partition.is_offline() || (is_adding && partition.state.borrow().is_untouched()) {
+        if partition.is_offline() || (is_adding && partition.state().is_untouched()) {
             return Surveyed::Unusable;
         }
         let is_whole = self.repairer.first_hole(&partition).is_none();
-        let state = partition.state.borrow();
+        let state = partition.state();
         let (group, high_watermark) = (state.group(), state.high_watermark());
         let epoch = state.epochs().epoch_of(high_watermark - 1).unwrap_or(-1);
         let committed = ReplicaSurvey {
@@ -144,7 +144,7 @@ impl UncleanResponder {
         };
         self.adding.open_missing(&adding).await;
         let is_ready = |partition: &Rc<Partition>| {
-            let state = partition.state.borrow();
+            let state = partition.state();
             match state.is_adding() {
                 true => no_copies.is_some(),
                 false => self.offers.of(state.group()).is_none(),
@@ -163,9 +163,8 @@ impl UncleanResponder {
             return Vec::new();
         }
         let end = |partition: Option<Rc<Partition>>| {
-            let partition =
-                partition.filter(|it| self.partitions.still_has(it) && !it.is_offline())?;
-            let end = partition.state.borrow().high_watermark();
+            let partition = partition.filter(|it| it.is_online())?;
+            let end = partition.state().high_watermark();
             Some(SealedAt { end, leader_epoch: self.salvager.leader_epoch(&partition), entry: 0 })
         };
         frozen.into_iter().map(end).collect()

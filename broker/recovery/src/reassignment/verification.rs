@@ -11,9 +11,9 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use context::{ImageSubscriber, Images};
-use local_store::log::{Corruption, LogError, SegmentScrub};
+use local_store::log::LogError;
 use metadata::{ImageDelta, PartitionId};
-use replica::{Observers, Partition, Partitions, ReplicaShard};
+use replica::{LogScrub, Observers, OnlineLog, Partitions, ReplicaShard};
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -59,7 +59,7 @@ impl RemainingReplicas {
         if image.reassignment_of(id).is_none_or(|known| known.id != reassignment) {
             return false;
         }
-        if !is_shrinking(&image, id) || partition.log.end_offset() == 0 {
+        if !is_shrinking(&image, id) || partition.log_summary().end_offset == 0 {
             return true;
         }
         let mut verifications = self.verifications.borrow_mut();
@@ -85,33 +85,32 @@ impl RemainingReplicas {
 
     async fn verify_segment(&self, id: PartitionId, offset: i64) -> Progress {
         let _permit = self.reading.acquire(1).await;
-        let usable = self.partitions.get(id).filter(|it| it.files.are_usable());
-        let Some(partition) = usable else { return Progress::Retry };
-        let log_end = partition.log.end_offset();
-        let (end, result) = match partition.log.scrub(offset).await {
+        let Some(Ok(log)) = self.partitions.get(id).as_ref().map(OnlineLog::of) else {
+            return Progress::Retry;
+        };
+        let log_end = log.partition().log_summary().end_offset;
+        let (end, result) = match log.scrub(offset).await {
             Ok(Some(scrub)) => (scrub.end_offset(), read_paced(scrub).await),
             Ok(None) => (log_end, Ok(())),
             Err(error) => (offset, Err(error)),
         };
-        let is_same = self.partitions.still_has(&partition) && partition.files.are_usable();
         match result {
-            _ if !is_same => Progress::Retry,
-            Err(error) if !self.queue_repair(&partition, &error) || end == offset => {
-                Progress::Retry
-            }
+            Err(_) if log.check().is_err() => Progress::Retry,
+            Err(error) if !self.queue_repair(&log, &error) || end == offset => Progress::Retry,
             _ if end >= log_end => Progress::Done,
             _ => Progress::Next(end),
         }
     }
 
     /// Returns whether the error is corruption that now awaits its repair.
-    fn queue_repair(&self, partition: &Rc<Partition>, error: &LogError) -> bool {
+    fn queue_repair(&self, log: &OnlineLog, error: &LogError) -> bool {
+        let partition = log.partition();
         tracing::warn!(partition = partition.name(), %error, "failed to verify a replica that remains after a reassignment");
         let Some(base_offset) = error.corrupt_segment() else {
             self.observers.notify(|it| it.file_error(partition, error));
             return false;
         };
-        partition.log.note_corruption(base_offset, Corruption::Found);
+        log.note_corruption(base_offset);
         let has_room = !self.repairer.is_full();
         self.repairer.schedule_repair(partition.id, base_offset);
         has_room
@@ -126,7 +125,7 @@ enum Progress {
 }
 
 /// Takes half of the time, as a reassignment's copy does.
-async fn read_paced(mut scrub: SegmentScrub<'_>) -> Result<(), LogError> {
+async fn read_paced(mut scrub: LogScrub<'_>) -> Result<(), LogError> {
     loop {
         let began = Instant::now();
         if scrub.step().await?.is_done {

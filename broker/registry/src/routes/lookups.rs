@@ -14,7 +14,7 @@ use crate::error::ApiError;
 use crate::names::ALL_CONTEXTS;
 
 pub(super) fn cluster_id(call: &Call<'_>) -> Value {
-    let id = call.registry.broker.node().identity.get().map(|it| it.cluster_id.clone());
+    let id = call.registry.broker.node().cluster_id.get();
     let clusters = json!({"kafka-cluster": id, "schema-registry-cluster": "schema-registry"});
     json!({"scope": {"path": [], "clusters": clusters}})
 }

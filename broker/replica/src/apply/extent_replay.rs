@@ -25,8 +25,8 @@ use crate::extents::queue::ExtentQueues;
 use crate::flush::flusher::Flusher;
 use crate::flush::pace::Pace;
 use crate::format::extent_ref::ExtentRef;
+use crate::handles::maintenance::Maintenance;
 use crate::partitions::partition::Partition;
-use crate::partitions::table::Partitions;
 
 /// Why the batches that the WAL refers to cannot be recovered.
 #[derive(Debug, thiserror::Error)]
@@ -68,8 +68,7 @@ impl Default for ReplayState {
 
 /// Recovers the batches that the WAL refers to.
 pub struct ExtentReplay {
-    pub(crate) partitions: Partitions,
-    pub(crate) maintenance: Semaphore,
+    pub(crate) maintenance: Maintenance,
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) flusher: Rc<Flusher>,
     pub(crate) applier: Rc<Applier>,
@@ -125,9 +124,7 @@ impl ExtentReplay {
         let (replay, partition) = (self.clone(), partition.clone());
         let load = async move {
             match replay.load(&partition, &references).await {
-                Err(error) if replay.partitions.still_has(&partition) => {
-                    replay.state.failure.set(Some(error))
-                }
+                Err(error) if partition.is_owned.get() => replay.state.failure.set(Some(error)),
                 _ => replay.applier.end_loading_extents(),
             }
             replay.state.progress.notify_waiters();
@@ -148,7 +145,7 @@ impl ExtentReplay {
         for reference in references {
             let found =
                 read_extent(&partition.log.dir(), reference.start, reference.bytes()).await?;
-            if !self.partitions.still_has(partition) {
+            if !partition.is_owned.get() {
                 return Ok(());
             }
             for (header, batch, is_intact) in reference.batches(found) {
@@ -163,7 +160,7 @@ impl ExtentReplay {
             runtime::task::yield_if_needed().await;
         }
         if let (Some(first), Some(last)) = (corrupt.first(), corrupt.last())
-            && self.partitions.still_has(partition)
+            && partition.is_owned.get()
         {
             tracing::error!(
                 dir = %partition.log.dir().display(), batches = corrupt.len(),
@@ -199,8 +196,8 @@ impl ExtentReplay {
         let replay = &self.state;
         replay.references.take();
         if replay.has_corrupt_batches.take() {
-            let _lock = self.maintenance.acquire(1).await;
-            self.flusher.flush_to_segments(Pace::Urgent).await.map_err(UnreadableExtent)?;
+            let lock = self.maintenance.lock().await;
+            self.flusher.flush_to_segments(&lock, Pace::Urgent).await.map_err(UnreadableExtent)?;
             self.flusher.evict_all();
         }
         Ok(())

@@ -129,7 +129,7 @@ impl Salvager {
     /// Appends a batch of the broker's own, such as a transaction marker, to a partition that was
     /// salvaged. It is durable with the next checkpoint. Returns false unless the partition is frozen.
     pub fn append(&self, partition: &Rc<Partition>, mut batch: Vec<u8>) -> bool {
-        if !self.is_frozen(partition) {
+        if !partition.is_owned.get() || !self.is_frozen(partition) {
             return false;
         }
         // After a restart, the caller's earlier salvage may not have happened here.

@@ -26,7 +26,6 @@ use local_store::wal::Wal;
 use metadata::{METADATA_GROUP, METADATA_SHARD, PartitionId};
 use raft_group::{GroupError, RaftIndex};
 use runtime::Mutant;
-use runtime::sync::Semaphore;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
 
@@ -38,11 +37,11 @@ use crate::flush::pace::Pace;
 use crate::format::checkpoint::{log_name, owner, parse_log_name};
 use crate::format::offline_checkpoint::OfflineCheckpoint;
 use crate::handles::backlog::Backlog;
+use crate::handles::maintenance::{Maintenance, MaintenanceLock};
 use crate::handles::raft::Raft;
 use crate::hooks::cluster_events::ClusterEvents;
 use crate::hooks::hook::Hook;
 use crate::partitions::table::Partitions;
-use crate::partitions::tail_bytes::TailBytes;
 use crate::spill::spills::Spills;
 use crate::startup::recovered_logs::RecoveredLogs;
 
@@ -135,11 +134,10 @@ pub struct Checkpointer {
     pub(crate) shard: ShardContext,
     pub(crate) images: Images,
     pub(crate) partitions: Partitions,
-    pub(crate) tail: TailBytes,
     pub(crate) raft: Rc<Raft>,
     pub(crate) wal: Rc<Wal>,
     pub(crate) log_store: Rc<LogStore>,
-    pub(crate) maintenance: Semaphore,
+    pub(crate) maintenance: Maintenance,
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) spills: Rc<Spills>,
     pub(crate) events: Hook<dyn ClusterEvents>,
@@ -163,31 +161,35 @@ impl Checkpointer {
             || self
                 .extent_queues
                 .state
-                .is_checkpoint_due(WAL_FILES_MAX * self.shard.node.space().wal_file_bytes)
+                .is_checkpoint_due(WAL_FILES_MAX * self.shard.data.space.wal_file_bytes)
             || self.backlog.since_checkpoint() > replayed_bytes_max
             || self.state.last_checkpoint.get().elapsed() >= interval
     }
 
     /// Whether the WAL holds enough files to call for a checkpoint.
     pub fn wal_exceeds_limit(&self) -> bool {
-        self.wal.live_bytes() > WAL_FILES_MAX * self.shard.node.space().wal_file_bytes
+        self.wal.live_bytes() > WAL_FILES_MAX * self.shard.data.space.wal_file_bytes
     }
 
-    /// Writes a checkpoint of everything applied so far. The caller holds the maintenance lock.
-    pub async fn checkpoint(&self, pace: Pace) -> Result<(), CheckpointFailure> {
-        self.checkpoint_and(None, pace).await
+    /// Writes a checkpoint of everything applied so far.
+    pub async fn checkpoint(
+        &self,
+        lock: &MaintenanceLock,
+        pace: Pace,
+    ) -> Result<(), CheckpointFailure> {
+        self.checkpoint_and(lock, None, pace).await
     }
 
     /// Takes the maintenance lock and writes a checkpoint.
     pub async fn checkpoint_now(&self) -> Result<(), CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
-        self.checkpoint(Pace::Urgent).await
+        let lock = self.maintenance.lock().await;
+        self.checkpoint(&lock, Pace::Urgent).await
     }
 
     /// The last checkpoint, at a clean shutdown. Segments are closed as Kafka closes them, unless
     /// too many logs need it: each costs several file operations, even if it has long been idle.
     pub(crate) async fn final_checkpoint(&self) -> Result<(), CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
+        let lock = self.maintenance.lock().await;
         let closed_max = self.shard.node.config.stop_close_partitions_max;
         let open: Vec<_> = {
             let partitions = self.partitions.table();
@@ -195,7 +197,7 @@ impl Checkpointer {
             open.map(|partition| partition.id).take(closed_max.saturating_add(1)).collect()
         };
         let closes = open.len() <= closed_max;
-        self.checkpoint_and(closes.then_some(open), Pace::Urgent).await?;
+        self.checkpoint_and(&lock, closes.then_some(open), Pace::Urgent).await?;
         self.state.logs_closed.set(closes);
         Ok(())
     }
@@ -212,7 +214,7 @@ impl Checkpointer {
         if self.state.settled.get() {
             return self.checkpoint_now().await;
         }
-        let _lock = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.lock().await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
         let mut checkpoint = Checkpoint::load(&path).await?.unwrap_or_default();
         self.state.writer.take();
@@ -230,11 +232,12 @@ impl Checkpointer {
     }
 
     /// `to_close` lists the logs to close, if this is the last checkpoint and it closes any.
-    fn checkpoint_and(
-        &self,
+    fn checkpoint_and<'a>(
+        &'a self,
+        lock: &'a MaintenanceLock,
         to_close: Option<Vec<PartitionId>>,
         pace: Pace,
-    ) -> LocalBoxFuture<'_, Result<(), CheckpointFailure>> {
+    ) -> LocalBoxFuture<'a, Result<(), CheckpointFailure>> {
         Box::pin(async move {
             self.state.last_checkpoint.set(Instant::now());
             let settled = self.state.settled.get();
@@ -246,11 +249,11 @@ impl Checkpointer {
             // The unsynced batches of a replica that goes offline here must reach its spill log
             // first.
             let (mut applied, synced) = loop {
-                let applied = self.flusher.flush_to_segments(pace).await?;
+                let applied = self.flusher.flush_to_segments(lock, pace).await?;
                 let failures = self.spills.failures();
                 let partitions = update.partitions().await;
-                self.sync_one_by_one(&partitions, pace).await?;
-                let synced = self.sync_logs(partitions, leave).await?;
+                self.sync_one_by_one(lock, &partitions, pace).await?;
+                let synced = self.sync_logs(lock, partitions, leave).await?;
                 if failures == self.spills.failures() {
                     break (applied, synced);
                 }
@@ -294,8 +297,8 @@ impl Checkpointer {
     /// Writes the current log start offsets into the last checkpoint, so that older segments can be
     /// deleted. Needs no free space: on a full disk nothing can be flushed to segments, which a new
     /// checkpoint would require.
-    pub(crate) async fn amend_checkpoint(&self) -> Result<(), CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
+    pub async fn amend_checkpoint(&self) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.lock().await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
         let Some(checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
         let (mut amended, mut log_starts) = (Vec::new(), BTreeMap::new());
@@ -320,7 +323,7 @@ impl Checkpointer {
         Checkpoint::amend_log_starts(&path, log_starts).await?;
         for (partition, state) in amended {
             partition.log.mark_checkpointed(&state);
-            partition.follow_log_start(&self.tail);
+            partition.follow_log_start();
         }
         Ok(())
     }

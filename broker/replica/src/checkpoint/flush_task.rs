@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use context::ShardContext;
 use local_store::wal::Wal;
-use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time;
 
@@ -17,6 +16,7 @@ use crate::flush::flusher::Flusher;
 use crate::flush::pace::Pace;
 use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
+use crate::handles::maintenance::Maintenance;
 
 /// The delay before a failed flush (a full disk) is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct FlushTask {
     pub shard: ShardContext,
     pub wal: Rc<Wal>,
-    pub maintenance: Semaphore,
+    pub maintenance: Maintenance,
     pub backlog: Rc<Backlog>,
     pub disk: Rc<DiskState>,
     pub flusher: Rc<Flusher>,
@@ -58,12 +58,15 @@ impl FlushTask {
     }
 
     async fn flush_or_checkpoint(&self) -> Result<(), CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
-        let moved =
-            self.flusher.flush_to_segments(Pace::Background).await.map_err(CheckpointFailure::from);
+        let lock = self.maintenance.lock().await;
+        let moved = self
+            .flusher
+            .flush_to_segments(&lock, Pace::Background)
+            .await
+            .map_err(CheckpointFailure::from);
         let done = match moved {
             Ok(_) if self.checkpointer.checkpoint_is_due() => {
-                self.checkpointer.checkpoint(Pace::Background).await
+                self.checkpointer.checkpoint(&lock, Pace::Background).await
             }
             moved => moved.map(drop),
         };

@@ -16,6 +16,7 @@ use crate::checkpoint::log_state::{log_checkpoint, within_segments};
 use crate::checkpoint::update::CheckpointUpdate;
 use crate::flush::pace::Pace;
 use crate::format::checkpoint::log_name;
+use crate::handles::maintenance::MaintenanceLock;
 use crate::partitions::partition::Partition;
 
 /// Logs are synced one by one for at most this fraction of the checkpoint interval.
@@ -26,6 +27,7 @@ impl Checkpointer {
     /// concurrently would delay requests.
     pub(crate) async fn sync_one_by_one(
         &self,
+        lock: &MaintenanceLock,
         all: &[Rc<Partition>],
         pace: Pace,
     ) -> Result<(), LogError> {
@@ -49,7 +51,7 @@ impl Checkpointer {
             let synced =
                 self.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
             if let Some(Err(error)) = synced.await?.pop() {
-                self.spills.contain_failure(partition, error)?;
+                self.spills.contain_failure(lock, partition, error)?;
             }
             self.flusher.pause_after_write(began.elapsed(), pace).await;
         }
@@ -59,6 +61,7 @@ impl Checkpointer {
     /// Returns the durable state of each partition's log, except for those that fail.
     pub(crate) async fn sync_logs(
         &self,
+        lock: &MaintenanceLock,
         partitions: Vec<Rc<Partition>>,
         leave: Leave,
     ) -> Result<Vec<(Rc<Partition>, Rc<Log>, LogState)>, CheckpointFailure> {
@@ -79,7 +82,7 @@ impl Checkpointer {
         for ((partition, log), state) in unsynced.into_iter().zip(logs).zip(states) {
             match state {
                 Ok(state) => synced.push((partition, log, state)),
-                Err(error) => self.spills.contain_failure(&partition, error)?,
+                Err(error) => self.spills.contain_failure(lock, &partition, error)?,
             }
         }
         Ok(synced)
@@ -96,7 +99,7 @@ impl Checkpointer {
             // The state of a spill log is meaningless without the spill log. A partition is empty
             // again if its leader has stepped down meanwhile, before the first commit.
             if Rc::ptr_eq(&log, &partition.flush_log()) && partition.is_checkpointed() {
-                if self.partitions.still_has(&partition) {
+                if partition.is_owned.get() {
                     partition.mark.take();
                 }
                 update.put(log_name(partition.id), log_checkpoint(&partition, state)).await?;
@@ -117,14 +120,14 @@ impl Checkpointer {
     /// Follows a durable checkpoint that holds `state`. The partition's mark stays set only if the
     /// partition differs from that checkpoint.
     pub(crate) fn log_checkpointed(&self, partition: &Rc<Partition>, state: LogState) {
-        if !self.partitions.still_has(partition) {
+        if !partition.is_owned.get() {
             return partition.mark.set();
         }
         let (has_changed, start) =
             (partition.mark.take(), partition.state.borrow().log_start_offset());
         partition.flush_log().mark_checkpointed(&within_segments(state));
         partition.state.borrow_mut().release_aborted(state.end_offset);
-        partition.follow_log_start(&self.tail);
+        partition.follow_log_start();
         // An offline replica keeps its mark, because its spill log sets none.
         if !has_changed
             && partition.state.borrow().log_start_offset() == start

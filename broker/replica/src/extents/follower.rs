@@ -278,7 +278,7 @@ impl Follower {
         for (nth, term, run) in runs {
             let is_wanted = || {
                 stored.borrow().is_some()
-                    && self.partitions.still_has(&partition)
+                    && partition.is_owned.get()
                     && matches!(self.readiness(group, &run), Readiness::Now(_))
             };
             let fill = |buffer: &mut AlignedBuf| buffer.extend_from_slice(&run.batches);

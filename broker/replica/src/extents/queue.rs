@@ -111,7 +111,7 @@ impl ExtentQueues {
         let log = &partition.log;
         // Small segments would cause a checkpoint after every flush.
         if log.extents_await_checkpoint()
-            && state.config().segment_bytes >= self.shard.node.space().backlog_bytes_max as u64
+            && state.config().segment_bytes >= self.shard.data.space.backlog_bytes_max as u64
         {
             self.state.awaits_checkpoint.set(true);
         }

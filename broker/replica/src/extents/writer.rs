@@ -76,7 +76,7 @@ impl Writer<'_> {
         let generation = self.partition.state.borrow().leadership_generation();
         let first =
             self.partition.extents.stages().queued.front().map(|it| it.leadership_generation);
-        first == Some(generation) && self.queues.partitions.still_has(self.partition)
+        first == Some(generation) && self.partition.is_owned.get()
     }
 
     fn pop(&self, batches: usize) {

@@ -14,7 +14,6 @@ use metadata::PartitionId;
 use partition::cached_bytes;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::layout;
-use runtime::sync::Semaphore;
 use runtime::time::{self, Instant};
 use runtime::{Mutant, task};
 
@@ -22,6 +21,7 @@ use crate::extents::queue::ExtentQueues;
 use crate::flush::cached_writes::{CachedWrites, RELEASED_BYTES_MIN};
 use crate::flush::pace::Pace;
 use crate::handles::backlog::{Backlog, FlushInProgress};
+use crate::handles::maintenance::{Maintenance, MaintenanceLock};
 use crate::partitions::partition::Partition;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::spill::backfill::backfill_spills;
@@ -56,7 +56,7 @@ pub struct Flusher {
     pub(crate) shard: ShardContext,
     pub(crate) tail: TailBytes,
     pub(crate) log_store: Rc<LogStore>,
-    pub(crate) maintenance: Semaphore,
+    pub(crate) maintenance: Maintenance,
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) spills: Rc<Spills>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
@@ -66,10 +66,11 @@ pub struct Flusher {
 impl Flusher {
     /// Flushes everything applied so far to segments, releases the Raft payloads and evicts the
     /// oldest cached batches. Returns the last flushed entry of each group.
-    pub fn flush_to_segments(
-        &self,
+    pub fn flush_to_segments<'a>(
+        &'a self,
+        lock: &'a MaintenanceLock,
         pace: Pace,
-    ) -> LocalBoxFuture<'_, Result<BTreeMap<RaftGroupId, RaftIndex>, LogError>> {
+    ) -> LocalBoxFuture<'a, Result<BTreeMap<RaftGroupId, RaftIndex>, LogError>> {
         Box::pin(async move {
             let applied = self.backlog.all_applied();
             self.extent_queues.state.flush_begins();
@@ -77,16 +78,17 @@ impl Flusher {
             // A replica that goes offline in one pass is flushed to its spill log in the next.
             let mut failures = None;
             while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
-                backfill_spills(&self.spills).await?;
+                backfill_spills(lock, &self.spills).await?;
                 let logs = self.backlog.dirty_logs();
                 self.log_store.make_dirs(&logs).await?;
                 let mut work = FlushInProgress::take(&self.backlog);
-                let ends = self.flush_all_extents(work.left.make_contiguous()).await?;
+                let ends = self.flush_all_extents(lock, work.left.make_contiguous()).await?;
                 while !work.left.is_empty() {
                     let left = work.left.make_contiguous();
                     let together = &left[..concurrent_flush_count(left)];
-                    let moved =
-                        together.iter().map(|p| self.flush_partition(p, ends.get(&p.id), pace));
+                    let moved = together
+                        .iter()
+                        .map(|p| self.flush_partition(lock, p, ends.get(&p.id), pace));
                     let moved = join_all(moved).await;
                     work.done(moved)?;
                 }
@@ -99,14 +101,15 @@ impl Flusher {
 
     /// Flushes pending batches at a throttled pace, which leaves little for the next checkpoint.
     pub async fn flush_throttled(&self) -> Result<(), LogError> {
-        let _lock = self.maintenance.acquire(1).await;
-        self.flush_to_segments(Pace::Throttled).await.map(drop)
+        let lock = self.maintenance.lock().await;
+        self.flush_to_segments(&lock, Pace::Throttled).await.map(drop)
     }
 
     /// `until` is the result of [`Flusher::flush_extents`], if this pass has called it for the
     /// partition.
     async fn flush_partition(
         &self,
+        lock: &MaintenanceLock,
         partition: &Rc<Partition>,
         until: Option<&i64>,
         pace: Pace,
@@ -115,7 +118,7 @@ impl Flusher {
         // end.
         let until = match until {
             Some(until) => *until,
-            None => self.flush_extents(partition).await?,
+            None => self.flush_extents(lock, partition).await?,
         };
         let log = partition.flush_log();
         while partition.state.borrow().flushed_end() < until {
@@ -140,7 +143,7 @@ impl Flusher {
             }
             let aborted = partition.state.borrow().transactions().aborted_among(&batches);
             if let Err(error) = log.append(&batches, &aborted).await {
-                return self.spills.contain_failure(partition, error);
+                return self.spills.contain_failure(lock, partition, error);
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());
             self.shard.metrics.destaged_bytes.add(bytes as u64);
@@ -189,12 +192,13 @@ impl Flusher {
     /// [`Flusher::flush_extents`] for those of `partitions` that have any, concurrently.
     async fn flush_all_extents(
         &self,
+        lock: &MaintenanceLock,
         partitions: &[Rc<Partition>],
     ) -> Result<BTreeMap<PartitionId, i64>, LogError> {
         let partitions: Vec<_> = partitions.iter().filter(|it| has_unflushed_extents(it)).collect();
         let mut ends = BTreeMap::new();
         for together in partitions.chunks(CONCURRENT_SYNCS_MAX) {
-            let flushed = join_all(together.iter().map(|it| self.flush_extents(it))).await;
+            let flushed = join_all(together.iter().map(|it| self.flush_extents(lock, it))).await;
             for (partition, end) in together.iter().zip(flushed) {
                 ends.insert(partition.id, end?);
             }
@@ -204,8 +208,12 @@ impl Flusher {
 
     /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset
     /// up to which the flush continues: at most the high watermark at the call, and 0 if the replica
-    /// has gone offline. The caller holds the maintenance lock.
-    pub(crate) async fn flush_extents(&self, partition: &Rc<Partition>) -> Result<i64, LogError> {
+    /// has gone offline.
+    async fn flush_extents(
+        &self,
+        lock: &MaintenanceLock,
+        partition: &Rc<Partition>,
+    ) -> Result<i64, LogError> {
         let mut until = partition.state.borrow().high_watermark();
         if let Some(limit) = self.extent_queues.flush_limit(partition) {
             self.backlog.mark_dirty(partition);
@@ -229,7 +237,7 @@ impl Flusher {
         };
         // Boxed to keep the future of every flush small.
         if let Err(error) = Box::pin(stored).await {
-            return self.spills.contain_failure(partition, error).map(|()| 0);
+            return self.spills.contain_failure(lock, partition, error).map(|()| 0);
         }
         partition.state.borrow_mut().mark_flushed(end);
         self.shard.metrics.destaged_bytes.add(batches.iter().map(|batch| batch.len() as u64).sum());
@@ -313,12 +321,12 @@ mod tests {
     fn a_pause_after_a_slow_write_ends_when_a_checkpoint_waits() {
         on_a_shard(|bench| async move {
             let (shard, slow) = (&bench.shard, Duration::from_secs(3_600));
-            let lock = shard.maintenance.acquire(1).await;
+            let lock = shard.maintenance.lock().await;
             let pause = async {
                 shard.flusher.pause_after_write(slow, Pace::Background).await;
                 drop(lock);
             };
-            let both = join(pause, shard.maintenance.acquire(1));
+            let both = join(pause, shard.maintenance.lock());
             assert!(time::timeout(slow / 60, both).await.is_ok());
         });
     }

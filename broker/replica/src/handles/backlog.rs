@@ -120,7 +120,7 @@ impl Backlog {
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
-        self.shard.node.space().backlog_bytes_max
+        self.shard.data.space.backlog_bytes_max
     }
 
     pub(crate) fn flush_threshold(&self) -> usize {

@@ -150,7 +150,7 @@ impl DiskState {
             return;
         }
         let all_shards = unchecked.get().saturating_mul(self.shard.count as u64);
-        if all_shards >= self.shard.node.space().reserve_bytes / UNCHECKED_SHARE {
+        if all_shards >= self.shard.data.space.reserve_bytes / UNCHECKED_SHARE {
             unchecked.set(0);
             self.observers.notify(|it| it.space_consumed());
         }

@@ -2,5 +2,6 @@
 
 pub(crate) mod backlog;
 pub(crate) mod disk_state;
+pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod raft;

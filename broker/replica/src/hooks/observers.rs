@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 
 use local_store::log::LogError;
 
+use crate::handles::maintenance::MaintenanceLock;
 use crate::partitions::partition::Partition;
 
 /// A feature that follows the replicas of a shard. Every event is ignored by default.
@@ -22,9 +23,15 @@ pub trait ReplicaObserver {
     /// The config of a partition's topic has changed, or whether it has other replicas.
     fn config_changed(self: Rc<Self>, partition: &Rc<Partition>) {}
 
-    /// A write or sync of a partition's segments has failed. The maintenance lock is held. The
-    /// flush fails too, unless an observer starts a spill log ([`crate::Spills::begin`]).
-    fn write_failed(self: Rc<Self>, partition: &Rc<Partition>, error: &LogError) {}
+    /// A write or sync of a partition's segments has failed. The flush fails too, unless an observer
+    /// starts a spill log ([`crate::Spills::begin`]).
+    fn write_failed(
+        self: Rc<Self>,
+        lock: &MaintenanceLock,
+        partition: &Rc<Partition>,
+        error: &LogError,
+    ) {
+    }
 
     /// An operation on a partition's files has failed outside the write path.
     fn file_error(self: Rc<Self>, partition: &Partition, error: &LogError) {}

@@ -27,7 +27,6 @@ use local_store::log::Proof;
 use metadata::{ImageDelta, PartitionId, PartitionPlacement, Topic};
 use runtime::Mutant;
 use runtime::shards::ShardId;
-use runtime::sync::{Permit, Semaphore};
 use runtime::task::{Class, yield_if_slice_used};
 use runtime::time::sleep;
 
@@ -36,6 +35,7 @@ use crate::apply::handover_stages::{HandoverStages, Stage};
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::log_state::log_checkpoint;
 use crate::flush::pace::Pace;
+use crate::handles::maintenance::{Maintenance, MaintenanceLock};
 use crate::hosting::adopter::Adopter;
 use crate::hosting::log_opener::LogOpener;
 use crate::hosting::reassigned_replicas::ReassignedReplicas;
@@ -66,7 +66,7 @@ pub(crate) struct Handover {
     pub shard: ShardContext,
     pub images: Images,
     pub partitions: Partitions,
-    pub maintenance: Semaphore,
+    pub maintenance: Maintenance,
     pub traffic: Rc<TrafficCounters>,
     pub spills: Rc<Spills>,
     pub producers: Rc<ProducerLimiter>,
@@ -200,13 +200,13 @@ impl Handover {
     }
 
     /// Writes a checkpoint, as soon as that is possible, and returns the maintenance lock.
-    async fn checkpoint(&self) -> Permit {
+    async fn checkpoint(&self) -> MaintenanceLock {
         while !self.checkpointer.is_settled() {
             sleep(POLL_INTERVAL).await;
         }
         loop {
-            let lock = self.maintenance.acquire(1).await;
-            let Err(error) = self.checkpointer.checkpoint(Pace::Urgent).await else {
+            let lock = self.maintenance.lock().await;
+            let Err(error) = self.checkpointer.checkpoint(&lock, Pace::Urgent).await else {
                 return lock;
             };
             drop(lock);

@@ -29,7 +29,7 @@ use crate::handles::backlog::Backlog;
 use crate::hooks::cold_logs::ColdLogs;
 use crate::hooks::hook::Hook;
 use crate::hooks::observers::Observers;
-use crate::partitions::files::compacted_offset;
+use crate::partitions::log_summary::LogSummary;
 use crate::partitions::partition::Partition;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::partitions::traffic::TrafficCounters;
@@ -40,7 +40,7 @@ use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs};
 
 /// The segment store of one shard.
 pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
-    let descriptors = node.descriptors.get().copied().unwrap_or_default();
+    let descriptors = node.setup.descriptors.unwrap_or_default();
     let defaults = LogStoreOptions::default();
     LogStore::new(LogStoreOptions {
         open_files_max: descriptors.segment_files_per_shard,
@@ -164,20 +164,8 @@ impl LogOpener {
             producers,
             cold_log: self.decode_cold_log(extra.sections),
             handovers: extra.handovers,
+            purge: Purge::default(),
         };
-        let mut state =
-            PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
-        // Another stream's entry outlives this shard's first checkpoint, and must lose against it.
-        if recovered.as_ref().is_some_and(|log| log.sole_stream != Some(self.shard.id.0))
-            && self.images.current().format_version() >= FormatVersion::V5
-        {
-            state.count_shard_move();
-        }
-        // No request waits yet.
-        let _ = state.observe_epoch(placement.leader_epoch);
-        if leads {
-            state.lead(placement.leader_epoch);
-        }
         let drives = &self.shard.node.drives;
         let drive = match &recovered {
             Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments))),
@@ -191,7 +179,21 @@ impl LogOpener {
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.log_store, dir, topic.id.0, config, segments);
-        *state.purge_mut() = Purge::restore(extra.purge, compacted_offset(&log));
+        let purge = Purge::restore(extra.purge, LogSummary::of(&log).compacted_offset());
+        let stored = StoredLog { purge, ..stored };
+        let mut state =
+            PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
+        // Another stream's entry outlives this shard's first checkpoint, and must lose against it.
+        if recovered.as_ref().is_some_and(|log| log.sole_stream != Some(self.shard.id.0))
+            && self.images.current().format_version() >= FormatVersion::V5
+        {
+            state.count_shard_move();
+        }
+        // No request waits yet.
+        let _ = state.observe_epoch(placement.leader_epoch);
+        if leads {
+            state.lead(placement.leader_epoch);
+        }
         self.protect_surplus(&log, placement, log_state.end_offset);
         let partition = self.new_partition(state, log, self.images.current().index);
         partition.drive.replace(drive);
@@ -257,6 +259,8 @@ impl LogOpener {
             log,
             incarnation: self.state.incarnations.replace(self.state.incarnations.get() + 1),
             files: Default::default(),
+            is_owned: Cell::new(false),
+            tail: self.tail.clone(),
             waiters: RefCell::new(Waiters::new(id)),
             load: Default::default(),
             queued: Cell::new(false),

@@ -27,13 +27,13 @@ use local_store::log::{
 };
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
-use runtime::sync::Semaphore;
 use runtime::task::Class;
 use runtime::time::sleep;
 
 use crate::apply::handover_stages::HandoverStages;
 use crate::checkpoint::checkpointer::{CheckpointFailure, Checkpointer};
 use crate::flush::pace::Pace;
+use crate::handles::maintenance::Maintenance;
 use crate::handles::membership::Membership;
 use crate::hosting::log_opener::LogOpener;
 use crate::partitions::partition::Partition;
@@ -72,7 +72,7 @@ pub struct ReassignedReplicas {
     pub(crate) partitions: Partitions,
     pub(crate) membership: Membership,
     pub(crate) log_store: Rc<LogStore>,
-    pub(crate) maintenance: Semaphore,
+    pub(crate) maintenance: Maintenance,
     pub(crate) spills: Rc<Spills>,
     pub(crate) checkpointer: Rc<Checkpointer>,
     pub(crate) handovers: Rc<HandoverStages>,
@@ -121,7 +121,7 @@ impl ReassignedReplicas {
     /// Creates the directories of adding replicas together. Their first appends would each wait for
     /// several syncs, one after the other. Those appends also report any error.
     pub async fn make_dirs(&self, partitions: &[Rc<Partition>]) {
-        let _lock = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.lock().await;
         let is_usable = |it: &&Rc<Partition>| it.files.are_usable();
         let logs: Vec<_> = partitions.iter().filter(is_usable).map(|it| it.log.clone()).collect();
         if self.log_store.make_dirs(&logs).await.is_ok() {
@@ -224,7 +224,7 @@ impl ReassignedReplicas {
         if left.iter().all(|removed| removed.unflushed.is_empty()) {
             return;
         }
-        let _lock = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.lock().await;
         for removed in left {
             if let Err(error) = removed.flush().await {
                 tracing::warn!(
@@ -282,25 +282,22 @@ impl ReassignedReplicas {
         partition: &Rc<Partition>,
         start: i64,
     ) -> Result<Rc<Partition>, CheckpointFailure> {
-        let _lock = self.maintenance.acquire(1).await;
+        let lock = self.maintenance.lock().await;
         if partition.state.borrow().high_watermark() >= start {
             return Ok(partition.clone());
         }
         if partition.is_offline() {
-            self.spills.skip_expired(partition, start);
+            self.spills.skip_expired(&lock, partition, start);
             partition.state.borrow_mut().advance_log_start(start);
             partition.log.delete_before(start);
             return Ok(partition.clone());
         }
         let replacement = self.empty_from(partition, start);
-        if !self.partitions.still_has(partition) {
-            let dir = partition.log.dir().to_path_buf();
-            return Err(LogError::Deleted { dir }.into());
-        }
+        partition.check_owned()?;
         self.partitions.insert(replacement.clone());
         self.logs.close(std::slice::from_ref(partition));
         let gone = async {
-            self.checkpointer.checkpoint(Pace::Urgent).await?;
+            self.checkpointer.checkpoint(&lock, Pace::Urgent).await?;
             let reason = RenameReason::Deletion(Proof::Expired);
             self.log_store.remove_logs(std::slice::from_ref(&partition.log), reason).await?;
             Ok(())

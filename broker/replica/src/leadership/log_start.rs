@@ -17,7 +17,7 @@ use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
 use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
-use crate::partitions::table::Partitions;
+use crate::partitions::proof::Expired;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
 use crate::read::found_offset::LookupError;
 use crate::read::lookups::OffsetLookup;
@@ -46,7 +46,6 @@ impl From<LookupError> for DeleteRecordsError {
 
 /// Moves log start offsets through the Raft log.
 pub struct LogStartProposer {
-    pub(crate) partitions: Partitions,
     pub(crate) membership: Membership,
     pub(crate) raft: Rc<Raft>,
     pub(crate) lookups: Rc<OffsetLookup>,
@@ -120,9 +119,10 @@ impl LogStartProposer {
     ///
     /// A start offset that did not come from the Raft log is proposed too: earlier releases
     /// advanced it on each replica separately.
-    pub async fn replicate_log_start(&self, partition: &Rc<Partition>, expired: i64) {
+    pub async fn replicate_log_start(&self, partition: &Rc<Partition>, expired: Option<Expired>) {
+        let expired = expired.map_or(0, |expired| expired.0);
         let propose = async {
-            while self.partitions.still_has(partition) {
+            while partition.is_owned.get() {
                 let (to, replicated) = {
                     let state = partition.state.borrow();
                     let to = expired.min(state.high_watermark()).max(state.earliest_offset());
@@ -155,7 +155,7 @@ impl LogStartProposer {
         body: &[u8],
     ) -> Result<bool, LookupError> {
         let state = partition.state.borrow();
-        if !state.accepts_batches() {
+        if !partition.is_owned.get() || !state.accepts_batches() {
             return Err(LookupError::NotLeader);
         }
         if !self

@@ -3,14 +3,17 @@
 //! A leader, a follower and an adding replica can each be offline, and a reset can overlap with a
 //! change of role. The condition is kept beside the pure state because it owns an open log.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use context::drives::Drive;
-use local_store::log::Log;
+use local_store::log::{Log, LogError, ReadBatches, ReadRequest};
+use record::BatchHeader;
 
 use self::Condition::{Offline, OfflineWhileResetting, Online, Resetting};
+use crate::partitions::log_summary::LogSummary;
 
 #[derive(Default)]
 enum Condition {
@@ -27,46 +30,55 @@ enum Condition {
 
 /// Whether a replica's log may be used, and what replaces it if not.
 #[derive(Default)]
-pub struct Files(RefCell<Condition>);
+pub(crate) struct Files {
+    condition: RefCell<Condition>,
+    /// Increases whenever the replica goes offline or online.
+    generation: Cell<u64>,
+}
 
 impl Files {
     /// Whether the log is online and the directory holds its own files.
     pub fn are_usable(&self) -> bool {
-        matches!(*self.0.borrow(), Online)
+        matches!(*self.condition.borrow(), Online)
     }
 
     /// Whether the replica is offline.
     pub fn are_offline(&self) -> bool {
-        matches!(*self.0.borrow(), Offline(_) | OfflineWhileResetting(_))
+        matches!(*self.condition.borrow(), Offline(_) | OfflineWhileResetting(_))
     }
 
     /// Whether the directory still has the files of the partition that this one replaces.
     pub fn are_resetting(&self) -> bool {
-        matches!(*self.0.borrow(), Resetting | OfflineWhileResetting(_))
+        matches!(*self.condition.borrow(), Resetting | OfflineWhileResetting(_))
     }
 
     /// The spill log of an offline replica.
     pub fn spill(&self) -> Option<Spill> {
-        match &*self.0.borrow() {
+        match &*self.condition.borrow() {
             Online | Resetting => None,
             Offline(spill) | OfflineWhileResetting(spill) => Some(spill.clone()),
         }
     }
 
+    pub fn generation(&self) -> u64 {
+        self.generation.get()
+    }
+
     /// Goes offline with `spill`, or online without one. Returns the previous spill log.
-    pub(crate) fn replace_spill(&self, spill: Option<Spill>) -> Option<Spill> {
+    pub fn replace_spill(&self, spill: Option<Spill>) -> Option<Spill> {
         let previous = self.spill();
         self.enter(spill, self.are_resetting());
         previous
     }
 
     /// Begins or ends a reset.
-    pub(crate) fn set_resetting(&self, is_resetting: bool) {
+    pub fn set_resetting(&self, is_resetting: bool) {
         self.enter(self.spill(), is_resetting);
     }
 
     fn enter(&self, spill: Option<Spill>, is_resetting: bool) {
-        self.0.replace(match (spill, is_resetting) {
+        self.generation.update(|it| it + u64::from(spill.is_some() != self.are_offline()));
+        self.condition.replace(match (spill, is_resetting) {
             (None, false) => Online,
             (None, true) => Resetting,
             (Some(spill), false) => Offline(spill),
@@ -75,18 +87,43 @@ impl Files {
     }
 }
 
-/// The offset below which `log` is compacted; 0 if compaction has changed none of its records.
-pub fn compacted_offset(log: &Log) -> i64 {
-    Some(log.cleaned_offset()).filter(|offset| *offset > log.log_start_offset()).unwrap_or(0)
-}
-
 /// Where an offline replica flushes committed batches.
 #[derive(Clone)]
 pub struct Spill {
     /// Makes the directory name unique.
     pub(crate) id: u64,
     /// The batches.
-    pub log: Rc<Log>,
+    pub(crate) log: Rc<Log>,
     /// The drive that holds them.
     pub drive: Arc<Drive>,
+}
+
+impl Spill {
+    /// Its directory.
+    pub fn dir(&self) -> Rc<PathBuf> {
+        self.log.dir()
+    }
+
+    /// Its offsets and size.
+    pub fn summary(&self) -> LogSummary {
+        LogSummary::of(&self.log)
+    }
+
+    /// Whether all its batches are durable.
+    pub fn is_synced(&self) -> bool {
+        self.log.state_if_synced().is_some()
+    }
+
+    /// Reads at least one batch, from the one that contains `offset` on.
+    pub async fn read(&self, offset: i64, bytes_max: usize) -> Result<ReadBatches, LogError> {
+        self.log
+            .read(ReadRequest { offset, bytes_max, min_one_batch: true, offset_end: i64::MAX })
+            .await
+    }
+
+    /// The base offset of the batch that contains `offset`, which may also be the end of the log.
+    pub async fn batch_start(&self, offset: i64) -> Result<i64, LogError> {
+        let first = self.read(offset, 1).await?;
+        Ok(BatchHeader::parse(&first.bytes).map_or(offset, |header| header.base_offset))
+    }
 }

@@ -3,8 +3,10 @@
 pub(crate) mod extents;
 pub(crate) mod files;
 pub(crate) mod load;
+pub(crate) mod log_summary;
 pub(crate) mod partition;
 pub(crate) mod passes;
+pub(crate) mod proof;
 pub(crate) mod table;
 pub(crate) mod tail_bytes;
 pub(crate) mod traffic;

@@ -1,20 +1,27 @@
 //! A partition on its shard: its state machine, its files and the requests that wait on it.
+//!
+//! Other crates read the state, and change it only by the events here. They reach the log through the
+//! handles in `jobs/`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use context::drives::{Drive, DriveLease};
 use local_store::checkpoint::{ChangeMark, Tracked};
-use local_store::log::Log;
+use local_store::log::{LeaderEpochs, Log, LogError, ReadRequest};
 use metadata::{PartitionId, TopicId};
-use partition::{PartitionState, Wake};
+use partition::{ColdLog, PartitionState, ProducerStates, Purge, Wake};
+use record::BatchHeader;
 use runtime::sync::Semaphore;
 
 use crate::format::replica_drives::ReplicaDrives;
 use crate::partitions::extents::PartitionExtents;
-use crate::partitions::files::Files;
+use crate::partitions::files::{Files, Spill};
 use crate::partitions::load::PartitionLoad;
+use crate::partitions::log_summary::LogSummary;
+use crate::partitions::proof::Obsolete;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::partitions::traffic::TopicTraffic;
 use crate::partitions::waiters::Waiters;
@@ -24,11 +31,11 @@ pub struct Partition {
     /// The topic id and partition index.
     pub id: PartitionId,
     /// Offsets and caches.
-    pub state: Tracked<PartitionState>,
+    pub(crate) state: Tracked<PartitionState>,
     /// Set by every mutable borrow of `state`, and by every change of `log`.
     pub(crate) mark: Rc<ChangeMark>,
     /// Segments.
-    pub log: Rc<Log>,
+    pub(crate) log: Rc<Log>,
     /// Its recent traffic.
     pub load: PartitionLoad,
     /// The drive that holds `log`.
@@ -36,7 +43,11 @@ pub struct Partition {
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     pub(crate) incarnation: u64,
     /// Whether `log` may be used.
-    pub files: Files,
+    pub(crate) files: Files,
+    /// Whether it is in the shard's table: it has been neither removed nor replaced by a reset.
+    pub(crate) is_owned: Cell<bool>,
+    /// The size of the shard's tail caches.
+    pub(crate) tail: TailBytes,
     /// Produce and fetch requests that wait on this partition.
     pub waiters: RefCell<Waiters>,
     /// Set while the partition is queued for a flush to segments.
@@ -46,20 +57,118 @@ pub struct Partition {
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
     /// Its batches on their way to the segment past the WAL.
-    pub extents: PartitionExtents,
+    pub(crate) extents: PartitionExtents,
     /// The counters of the partition's topic on this shard.
     pub(crate) traffic: Rc<TopicTraffic>,
 }
 
 impl Partition {
-    /// Whether the partition is queued for a flush to segments.
-    pub fn is_queued(&self) -> bool {
-        self.queued.get()
+    /// Its offsets and caches. The borrow must not be held across an await.
+    #[inline]
+    pub fn state(&self) -> Ref<'_, PartitionState> {
+        self.state.borrow()
+    }
+
+    /// The offsets and the size of its segments.
+    pub fn log_summary(&self) -> LogSummary {
+        LogSummary::of(&self.log)
+    }
+
+    /// The directory of its segments.
+    pub fn dir(&self) -> Rc<PathBuf> {
+        self.log.dir()
+    }
+
+    /// Fails if the partition has been removed from the shard, or replaced by a reset.
+    pub fn check_owned(&self) -> Result<(), LogError> {
+        match self.is_owned.get() {
+            true => Ok(()),
+            false => Err(LogError::Deleted { dir: self.dir().to_path_buf() }),
+        }
+    }
+
+    /// Whether the shard owns the replica, and its segments are its own and work.
+    pub fn is_online(&self) -> bool {
+        self.is_owned.get() && self.files.are_usable()
+    }
+
+    /// Whether the shard owns the replica, and it leads in this epoch.
+    pub fn leads_in(&self, leader_epoch: i32) -> bool {
+        let state = self.state();
+        self.is_owned.get() && state.leads() && state.leader_epoch() == leader_epoch
+    }
+
+    /// The spill log of an offline replica.
+    pub fn spill(&self) -> Option<Spill> {
+        self.files.spill()
+    }
+
+    /// The base offset of a segment that the log has found corrupt or missing by itself.
+    pub fn corrupt_segment(&self) -> Option<i64> {
+        self.log.corrupt_segment()
+    }
+
+    /// Whether compaction, retention or a repair is changing closed segments.
+    pub fn is_under_maintenance(&self) -> bool {
+        self.log.is_under_maintenance()
+    }
+
+    /// Whether the replica has flushed exactly this batch.
+    pub async fn has_flushed(&self, batch: &BatchHeader) -> bool {
+        let offset = batch.base_offset;
+        let request =
+            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        if !self.is_owned.get() || self.files.are_resetting() {
+            return false;
+        }
+        let read = self.flush_log().read(request).await;
+        self.is_owned.get()
+            && read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|it| it == *batch))
+    }
+
+    /// Advances the log start offset, at most to the high watermark. Returns whether it moved.
+    pub fn delete_records(&self, proof: Obsolete) -> bool {
+        let mut state = self.state.borrow_mut();
+        let has_moved = state.advance_log_start(proof.end_offset());
+        self.log.delete_before(state.log_start_offset());
+        has_moved
+    }
+
+    /// Advances the log start offset once the next checkpoint has recorded that.
+    pub fn delete_records_at_checkpoint(&self, proof: Obsolete) {
+        self.log.request_log_start(proof.end_offset());
+    }
+
+    /// Adds the leader epochs of records that this follower has not copied.
+    pub fn merge_epochs(&self, epochs: &LeaderEpochs) {
+        if epochs.latest().is_some() && !self.state().leads() {
+            self.state.borrow_mut().merge_epochs(epochs);
+        }
+    }
+
+    /// Adopts the producers of the replica that this one has copied up to `end`.
+    pub fn adopt_producers(&self, end: i64, producers: ProducerStates) {
+        self.state.borrow_mut().adopt_producers(end, producers);
+    }
+
+    /// See [`PartitionState::advance_purge`].
+    pub fn advance_purge<T>(&self, event: impl FnOnce(&mut Purge) -> T) -> T {
+        let (before, mut purge) = (self.state().purge(), self.state().purge());
+        let result = event(&mut purge);
+        if purge != before {
+            self.state.borrow_mut().advance_purge(purge);
+        }
+        result
+    }
+
+    /// See [`PartitionState::change_cold_log`].
+    pub fn change_cold_log<C: ColdLog + Default, T>(&self, event: impl FnOnce(&mut C) -> T) -> T {
+        self.state.borrow_mut().change_cold_log(event)
     }
 
     /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
     /// advanced, and drops the cached batches before it.
-    pub fn follow_log_start(&self, tail: &TailBytes) {
+    pub fn follow_log_start(&self) {
         if self.is_offline() {
             return;
         }
@@ -72,7 +181,7 @@ impl Partition {
         let flushed = start.min(state.flushed_end());
         let freed = state.trim_cache(flushed);
         drop(state);
-        tail.shrank(freed);
+        self.tail.shrank(freed);
     }
 
     /// The size of the batches, including committed ones that are still only in the WAL. Bytes
@@ -86,14 +195,13 @@ impl Partition {
         self.log.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Whether this replica is offline. Its `log` must then be left alone: it is closed, or it is
-    /// being rebuilt.
+    /// Whether this replica is offline. Its segments are then closed, or being rebuilt.
     pub fn is_offline(&self) -> bool {
         self.files.are_offline()
     }
 
     /// The log that committed batches are flushed to.
-    pub fn flush_log(&self) -> Rc<Log> {
+    pub(crate) fn flush_log(&self) -> Rc<Log> {
         self.files.spill().map_or_else(|| self.log.clone(), |spill| spill.log)
     }
 
@@ -108,7 +216,7 @@ impl Partition {
     }
 
     /// Assigns the replica to `drive`. Its log must be offline, or must have been copied there.
-    pub fn assign_drive(&self, drive: DriveLease) {
+    pub(crate) fn assign_drive(&self, drive: DriveLease) {
         self.log.set_dir(drive.path.join(self.name()));
         self.drive.replace(drive);
         self.state.mark_changed();

@@ -32,11 +32,6 @@ impl Partitions {
         self.0.owned.borrow().get(&id).cloned()
     }
 
-    /// Whether the partition has been neither removed nor replaced by a reset.
-    pub fn still_has(&self, partition: &Rc<Partition>) -> bool {
-        self.get(partition.id).is_some_and(|now| Rc::ptr_eq(&now, partition))
-    }
-
     /// Whether a partition that is not on this shard exists, and is therefore on another node.
     pub fn is_elsewhere(&self, id: PartitionId) -> bool {
         let image = self.0.images.current();
@@ -96,10 +91,12 @@ impl Partitions {
 
     /// Adds a partition, or replaces the one with its id.
     pub(crate) fn insert(&self, partition: Rc<Partition>) {
-        self.0.owned.borrow_mut().insert(partition.id, partition);
+        partition.is_owned.set(true);
+        let replaced = self.0.owned.borrow_mut().insert(partition.id, partition);
+        replaced.inspect(|replaced| replaced.is_owned.set(false));
     }
 
     pub(crate) fn remove(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.0.owned.borrow_mut().remove(&id)
+        self.0.owned.borrow_mut().remove(&id).inspect(|removed| removed.is_owned.set(false))
     }
 }

@@ -30,7 +30,7 @@ impl TailBytes {
     }
 
     /// Records that the tail caches shrank by `bytes`.
-    pub fn shrank(&self, bytes: usize) {
+    pub(crate) fn shrank(&self, bytes: usize) {
         let cached = self.bytes.get();
         assert!(bytes <= cached, "freed {bytes} bytes of tail caches that hold {cached}");
         self.bytes.set(cached - bytes);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use context::{Images, LogRateLimiter, ShardContext};
 use metadata::FormatVersion;
-use partition::{ProducerBudget, ProducerCounts, ProducerStates};
+use partition::{Eviction, ProducerBudget, ProducerCounts, ProducerStates};
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
@@ -134,17 +134,22 @@ impl ProducerLimiter {
 
     /// Bounds the producers collected from copied batches, which may span a partition's whole
     /// history. Those within the retry window are the latest, and at most as many as the bound.
-    pub fn bound_copied_producers(&self, partition: &Partition) {
+    pub(crate) fn bound_copied_producers(&self, partition: &Partition) {
         let keep = self.shard.node.config.limits.producer_ids_max.max(COPIED_PRODUCERS_MIN);
         let mut state = partition.state.borrow_mut();
-        let producers = state.producers_mut();
-        if producers.len() > keep + keep / 8 {
-            self.shard.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
+        if state.producers().len() > keep + keep / 8 {
+            self.shard
+                .metrics
+                .producer_state_evictions
+                .add(state.evict_producers(Eviction::AllButLatest(keep)) as u64);
             partition.log.evict_all_producers(wall_clock_ms());
         }
         // All of them have the time of the copy, so none is known to be newer.
-        if producers.counts().fences > keep + keep / 4 && self.may_drop_fences() {
-            self.shard.metrics.producer_fence_evictions.add(producers.drop_fences(i64::MAX) as u64);
+        if state.producers().counts().fences > keep + keep / 4 && self.may_drop_fences() {
+            self.shard
+                .metrics
+                .producer_fence_evictions
+                .add(state.evict_producers(Eviction::FencesBefore(i64::MAX)) as u64);
             partition.log.evict_all_producers(wall_clock_ms());
         }
     }
@@ -154,7 +159,10 @@ impl ProducerLimiter {
         let idle = self.images.settings().producer_id_expiration;
         let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
         if !self.is_restored_within(partition, idle.min(self.retry_window())) {
-            partition.state.borrow_mut().producers_mut().expire(self.ago_ms(idle));
+            partition
+                .state
+                .borrow_mut()
+                .evict_producers(Eviction::ExpiredBefore(self.ago_ms(idle)));
         }
         partition.log.forget_producers(wall_clock_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
@@ -215,7 +223,7 @@ impl ProducerLimiter {
     fn evict_offset_committers(&self, partitions: &[Rc<Partition>]) {
         let topic = self.images.current().topic(OFFSETS_TOPIC).map(|topic| topic.id);
         for partition in partitions.iter().filter(|it| Some(it.id.topic) == topic) {
-            partition.state.borrow_mut().producers_mut().evict_transactional();
+            partition.state.borrow_mut().evict_producers(Eviction::Transactional);
         }
     }
 
@@ -235,7 +243,8 @@ impl ProducerLimiter {
                 budget.drop_fences_before_ms(budget.states(), fences, written_ms)
         {
             for partition in partitions {
-                let dropped = partition.state.borrow_mut().producers_mut().drop_fences(before_ms);
+                let dropped =
+                    partition.state.borrow_mut().evict_producers(Eviction::FencesBefore(before_ms));
                 if dropped > 0 {
                     partition.log.evict_all_producers(wall_clock_ms());
                     self.shard.metrics.producer_fence_evictions.add(dropped as u64);
@@ -247,7 +256,7 @@ impl ProducerLimiter {
     }
 
     fn evict_producers(&self, partition: &Partition, before_ms: i64) -> usize {
-        let evicted = partition.state.borrow_mut().producers_mut().evict(before_ms);
+        let evicted = partition.state.borrow_mut().evict_producers(Eviction::IdleSince(before_ms));
         if evicted > 0 {
             // The log's own table, for Kafka's snapshot files, ages by client timestamps.
             partition.log.evict_all_producers(wall_clock_ms());

@@ -15,7 +15,6 @@ use record::BatchHeader;
 
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::partitions::tail_bytes::TailBytes;
 use crate::read::fallback::OtherSources;
 use crate::read::part::{AbortQuery, Read, ReadError};
 use crate::read::segment_errors::SegmentErrors;
@@ -23,7 +22,6 @@ use crate::read::segment_errors::SegmentErrors;
 /// Looks up aborted transactions.
 pub struct AbortLookup {
     pub(crate) partitions: Partitions,
-    pub(crate) tail: TailBytes,
     pub(crate) segment_errors: Rc<SegmentErrors>,
     pub(crate) read_fallback: OtherSources,
 }
@@ -123,7 +121,7 @@ impl AbortLookup {
             Ok(found) if offsets.start >= log.log_start_offset() => found,
             _ if was_offline => return Err(ReadError::Storage),
             Ok(_) => {
-                partition.follow_log_start(&self.tail);
+                partition.follow_log_start();
                 return Err(ReadError::OutOfRange);
             }
             Err(error) => return Err(self.segment_errors.report(partition, &error)),

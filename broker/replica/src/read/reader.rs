@@ -28,7 +28,6 @@ use crate::handles::raft::{Raft, is_leaderless};
 use crate::hooks::hook::Hook;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::partitions::tail_bytes::TailBytes;
 use crate::read::aborted::AbortLookup;
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
@@ -44,7 +43,6 @@ pub struct PartitionReader {
     pub(crate) images: Images,
     pub(crate) partitions: Partitions,
     pub(crate) raft: Rc<Raft>,
-    pub(crate) tail: TailBytes,
     pub(crate) aborts: Rc<AbortLookup>,
     pub(crate) segment_errors: Rc<SegmentErrors>,
     pub(crate) read_fallback: OtherSources,
@@ -215,7 +213,7 @@ impl PartitionReader {
         let is_possible = || {
             let has_aborts =
                 || partition.state.borrow().transactions().may_have_aborts_from(request.offset);
-            let is_owned = partition.files.are_usable() && self.partitions.still_has(partition);
+            let is_owned = partition.files.are_usable() && partition.is_owned.get();
             limits.in_files && is_owned && !(limits.read_committed && has_aborts())
         };
         is_possible().then_some(())?;
@@ -288,12 +286,12 @@ impl PartitionReader {
         }
         match partition.log.read(request).await {
             // Another shard may have changed the files since.
-            _ if !self.partitions.still_has(partition) => Err(ReadError::NotLeader),
+            _ if !partition.is_owned.get() => Err(ReadError::NotLeader),
             // It went offline during the read, and may have been truncated.
             _ if partition.is_offline() => Err(ReadError::Storage),
             Ok(read) => Ok(read),
             Err(LogError::OutOfRange { .. }) => {
-                partition.follow_log_start(&self.tail);
+                partition.follow_log_start();
                 Err(ReadError::OutOfRange)
             }
             Err(error) => Err(self.segment_errors.report(partition, &error)),

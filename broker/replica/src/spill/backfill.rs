@@ -28,6 +28,7 @@ use runtime::task::yield_if_needed;
 use runtime::time::timeout;
 
 use crate::format::entry::{self, ItemKind};
+use crate::handles::maintenance::MaintenanceLock;
 use crate::partitions::partition::Partition;
 use crate::spill::spills::Spills;
 use crate::startup::stream::wal_options;
@@ -70,9 +71,12 @@ impl Selector {
 
 type Selectors = BTreeMap<PartitionId, (Rc<Partition>, Selector)>;
 
-/// Extends every spill log to the end of what its partition has flushed. The caller holds the
-/// maintenance lock. After an error or a cancellation, the next call continues.
-pub(crate) async fn backfill_spills(spills: &Spills) -> Result<(), LogError> {
+/// Extends every spill log to the end of what its partition has flushed. After an error or a
+/// cancellation, the next call continues.
+pub(crate) async fn backfill_spills(
+    lock: &MaintenanceLock,
+    spills: &Spills,
+) -> Result<(), LogError> {
     loop {
         let mut selectors = Selectors::new();
         for partition in spills.partitions() {
@@ -90,7 +94,7 @@ pub(crate) async fn backfill_spills(spills: &Spills) -> Result<(), LogError> {
         // gap.
         for ((partition, selector), before) in selectors.values().zip(before) {
             if selector.next == before && missing_from(partition).is_some() {
-                skip_gap(spills, partition, selector)?;
+                skip_gap(lock, spills, partition, selector)?;
             }
         }
     }
@@ -176,7 +180,12 @@ async fn write_selected(selectors: &mut Selectors) -> Result<(), LogError> {
 
 /// Continues after batches that are not in the WAL. Either they were deleted, or they were copied
 /// from another replica, which can provide them again.
-fn skip_gap(spills: &Spills, partition: &Partition, selector: &Selector) -> Result<(), LogError> {
+fn skip_gap(
+    lock: &MaintenanceLock,
+    spills: &Spills,
+    partition: &Partition,
+    selector: &Selector,
+) -> Result<(), LogError> {
     let resume = {
         let state = partition.state.borrow();
         let resume = selector.first_after_gap.min(state.flushed_end());
@@ -188,7 +197,7 @@ fn skip_gap(spills: &Spills, partition: &Partition, selector: &Selector) -> Resu
         }
         resume
     };
-    spills.restart(partition, resume);
+    spills.restart(lock, partition, resume);
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use runtime::time::wall_clock_ms;
 
 use crate::format::offline_checkpoint::OfflineCheckpoint;
 use crate::handles::backlog::Backlog;
+use crate::handles::maintenance::MaintenanceLock;
 use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
 use crate::hooks::observers::Observers;
@@ -80,7 +81,7 @@ impl Spills {
     }
 
     /// Increases whenever a partition begins to spill.
-    pub fn failures(&self) -> u64 {
+    pub(crate) fn failures(&self) -> u64 {
         self.failures.get()
     }
 
@@ -93,13 +94,13 @@ impl Spills {
 
     /// Reports a failed write or sync of [`Partition::flush_log`]. Returns the error if it concerns
     /// the whole node: the spill log has failed, or no observer has started one, as on a full disk.
-    /// The caller holds the maintenance lock.
     pub(crate) fn contain_failure(
         &self,
+        lock: &MaintenanceLock,
         partition: &Rc<Partition>,
         error: LogError,
     ) -> Result<(), LogError> {
-        if !self.partitions.still_has(partition) {
+        if !partition.is_owned.get() {
             return Ok(());
         }
         if partition.is_offline() {
@@ -108,18 +109,23 @@ impl Spills {
             }
             return Err(error);
         }
-        self.observers.notify(|it| it.write_failed(partition, &error));
+        self.observers.notify(|it| it.write_failed(lock, partition, &error));
         let is_ignored = Mutant::NeverOffline.is_on() && !error.is_disk_full();
         if partition.is_offline() || is_ignored { Ok(()) } else { Err(error) }
     }
 
-    /// Starts a spill log at the last sync of the segments. The caller holds the maintenance lock.
-    pub fn begin(&self, partition: &Rc<Partition>) {
+    /// Takes a replica offline, and starts a spill log at the last sync of its segments. Returns
+    /// false if it is offline already, or no longer owned.
+    pub fn begin(&self, _: &MaintenanceLock, partition: &Rc<Partition>) -> bool {
+        if partition.is_offline() || !partition.is_owned.get() {
+            return false;
+        }
         self.attach(partition, self.create(partition, partition.log.synced_state().end_offset));
         self.failures.set(self.failures.get() + 1);
         self.backlog.mark_dirty(partition);
         partition.state.mark_changed();
         partition.waiters.borrow_mut().wake_fetches();
+        true
     }
 
     /// Restores a spill log from a checkpoint, at the state `spilled`.
@@ -161,7 +167,7 @@ impl Spills {
 
     /// Ends the spilling of a partition whose segments are complete again, or that this shard no
     /// longer owns.
-    pub fn detach(&self, partition: &Partition) {
+    pub(crate) fn detach(&self, partition: &Partition) {
         if let Some(spill) = self.take(partition) {
             self.retire(spill, REDUNDANT);
         }
@@ -176,8 +182,8 @@ impl Spills {
     }
 
     /// Replaces the spill log by an empty one at `offset`. The old one becomes an unconfirmed
-    /// stray. The caller holds the maintenance lock.
-    pub fn restart(&self, partition: &Partition, offset: i64) {
+    /// stray.
+    pub fn restart(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
         self.replace(partition, offset, unconfirmed_unless_empty(partition));
     }
 
@@ -190,23 +196,23 @@ impl Spills {
 
     /// Like [`Spills::restart`], but leaves the old files alone, because their batches may exist
     /// nowhere else.
-    pub fn abandon(&self, partition: &Partition, offset: i64) {
+    pub fn abandon(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
         let spill = self.create(partition, offset);
         partition.files.replace_spill(Some(spill)).inspect(|old| old.log.take_offline());
         self.backlog.schedule_checkpoint();
     }
 
     /// Moves a follower that spills forward to `offset` without the batches in between; those that
-    /// still exist must be copied before it ends spilling. The caller holds the maintenance lock.
+    /// still exist must be copied before it ends spilling.
     ///
     /// Replicas that cannot supply the skipped batches may lack the spilled ones too, so those
     /// become an unconfirmed stray. The caller has synced them.
-    pub fn skip_to(&self, partition: &Partition, offset: i64) {
+    pub fn skip_to(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
         self.skip(partition, offset, unconfirmed_unless_empty(partition));
     }
 
     /// Like [`Spills::skip_to`], if everything before `offset` has been deleted.
-    pub(crate) fn skip_expired(&self, partition: &Partition, offset: i64) {
+    pub(crate) fn skip_expired(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
         self.skip(partition, offset, RenameReason::Deletion(Proof::Expired));
     }
 

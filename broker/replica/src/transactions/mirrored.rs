@@ -27,7 +27,7 @@ pub(crate) async fn abort_mirrored_transactions(
     }
     // Built again without a yield, so that they describe the state that they are appended to.
     let mut markers = Vec::new();
-    for partition in found.iter().filter(|it| partitions.still_has(it)) {
+    for partition in found.iter().filter(|it| it.is_owned.get()) {
         markers.extend(abort_markers(partition).into_iter().map(|marker| (partition.id, marker)));
     }
     if markers.is_empty() || runtime::Mutant::CopiedTransactionsStayOpen.is_on() {

@@ -27,11 +27,11 @@ pub(crate) struct Cleanup {
 
 impl Cleanup {
     pub async fn run(&self, job: Job<'_>) -> Result<(), StoreError> {
-        let (id, epoch, state) = (job.partition.id, job.leader_epoch, &job.partition.state);
-        let policy = Policy::of(&state.borrow(), &self.images.current());
-        let found = self.schedule.backup(id, epoch, |it| {
-            (it.obsolete(&state.borrow(), policy), it.usable().map(|it| it.name))
-        });
+        let (id, epoch, state) = (job.partition.id, job.leader_epoch, || job.partition.state());
+        let policy = Policy::of(&state(), &self.images.current());
+        let found = self
+            .schedule
+            .backup(id, epoch, |it| (it.obsolete(&state(), policy), it.usable().map(|it| it.name)));
         let (obsolete, usable) = found.unwrap_or_default();
         let newer = usable.filter(|_| policy.destination != Destination::Tier);
         for (name, end) in obsolete {
@@ -48,7 +48,7 @@ impl Cleanup {
             }
             self.schedule.backup(id, epoch, |it| it.generations.retain(|it| it.name != name));
         }
-        let start = state.borrow().earliest_offset();
+        let start = state().earliest_offset();
         let generations = self.schedule.backup(id, epoch, |it| it.generations.clone());
         for generation in generations.into_iter().flatten().filter(|it| it.first_end <= start) {
             self.expire(job, generation.name, start).await?;
@@ -84,11 +84,11 @@ async fn is_copied(
     newer: Option<GenerationName>,
     end: i64,
 ) -> Result<bool, StoreError> {
-    let state = &job.partition.state;
+    let state = || job.partition.state();
     let (dir, segments): (_, Vec<SegmentName>) = match newer {
         Some(name) => (name.dir(job.dir), segments_of(job, name).await?),
         None => {
-            let state = state.borrow();
+            let state = state();
             let listed = state.remote().into_iter().flat_map(|remote| remote.segments());
             (job.dir.to_owned(), listed.map(|it| it.name).collect())
         }
@@ -102,5 +102,5 @@ async fn is_copied(
             intact.push(name);
         }
     }
-    Ok(reach(state.borrow().earliest_offset(), intact) >= end)
+    Ok(reach(state().earliest_offset(), intact) >= end)
 }

@@ -66,8 +66,7 @@ async fn statuses(
     let mut statuses = Vec::new();
     for partition in scheduler.partitions.owned() {
         yield_if_needed().await;
-        let (id, state, image) =
-            (partition.id, partition.state.borrow(), scheduler.images.current());
+        let (id, state, image) = (partition.id, partition.state(), scheduler.images.current());
         let Some(topic) = image.topic_by_id(id.topic).filter(|it| !it.internal && state.leads())
         else {
             continue;
@@ -134,7 +133,7 @@ pub async fn request_uploads(
         for (partition, end) in
             ends.iter().filter_map(|(id, end)| Some((partitions.get(*id)?, *end)))
         {
-            let state = partition.state.borrow();
+            let state = partition.state();
             let end = end.min(state.high_watermark());
             schedule.backup(partition.id, state.leader_epoch(), |it| {
                 it.wanted_end = it.wanted_end.max(end)

@@ -67,7 +67,7 @@ impl Surveyor {
                 self.schedule.collect_soon(id);
             }
         }
-        let state = job.partition.state.borrow();
+        let state = job.partition.state();
         let policy = Policy::of(&state, &self.collector.images.current());
         let surveyed = self.schedule.backup(id, epoch, |it| {
             (it.generations, it.trusted, it.surveyed) = (generations, trusted, Some(mark));
@@ -86,7 +86,7 @@ impl Surveyor {
     async fn matches_log(&self, job: Job<'_>, generation: &Generation) -> Result<bool, StoreError> {
         let Some((end, note)) = generation.tip else { return Ok(true) };
         let (high_watermark, own_epoch, is_compacted) = {
-            let state = job.partition.state.borrow();
+            let state = job.partition.state();
             let is_compacted = state.config().cleanup_policy.compact;
             (state.high_watermark(), state.epochs().epoch_of(end - 1), is_compacted)
         };
@@ -117,7 +117,7 @@ async fn read(job: Job<'_>, name: GenerationName) -> Result<Generation, StoreErr
     for (nth, &(segment, _)) in indexed.iter().enumerate() {
         if let Some((note, _)) = read_note(job, &dir, segment).await? {
             generation.tip = Some((segment.end_offset, note));
-            let start = job.partition.state.borrow().earliest_offset();
+            let start = job.partition.state().earliest_offset();
             generation.has_holes = segment.end_offset > start
                 && !is_whole(job, &dir, chain_back(&indexed[nth..], start), note).await?;
             break;

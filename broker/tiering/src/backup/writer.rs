@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use context::Images;
 use remote_log::{BackupNote, GenerationName, SegmentName};
-use replica::{Flusher, Partition};
+use replica::{Flusher, OnlineLog, Partition};
 use runtime::time::wall_clock_ms;
 
 use super::generations::{Generation, LogSize};
@@ -33,25 +33,27 @@ impl BackupWriter {
     /// are flushed first, because uploads read only segments.
     pub async fn early_end(
         &self,
-        partition: &Partition,
+        partition: &Rc<Partition>,
         start: i64,
         wanted_end: i64,
     ) -> Option<i64> {
-        let (log, stable_end) = (&partition.log, partition.state.borrow().last_stable_offset());
-        if log.end_offset() < wanted_end.max(start + 1).min(stable_end) {
+        let (log, stable_end) =
+            (OnlineLog::of(partition).ok()?, partition.state().last_stable_offset());
+        if partition.log_summary().end_offset < wanted_end.max(start + 1).min(stable_end) {
             self.flusher.flush_throttled().await.ok()?;
         }
         let closed_end = log.backlog(start).await.ok()?.segment_end;
-        Some(closed_end.unwrap_or(log.end_offset()).min(stable_end)).filter(|end| *end > start)
+        Some(closed_end.unwrap_or(partition.log_summary().end_offset).min(stable_end))
+            .filter(|end| *end > start)
     }
 
     /// Uploads one segment. Returns `None` if that failed.
     pub async fn extend(&self, job: Job<'_>) -> Option<()> {
         let Job { partition, leader_epoch, .. } = job;
-        let (id, log_start) = (partition.id, partition.state.borrow().earliest_offset());
+        let (id, log_start) = (partition.id, partition.state().earliest_offset());
         let size = LogSize {
-            segments: partition.log.backlog(log_start).await.ok()?.closed_segments,
-            bytes: partition.log.bytes(),
+            segments: OnlineLog::of(partition).ok()?.backlog(log_start).await.ok()?.closed_segments,
+            bytes: partition.log_summary().bytes,
             is_compacted: is_compacted(partition),
         };
         let (generation, wanted_end) = self.schedule.backup(id, leader_epoch, |progress| {
@@ -85,7 +87,7 @@ impl BackupWriter {
 }
 
 fn is_compacted(partition: &Partition) -> bool {
-    partition.state.borrow().config().cleanup_policy.compact
+    partition.state().config().cleanup_policy.compact
 }
 
 /// The generation to extend, which may be a new one.
@@ -108,7 +110,7 @@ fn choose(
         new
     });
     if generation.tip.is_none() {
-        let (name, cleaned_offset) = (generation.name, partition.log.cleaned_offset());
+        let (name, cleaned_offset) = (generation.name, partition.log_summary().cleaned_offset);
         progress.begun = Some(Begun { name, at_ms: wall_clock_ms(), cleaned_offset });
     }
     generation
@@ -123,9 +125,10 @@ fn note(
     uploaded: Uploaded,
 ) -> Option<BackupNote> {
     let before = generation.tip.map(|(_, note)| note).unwrap_or_default();
-    let (end, purge_offset) = (segment.end_offset, partition.state.borrow().purge().offset());
+    let (end, purge_offset) = (segment.end_offset, partition.state().purge().offset());
     // The offsets show compaction under an earlier `cleanup.policy`.
-    let was_cleaned = segment.base_offset < partition.log.cleaned_offset().max(purge_offset);
+    let was_cleaned =
+        segment.base_offset < partition.log_summary().cleaned_offset.max(purge_offset);
     let was_compacted = uploaded.has_gaps && (was_cleaned || is_compacted(partition));
     let may_be_purged = was_compacted && segment.base_offset < purge_offset;
     if may_be_purged && may_lack_tombstones(progress, partition, generation) {
@@ -136,7 +139,7 @@ fn note(
         progress.outrun = Some(generation.name);
         return None;
     }
-    let state = partition.state.borrow();
+    let state = partition.state();
     let compacted_end =
         if was_compacted { state.last_stable_offset() } else { before.compacted_end };
     let earlier_end = progress.generations.iter().filter_map(Generation::end).max();
@@ -162,7 +165,7 @@ fn may_lack_tombstones(
     generation: &Generation,
 ) -> bool {
     let begun = progress.begun.filter(|begun| begun.name == generation.name);
-    if begun.is_some_and(|begun| begun.cleaned_offset == partition.log.cleaned_offset()) {
+    if begun.is_some_and(|begun| begun.cleaned_offset == partition.log_summary().cleaned_offset) {
         return false;
     }
     let end = generation.end().filter(|_| generation.is_usable());

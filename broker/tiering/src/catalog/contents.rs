@@ -57,7 +57,7 @@ pub(crate) async fn offsets(
     let mut catalogs = BTreeMap::<_, (OffsetCatalog, Vec<i64>)>::new();
     for partition in partitions.owned() {
         yield_if_needed().await;
-        let (id, state) = (partition.id, partition.state.borrow());
+        let (id, state) = (partition.id, partition.state());
         let is_internal = image.topic_by_id(id.topic).is_none_or(|topic| topic.internal);
         if state.leads() && !state.is_untouched() && !is_internal {
             let empty = || (OffsetCatalog { partitions: Vec::new(), written_ms: 0 }, Vec::new());

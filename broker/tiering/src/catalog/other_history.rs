@@ -61,7 +61,7 @@ impl OtherHistory {
         let lacks_records = move |there: Rc<OtherHistory>| async move {
             there.partitions.owned().iter().filter(|it| !it.is_offline()).any(|partition| {
                 let reported = ends.get(&(partition.id.topic.0, partition.id.index));
-                reported.is_some_and(|end| *end > partition.state.borrow().high_watermark())
+                reported.is_some_and(|end| *end > partition.state().high_watermark())
             })
         };
         let checks = self.shards().map(|to| self.on(to, lacks_records.clone()));

@@ -84,7 +84,7 @@ impl FrozenWriter {
         markers: &[PlannedMarker],
     ) -> Option<Rc<Partition>> {
         let partition = self.partitions.get(id).filter(|it| self.salvager.is_frozen(it))?;
-        let producers = partition.state.borrow().producers().active();
+        let producers = partition.state().producers().active();
         let open: BTreeSet<_> =
             producers.iter().map(|it| (it.producer_id, it.transaction_start)).collect();
         for &PlannedMarker { ending, first_offset, coordinator_epoch } in markers {
@@ -165,16 +165,14 @@ impl FrozenWriter {
     }
 
     fn append(&self, partition: &Rc<Partition>, batch: Vec<u8>) -> Option<()> {
-        let is_appended =
-            self.partitions.still_has(partition) && self.salvager.append(partition, batch);
+        let is_appended = self.salvager.append(partition, batch);
         is_appended.then(|| self.appended.update(|count| count + 1))
     }
 
     /// The response for these replicas, once their batches are durable.
     async fn confirm(&self, written: Vec<Option<Rc<Partition>>>) -> Vec<Option<()>> {
         let is_synced = self.sync().await;
-        let is_durable =
-            |it: &Rc<Partition>| is_synced && self.partitions.still_has(it) && !it.is_offline();
+        let is_durable = |it: &Rc<Partition>| is_synced && it.is_online();
         written.into_iter().map(|partition| partition.filter(is_durable).map(drop)).collect()
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster::Peers;
 use record::mirrored::PRODUCER_ID_MIN;
-use replica::{ActiveProducer, compacted_offset};
+use replica::{ActiveProducer, OnlineLog};
 use runtime::time::{Instant, sleep};
 
 use super::calls::{
@@ -99,7 +99,7 @@ impl PartitionResponder {
             }
         }
         // Compaction removes markers, and the records that they ended.
-        let floor = view.offsets.start.max(compacted_offset(&view.partition.log));
+        let floor = view.offsets.start.max(view.partition.log_summary().compacted_offset());
         let is_active =
             |it: &Search| !it.tracer.is_done() && it.offset > floor && it.bytes < SEARCH_BYTES_MAX;
         let mut window = WINDOW_MIN;
@@ -150,8 +150,9 @@ impl PartitionResponder {
             return first_offset.min(view.offsets.end);
         }
         let timestamp = producer.last_timestamp;
-        let unflushed = view.partition.state.borrow().flushed_end().max(view.offsets.start);
-        let hit = view.partition.log.offset_for_timestamp(timestamp).await.ok().flatten();
+        let unflushed = view.partition.state().flushed_end().max(view.offsets.start);
+        let hit = async { OnlineLog::of(&view.partition)?.offset_for_timestamp(timestamp).await };
+        let hit = hit.await.ok().flatten();
         let (mut found, mut bytes, mut offset) = (None, 0, hit.map_or(unflushed, |it| it.offset));
         let scanned = self.reader.scan(view, &mut offset, |batch| {
             let header = &batch.header;

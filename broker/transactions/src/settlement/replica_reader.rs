@@ -41,7 +41,7 @@ pub(super) struct ReplicaView {
 impl ReplicaView {
     /// Whether nothing in [`ReplicaView::producers`] can be undone any longer.
     pub(super) fn is_final(&self) -> bool {
-        let state = self.partition.state.borrow();
+        let state = self.partition.state();
         self.in_flight.is_none_or(|(generation, last)| state.has_committed(generation, last))
     }
 
@@ -103,7 +103,7 @@ impl ReplicaReader {
         let mut tails = BTreeMap::new();
         let mut views = Vec::with_capacity(asked.len());
         for &Asked { id, must_lead } in asked {
-            let group = self.partitions.get(id).map(|it| it.state.borrow().group());
+            let group = self.partitions.get(id).map(|it| it.state().group());
             if let Some(group) = group.filter(|it| must_lead && !confirmed.contains_key(it)) {
                 confirmed.insert(group, self.raft.confirm_leadership(group).await);
             }
@@ -122,7 +122,7 @@ impl ReplicaReader {
     ) -> Option<ReplicaView> {
         let is_stable = self.checkpointer.is_settled() && !self.handovers.is_in_progress(id);
         let partition = self.partitions.get(id).filter(|it| is_stable && !it.is_offline())?;
-        let state = partition.state.borrow();
+        let state = partition.state();
         let (group, high_watermark) = (state.group(), state.high_watermark());
         let is_ready = match must_lead {
             true => state.leads(),

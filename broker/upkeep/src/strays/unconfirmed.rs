@@ -24,14 +24,14 @@ use std::time::Duration;
 use cluster::{CHUNK_BYTES, CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    Corruption, DirOwner, Log, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
-    RenameReason, first_batch_in, last_batch_in, marked_segments_in, owner_of_dir,
+    DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
+    first_batch_in, last_batch_in, marked_segments_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
 use replica::{
-    Membership, OtherSources, PartitionReader, Partitions, ReadError, is_deleted,
+    Membership, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError, is_deleted,
     partition_of_spill,
 };
 use runtime::fs;
@@ -226,12 +226,13 @@ impl UnconfirmedStrays {
 
     /// Compares with this shard's replica, which must also have no hole between the two batches.
     async fn examine_here(self: Rc<Self>, sample: Sample, may_compact: bool) -> Finding {
-        let Some(partition) = self.partitions.get(sample.id).filter(|it| !it.is_offline()) else {
+        let Some(Ok(log)) = self.partitions.get(sample.id).as_ref().map(OnlineLog::of) else {
             return Finding::Unknown;
         };
+        let partition = log.partition();
         // The local log of a tiered partition begins after what was uploaded.
         let log_start =
-            partition.log.log_start_offset().max(partition.state.borrow().log_start_offset());
+            partition.log_summary().start_offset.max(partition.state().log_start_offset());
         let mut finding = Finding::Redundant;
         for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
             let read = self.reader.read_committed_batches(sample.id, kept.last_offset(), 1).await;
@@ -239,7 +240,7 @@ impl UnconfirmedStrays {
             finding = finding.max(compare(kept, found.as_ref(), may_compact));
         }
         let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
-        if finding == Finding::Redundant && may_lack(&partition.log, offsets).await {
+        if finding == Finding::Redundant && may_lack(&log, offsets).await {
             return Finding::Unknown;
         }
         finding
@@ -297,13 +298,14 @@ fn compare(kept: &BatchHeader, found: Option<&BatchHeader>, may_compact: bool) -
 }
 
 /// Whether a log's directory cannot be listed, or any of these offsets is in a known hole.
-async fn may_lack(log: &Log, offsets: Range<i64>) -> bool {
+async fn may_lack(log: &OnlineLog, offsets: Range<i64>) -> bool {
     if offsets.is_empty() {
         return false;
     }
-    let Ok(mut holes) = placeholders_in(&log.dir()).await else { return true };
-    holes.extend(log.segments_with(Corruption::Found));
-    holes.iter().any(|hole| hole.start < offsets.end && offsets.start < hole.end)
+    let Ok(mut holes) = placeholders_in(&log.partition().dir()).await else { return true };
+    holes.extend(log.corrupt_offsets());
+    log.check().is_err()
+        || holes.iter().any(|hole| hole.start < offsets.end && offsets.start < hole.end)
 }
 
 /// The offsets for which a directory has placeholders.

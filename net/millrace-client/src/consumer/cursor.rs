@@ -75,6 +75,10 @@ pub(super) struct Cursor {
     start: Start,
     pub position: Option<Position>,
     pub uncommitted: Option<Uncommitted>,
+    /// The position after uncommitted records, which a commit stores while a seek has none yet.
+    pub before_seek: Option<Position>,
+    /// Whether the latest fetch was not authorized, so that a commit would not be either.
+    pub is_denied: bool,
     /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
     pub rewound_to: Option<Position>,
     pub fetching: Fetching,
@@ -133,12 +137,18 @@ impl Cursors {
         let topic_id = revoked.map_or(topic_id, |it| it.topic_id);
         let former = self.all.get(&partition).filter(|it| it.topic_id == topic_id);
         let mut uncommitted = former.and_then(|it| it.uncommitted);
+        let before_seek = former.and_then(|it| match it.position {
+            Some(position) => uncommitted.map(|_| position),
+            None => it.before_seek,
+        });
         let rewound = uncommitted.take_if(|_| start == Start::Committed);
         let cursor = Cursor {
             generation: self.generation,
             start,
             position,
             uncommitted,
+            before_seek: before_seek.filter(|_| position.is_none()),
+            is_denied: former.is_some_and(|it| it.is_denied),
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             ends: former.and_then(|it| it.ends),
@@ -185,6 +195,7 @@ impl Cursors {
         for partition in Vec::from_iter(self.all.keys().copied()) {
             let is_in_doubt = self.progress.is_at(partition, Stage::Committing);
             let Ok(cursor) = self.get(partition) else { continue };
+            cursor.before_seek = None;
             let Some(Uncommitted { from, .. }) = cursor.uncommitted.take() else { continue };
             (cursor.start, cursor.rewound_to) = (Start::Committed, Some(from));
             cursor.position = Some(from).filter(|_| !is_in_doubt);

@@ -118,6 +118,7 @@ fn on_partition(
     fetched: &Fetched<'_>,
 ) -> Parsed {
     let Ok(cursor) = cursors.get(partition) else { return Ok(()) };
+    cursor.is_denied = fetched.code.known() == Code::TopicAuthorizationFailed;
     if !fetched.code.known().is_error() && fetched.ends.high_watermark >= 0 {
         cursor.ends = Some(fetched.ends);
     }

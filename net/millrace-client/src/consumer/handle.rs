@@ -168,19 +168,22 @@ impl Consumer<'_> {
         self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = false)
     }
 
-    /// A topic that `is_failing` would fail every commit, so it counts only while records that were
-    /// taken from it are uncommitted.
+    /// A topic that is denied or `is_failing` would fail every commit, so it counts only while
+    /// records that were taken from it are uncommitted.
     fn positions(&mut self, is_failing: fn(&Metadata, Topic) -> bool) -> Positions {
         self.receiver.follow_aborts();
         let (cursors, metadata) = (&mut self.receiver.cursors, &self.cx.metadata);
         cursors.progress.settle(&mut cursors.all);
         let counted = cursors.all.iter().filter(|(it, cursor)| {
             cursor.uncommitted.is_some()
-                || !(metadata.is_former(it.topic, cursor.topic_id)
+                || !(cursor.is_denied
+                    || metadata.is_former(it.topic, cursor.topic_id)
                     || is_failing(metadata, it.topic))
         });
         counted
-            .filter_map(|(it, cursor)| Some((*it, (cursor.topic_id, cursor.position?))))
+            .filter_map(|(it, cursor)| {
+                Some((*it, (cursor.topic_id, cursor.position.or(cursor.before_seek)?)))
+            })
             .collect()
     }
 

@@ -122,7 +122,7 @@ impl Member {
         cursors.all.retain(|partition, cursor| {
             let is_leaving = cursor.is_revoked && self.unseen_revocations == 0;
             if is_leaving {
-                cursor.position = None;
+                (cursor.position, cursor.before_seek) = (None, None);
                 cursors.progress.abandon(*partition, cursor);
             }
             !is_leaving || commits.include(*partition, &cursors.progress)

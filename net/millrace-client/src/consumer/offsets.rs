@@ -127,7 +127,7 @@ impl GroupOffsets {
     }
 
     /// The number of the last record that was taken before these offsets.
-    pub(super) fn last_record(&self) -> u64 {
+    pub(crate) fn last_record(&self) -> u64 {
         self.0.records
     }
 

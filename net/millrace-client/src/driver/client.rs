@@ -16,7 +16,7 @@ use crate::{
 /// Nothing is sent or received except in [`poll`](Self::poll) and the methods that wait. IP
 /// addresses and socket paths need no other thread. A host name is resolved on a short-lived one,
 /// again for every connection, so that a slow resolver never holds up a poll. Until it has ended,
-/// polls yield the CPU, which that thread may share.
+/// polls yield the CPU, which that thread may share, and one poll in 10 ms sleeps for 100 µs.
 ///
 /// Dropping a client closes its sockets at once, and records without a delivery may or may not be
 /// written. For an orderly end, [unsubscribe](Consumer::unsubscribe) and [flush](Self::flush).
@@ -53,8 +53,8 @@ impl Client {
 
     /// Sends what is queued and handles what has arrived, without blocking.
     ///
-    /// A backlog takes [many polls](Options::poll_bytes_max).
-    /// The requests for one broker leave in one `write`. Afterwards, take the
+    /// The requests for one broker leave in one `write`, but a backlog in either direction takes
+    /// [many polls](Options::poll_bytes_max). Afterwards, take the
     /// [records](Consumer::next_record), [deliveries](Producer::next_delivery) and
     /// [events](Self::next_event).
     ///
@@ -111,6 +111,7 @@ impl Client {
             io.advance()
         }
         self.sockets.perform_actions(&mut io);
+        self.sockets.end_poll();
         Ok(has_more)
     }
 

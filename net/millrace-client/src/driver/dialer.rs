@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
@@ -16,6 +17,9 @@ use crate::{Address, Waker};
 
 /// Bounds the threads of one client while the resolver hangs.
 const LOOKUPS_MAX: usize = 64;
+/// While a lookup lasts, the caller sleeps this long after each interval.
+const PAUSE: Duration = Duration::from_micros(100);
+const PAUSE_INTERVAL: Duration = Duration::from_millis(10);
 const INTERESTS: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 type Lookup = Arc<OnceLock<io::Result<Vec<SocketAddr>>>>;
@@ -29,21 +33,28 @@ struct Running {
 pub(super) struct Resolver {
     waker: Waker,
     running: Vec<Running>,
+    /// When the latest lookup began, or the caller last slept.
+    paused_at: Instant,
 }
 
 impl Resolver {
     /// Each result causes a wake-up.
     pub fn new(waker: Waker) -> Resolver {
-        Resolver { waker, running: Vec::new() }
+        Resolver { waker, running: Vec::new(), paused_at: Instant::now() }
     }
 
     /// A lookup's thread inherits the caller's CPU and priority, so a pinned real-time thread that
     /// spins would never let it run. A thread that was started in advance would inherit them too,
-    /// if the client is created after the pinning.
+    /// if the client is created after the pinning. With `SCHED_RESET_ON_FORK` it inherits only the
+    /// CPU, and runs only while the caller sleeps.
     #[inline]
     pub fn yield_to_lookups(&mut self) {
         if !self.running.is_empty() {
             std::thread::yield_now();
+            if self.paused_at.elapsed() >= PAUSE_INTERVAL {
+                std::thread::sleep(PAUSE);
+                self.paused_at = Instant::now();
+            }
             self.running.retain(|it| !it.thread.is_finished());
         }
     }
@@ -67,6 +78,7 @@ impl Resolver {
                 let _ = waker.wake();
             })?;
         self.running.push(Running { target, lookup: lookup.clone(), thread });
+        self.paused_at = Instant::now();
         Ok(lookup)
     }
 }
@@ -136,6 +148,34 @@ impl Dialer {
                 Ok(None)
             }
             Err(error) => Err(error),
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::driver::waker::Waker;
+
+    /// How often this thread has slept. Yielding does not count.
+    fn sleep_count() -> u64 {
+        let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
+        let count = status.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"));
+        count.unwrap().trim().parse().unwrap()
+    }
+
+    #[test]
+    fn a_caller_that_spins_leaves_the_cpu_to_a_lookup_of_lower_priority() {
+        let poll = mio::Poll::new().unwrap();
+        let waker = Waker(mio::Waker::new(poll.registry(), Token(0)).unwrap().into());
+        let (mut resolver, (_sender, never)) = (Resolver::new(waker), std::sync::mpsc::channel());
+        let thread = std::thread::spawn(move || never.recv().unwrap_or(()));
+        let target = ("broker".to_owned(), 9092);
+        resolver.running.push(Running { target, lookup: Lookup::default(), thread });
+        let (began, before) = (Instant::now(), sleep_count());
+        while sleep_count() < before + 10 {
+            assert!(began.elapsed().as_secs() < 20, "the caller has never slept");
+            resolver.yield_to_lookups();
         }
     }
 }

@@ -1,14 +1,17 @@
-//! A connection to a Unix socket that offers shared memory, and then uses it or the socket.
+//! A connection to a Unix socket that offers shared memory after its login, and then uses that
+//! memory or the socket.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 
 use mio::net::UnixStream;
-use shared_memory::{Channel, Interest, Negotiation, Offer, drain_wake_ups};
+use shared_memory::{Channel, Interest, Negotiation, Offer, Traffic, drain_wake_ups};
 
 use crate::Transport;
+use crate::network::Lane;
 
 enum Path {
+    LoggingIn,
     Offered(Offer),
     Memory(Channel),
     Socket,
@@ -24,14 +27,27 @@ pub(super) struct LocalStream {
 }
 
 impl LocalStream {
-    pub fn new(socket: UnixStream) -> io::Result<LocalStream> {
-        let path = Path::Offered(Offer::send(socket.as_fd())?);
-        Ok(LocalStream { socket, path, is_closed: false, lacks_room: false })
+    pub fn new(socket: UnixStream) -> LocalStream {
+        LocalStream { socket, path: Path::LoggingIn, is_closed: false, lacks_room: false }
+    }
+
+    /// Sends the offer once, as soon as the connection has a `lane_after_login`.
+    #[inline]
+    pub fn offer_if_due(
+        &mut self,
+        lane_after_login: impl FnOnce() -> Option<Lane>,
+    ) -> io::Result<()> {
+        if let Path::LoggingIn = self.path
+            && let Some(lane) = lane_after_login()
+        {
+            self.path = Path::Offered(Offer::send(self.socket.as_fd(), traffic(lane))?);
+        }
+        Ok(())
     }
 
     pub fn transport(&self) -> Option<Transport> {
         match self.path {
-            Path::Offered(_) => None,
+            Path::LoggingIn | Path::Offered(_) => None,
             Path::Memory(_) => Some(Transport::SharedMemory),
             Path::Socket => Some(Transport::UnixSocket),
         }
@@ -74,7 +90,7 @@ impl LocalStream {
                 }
             },
             Path::Memory(_) => self.is_closed |= !drain_wake_ups(self.socket.as_fd()),
-            Path::Socket => {}
+            Path::LoggingIn | Path::Socket => {}
         }
         self.is_closed |= is_closing;
         Ok(())
@@ -88,7 +104,7 @@ impl LocalStream {
                 0 if !self.is_closed => Err(ErrorKind::WouldBlock.into()),
                 count => Ok(count),
             },
-            Path::Socket => self.socket.read(space),
+            Path::LoggingIn | Path::Socket => self.socket.read(space),
         }
     }
 
@@ -101,8 +117,19 @@ impl LocalStream {
                 self.lacks_room = count < bytes.len();
                 Ok(count)
             }
-            Path::Socket if bytes.is_empty() => Ok(0),
-            Path::Socket => self.socket.write(bytes),
+            Path::LoggingIn | Path::Socket if bytes.is_empty() => Ok(0),
+            Path::LoggingIn | Path::Socket => self.socket.write(bytes),
+        }
+    }
+}
+
+fn traffic(lane: Lane) -> Traffic {
+    match lane {
+        Lane::Produce => Traffic::Requests,
+        Lane::Fetch => Traffic::Responses,
+        // The second fetch hands its partitions over to the first within one fetch wait.
+        Lane::SecondFetch | Lane::Metadata | Lane::Group | Lane::Transaction | Lane::Raw => {
+            Traffic::Neither
         }
     }
 }

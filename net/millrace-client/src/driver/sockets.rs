@@ -1,9 +1,9 @@
 //! Performs a session's actions on sockets, and passes it what they receive.
 //!
-//! Readiness is edge-triggered, so a socket counts as readable until it is drained, and is written
-//! until it is full or the output is empty. Each poll reads from all readable sockets, which share
-//! its budget. An idle poll is one system call, and usually none if all connections use shared
-//! memory.
+//! Readiness is edge-triggered, so a socket counts as readable until it is drained, and as
+//! writable until it is full. Each poll reads from all readable sockets, which share its budget,
+//! and their backlogs of output share another. An idle poll is one system call, and usually none
+//! if all connections use shared memory.
 
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::{Action, Address, ConnectionId, Io, Transport};
 
 const WAKER: Token = Token(usize::MAX);
 /// A smaller share of the budget would not be worth its system call.
-const READ_BYTES_MIN: usize = 4 << 10;
+const SHARE_BYTES_MIN: usize = 4 << 10;
 const EVENTS_MAX: usize = 256;
 /// With shared memory, the poller has only closed connections to report to a client that is awake.
 const POLLER_INTERVAL: Duration = Duration::from_millis(1);
@@ -34,6 +34,8 @@ struct Slot {
     /// Whether the stream may have bytes that the poller will not report again.
     is_readable: bool,
     is_closing: bool,
+    /// Whether the budget has ended before the output and before the stream's room.
+    has_backlog: bool,
 }
 
 /// Why a slot is served.
@@ -47,12 +49,17 @@ enum Cause {
     Input {
         bytes_max: usize,
     },
+    Backlog {
+        bytes_max: usize,
+    },
 }
 
 /// The sockets by [`ConnectionId::index`].
 struct Slots {
     all: Vec<Option<Slot>>,
     offers_memory: bool,
+    /// What is left of this poll's budget for writing.
+    write_bytes_left: usize,
     #[cfg(feature = "tls")]
     tls: Option<crate::Tls>,
 }
@@ -117,6 +124,7 @@ impl Sockets {
                     state: State::Dialing(dialer),
                     is_readable: false,
                     is_closing: false,
+                    has_backlog: false,
                 })
             }
             Err(error) => io.failed(id, &error),
@@ -135,7 +143,7 @@ impl Sockets {
     /// Must precede every sleep on the poller. Returns whether the caller may sleep.
     pub fn prepare_sleep(&mut self) -> bool {
         self.is_asleep = true;
-        !self.slots.all.iter().flatten().any(|slot| slot.is_readable)
+        !self.slots.all.iter().flatten().any(|slot| slot.is_readable || slot.has_backlog)
             && self.slots.streams().flatten().all(Stream::prepare_sleep)
     }
 
@@ -180,19 +188,37 @@ impl Sockets {
                 }
             }
         }
-        let mut readable_count = 0;
+        let (mut readable_count, mut backlog_count) = (0, 0);
         for slot in self.slots.all.iter_mut().flatten() {
             slot.is_readable |= slot.stream().and_then(Stream::is_memory_ready) == Some(true);
             readable_count += usize::from(slot.is_readable);
+            backlog_count += usize::from(slot.has_backlog);
         }
-        let Some(share) = self.poll_bytes_max.checked_div(readable_count) else { return };
-        let cause = Cause::Input { bytes_max: share.max(READ_BYTES_MIN) };
+        if let Some(bytes_max) = share(self.poll_bytes_max, readable_count) {
+            self.serve_each(io, |slot| slot.is_readable, Cause::Input { bytes_max });
+        }
+        if let Some(bytes_max) = share(self.slots.write_bytes_left, backlog_count) {
+            self.serve_each(io, |slot| slot.has_backlog, Cause::Backlog { bytes_max });
+        }
+    }
+
+    fn serve_each(&mut self, io: &mut Io<'_>, is_due: impl Fn(&Slot) -> bool, cause: Cause) {
         for index in 0..self.slots.all.len() {
-            if self.slots.all[index].as_ref().is_some_and(|slot| slot.is_readable) {
+            if self.slots.all[index].as_ref().is_some_and(&is_due) {
                 self.slots.serve(io, &self.poll, index, cause);
             }
         }
     }
+
+    #[inline]
+    pub fn end_poll(&mut self) {
+        self.slots.write_bytes_left = self.poll_bytes_max;
+    }
+}
+
+#[inline]
+fn share(bytes: usize, slot_count: usize) -> Option<usize> {
+    Some(bytes.checked_div(slot_count)?.max(SHARE_BYTES_MIN))
 }
 
 impl Slot {
@@ -207,6 +233,7 @@ impl Slots {
         Slots {
             all: Vec::new(),
             offers_memory: options.shared_memory,
+            write_bytes_left: options.poll_bytes_max,
             #[cfg(feature = "tls")]
             tls: options.tls.take(),
         }
@@ -225,7 +252,7 @@ impl Slots {
             State::Dialing(_) => Ok(()),
             State::Open(stream) => {
                 match cause {
-                    Cause::Output => {}
+                    Cause::Output | Cause::Backlog { .. } => {}
                     Cause::Reported { is_closing } => {
                         slot.is_readable = true;
                         slot.is_closing |= is_closing;
@@ -235,7 +262,16 @@ impl Slots {
                         slot.is_readable = receive(stream, io, slot.id, slot.is_closing, bytes_max)?
                     }
                 }
-                transmit(stream, io, slot.id)
+                stream.offer_memory_if_due(io, slot.id)?;
+                let bytes_max = match cause {
+                    Cause::Backlog { bytes_max } => bytes_max,
+                    _ if slot.has_backlog => return Ok(()),
+                    _ => self.write_bytes_left.max(SHARE_BYTES_MIN),
+                };
+                let bytes = transmit(stream, io, slot.id, bytes_max)?;
+                self.write_bytes_left = self.write_bytes_left.saturating_sub(bytes);
+                slot.has_backlog = bytes == bytes_max && !io.output(slot.id).is_empty();
+                Ok(())
             }
         });
         if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unsupported) {
@@ -255,7 +291,7 @@ impl Slots {
             && let Some(socket) = dialer.advance(poll.registry(), Token(slot.id.index()))?
         {
             slot.state = State::Open(match socket {
-                Socket::Unix(socket) if self.offers_memory => Stream::local(socket)?,
+                Socket::Unix(socket) if self.offers_memory => Stream::local(socket),
                 socket => self.stream(socket, &dialer.address)?,
             });
         }
@@ -312,16 +348,25 @@ fn receive(
     Ok(true)
 }
 
-fn transmit(stream: &mut Stream, io: &mut Io<'_>, id: ConnectionId) -> io::Result<()> {
+/// Returns the number of bytes written.
+fn transmit(
+    stream: &mut Stream,
+    io: &mut Io<'_>,
+    id: ConnectionId,
+    bytes_max: usize,
+) -> io::Result<usize> {
+    let mut written = 0;
     loop {
-        match stream.write(io.output(id)) {
+        let output = io.output(id);
+        match stream.write(&output[..output.len().min(bytes_max - written)]) {
             Ok(bytes) => {
                 io.wrote(id, bytes);
-                if bytes == 0 || io.output(id).is_empty() {
-                    return Ok(());
+                written += bytes;
+                if bytes == 0 || written == bytes_max || io.output(id).is_empty() {
+                    return Ok(written);
                 }
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(written),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use mio::net::{TcpStream, UnixStream};
 
-use crate::Error;
+use crate::{ConnectionId, Error, Io};
 
 /// What carries a connection's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,8 +59,15 @@ pub(super) enum Stream {
 #[cfg(target_os = "linux")]
 impl Stream {
     /// A stream that offers shared memory.
-    pub fn local(socket: UnixStream) -> io::Result<Stream> {
-        Ok(Stream::Local(Box::new(super::shared::LocalStream::new(socket)?)))
+    pub fn local(socket: UnixStream) -> Stream {
+        Stream::Local(Box::new(super::shared::LocalStream::new(socket)))
+    }
+
+    /// Precedes each write.
+    #[inline]
+    pub fn offer_memory_if_due(&mut self, io: &Io<'_>, id: ConnectionId) -> io::Result<()> {
+        let Stream::Local(stream) = self else { return Ok(()) };
+        stream.offer_if_due(|| io.lane_after_login(id))
     }
 
     /// `None` if the poller reports this stream's progress; otherwise whether it can make some.
@@ -89,8 +96,12 @@ impl Stream {
 /// Only Linux has the shared memory.
 #[cfg(not(target_os = "linux"))]
 impl Stream {
-    pub fn local(socket: UnixStream) -> io::Result<Stream> {
-        Ok(Stream::Plain(Socket::Unix(socket)))
+    pub fn local(socket: UnixStream) -> Stream {
+        Stream::Plain(Socket::Unix(socket))
+    }
+
+    pub fn offer_memory_if_due(&mut self, _: &Io<'_>, _: ConnectionId) -> io::Result<()> {
+        Ok(())
     }
 
     pub fn is_memory_ready(&self) -> Option<bool> {

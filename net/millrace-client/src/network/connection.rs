@@ -40,13 +40,15 @@ pub(super) struct Pending {
     version: i16,
     /// From this time the response is late.
     due_at: Duration,
+    /// The bytes of the stream up to the end of the request.
+    end: u64,
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub id: ConnectionId,
     pub broker: i32,
     pub lane: Lane,
-    pub state: State,
+    pub(super) state: State,
     /// Whether it is opened again without a request for it.
     pub is_held: bool,
     /// Failures in a row, for the backoff.
@@ -61,10 +63,12 @@ pub(super) struct Connection {
     /// The end of a throttle (KIP-219).
     pub muted_until: Duration,
     pub versions: Versions,
-    pub pending: VecDeque<Pending>,
+    pub(super) pending: VecDeque<Pending>,
     pub input: Input,
     output: Vec<u8>,
     written: usize,
+    /// The bytes of the stream that are written.
+    sent_bytes: u64,
 }
 
 impl Connection {
@@ -86,11 +90,17 @@ impl Connection {
             input: Input::default(),
             output: Vec::new(),
             written: 0,
+            sent_bytes: 0,
         }
     }
 
     pub fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed { .. })
+    }
+
+    /// Whether only the last request of its handshake is left, which follows any login.
+    pub fn has_just_logged_in(&self) -> bool {
+        matches!(&self.state, State::Opening(it) if it.is_at_first_ordinary_request())
     }
 
     /// The time from which the broker's silence counts, if it owes a response.
@@ -105,9 +115,12 @@ impl Connection {
 
     /// When its silence suggests that the path to the broker is dead. The time doubles with each
     /// replacement, so that a slow broker gets to respond. The application's own requests may take
-    /// long, and cannot be sent again.
+    /// long, and cannot be sent again. A metadata connection that has never worked has no other to
+    /// show that the broker is alive.
     pub fn replace_at(&self, suspect_after: Duration, now: Duration) -> Option<Duration> {
-        self.ready_since.filter(|_| self.lane != Lane::Raw)?;
+        if self.lane == Lane::Raw || (self.lane == Lane::Metadata && self.ready_since.is_none()) {
+            return None;
+        }
         let silence = suspect_after * (REPLACEMENT_FACTOR << self.recent_replacements(now));
         Some(self.silent_since()?.saturating_add(silence))
     }
@@ -126,10 +139,15 @@ impl Connection {
         &self.output[self.written..]
     }
 
-    pub fn wrote(&mut self, bytes: usize) {
+    /// A response is not late while its request is being written.
+    pub fn wrote(&mut self, bytes: usize, now: Duration) {
         let left = self.output().len();
         assert!(bytes <= left, "{bytes} bytes were written from an output of {left}");
+        for unsent in self.pending.iter_mut().rev().take_while(|it| it.end > self.sent_bytes) {
+            unsent.due_at = if bytes > 0 { unsent.due_at.max(now) } else { unsent.due_at };
+        }
         self.written += bytes;
+        self.sent_bytes += bytes as u64;
         if bytes == left && self.output.capacity() > OUTPUT_BYTES_KEPT {
             (self.output, self.written) = (Vec::new(), 0);
         } else if self.written >= left - bytes {
@@ -160,7 +178,8 @@ impl Connection {
         let length = (out.len() - start - 4) as u32;
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
         let due_at = now.saturating_add(wait);
-        self.pending.push_back(Pending { call, serial, api_key, version, due_at });
+        let end = self.sent_bytes + self.output().len() as u64;
+        self.pending.push_back(Pending { call, serial, api_key, version, due_at, end });
     }
 
     /// Matches a frame to the oldest request.

@@ -415,13 +415,13 @@ impl Network {
         }
     }
 
-    pub fn output(&self, id: ConnectionId) -> &[u8] {
-        self.connections.get(id.index).filter(|it| it.id == id).map_or(&[], Connection::output)
+    pub fn get(&self, id: ConnectionId) -> Option<&Connection> {
+        self.connections.get(id.index).filter(|it| it.id == id)
     }
 
-    pub fn wrote(&mut self, id: ConnectionId, bytes: usize) {
+    pub fn wrote(&mut self, id: ConnectionId, bytes: usize, now: Duration) {
         if let Some(connection) = self.current(id) {
-            connection.wrote(bytes);
+            connection.wrote(bytes, now);
             self.statistics.bytes_sent += bytes as u64;
         }
     }

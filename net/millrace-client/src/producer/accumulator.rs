@@ -59,8 +59,6 @@ pub(super) struct Accumulator {
     pub written_count: u64,
     pub failed_count: u64,
     partitioner: Partitioner,
-    /// The size of the records since the sender last ran.
-    pub new_bytes: usize,
     /// Whether a record has named a partition that the metadata lacks.
     pub doubts_metadata: bool,
     batch_bytes_max: usize,
@@ -82,7 +80,6 @@ impl Accumulator {
             written_count: 0,
             failed_count: 0,
             partitioner: options.partitioner,
-            new_bytes: 0,
             doubts_metadata: false,
             batch_bytes_max: options.batch_bytes_max,
             record_bytes_max: options.record_bytes_max,
@@ -135,7 +132,6 @@ impl Accumulator {
         self.pool.reserve(BATCH_OVERHEAD_BYTES + bytes + TOKEN_BYTES)?;
         let mut batch = self.pool.take();
         push(&mut batch, record, timestamp_ms);
-        self.new_bytes += batch.builder.size();
         let queue = self.queues.of(partition);
         if queue.batches.is_empty() {
             self.active.push(partition);
@@ -162,7 +158,6 @@ impl Accumulator {
         }
         self.pool.reserve(bytes + TOKEN_BYTES)?;
         push(batch, record, timestamp_ms);
-        self.new_bytes += bytes;
         Ok(true)
     }
 

@@ -13,7 +13,8 @@ const NOT_TRANSACTIONAL: Error =
 /// A client's producer, borrowed between two polls. No method does I/O.
 ///
 /// It is idempotent and waits for all in-sync replicas. The next poll sends what has accumulated,
-/// with up to five batches of a partition in flight; there is no linger time.
+/// within its [budget](crate::Options::poll_bytes_max) and with up to five batches of a partition in
+/// flight; there is no linger time.
 pub struct Producer<'a> {
     pub(crate) sender: &'a mut Sender,
     pub(crate) cx: &'a Context,
@@ -157,7 +158,7 @@ impl Producer<'_> {
 
     /// Commits a consumer's [offsets](crate::Consumer::offsets) if the transaction commits.
     ///
-    /// Call it after the last record. If the offsets do not cover all that was read, because the
+    /// Take them after the last record. If they do not cover all that was read, because the
     /// group has taken a partition away, the transaction can only abort, with
     /// [`Error::StaleOffsets`].
     ///

@@ -1,7 +1,7 @@
 //! The consumers' offsets in a transaction. It reports the transaction's end to those consumers.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use crate::consumer::{Counters, Stage};
 use crate::{Error, GroupOffsets};
@@ -12,13 +12,16 @@ const QUEUED_MAX: usize = 64;
 pub(super) struct Inputs {
     /// Of this client's consumer, if that has a group. Every abort rewinds it.
     own: Option<Arc<Counters>>,
-    /// Its count of records when the transaction last got its offsets.
-    own_records: Option<u64>,
-    /// Whether the application has read and then sent a record since.
-    has_later_output: bool,
-    /// Whether a transaction has aborted without offsets, so that a consumer of another client may
-    /// have missed that.
-    has_unreported_abort: bool,
+    /// Its count of records at the start of the transaction, and at the latest output.
+    read_before: u64,
+    read_before_output: u64,
+    /// The number of the last record that its latest offsets in the transaction cover.
+    covered: Option<u64>,
+    /// Whether the application has asked for a commit, and so has sent all its offsets.
+    has_all_offsets: bool,
+    /// After an abort that may have lacked some offsets: the consumers of other clients that have
+    /// been rewound since. Any other may have read for that transaction.
+    rewound: Option<Vec<Weak<Counters>>>,
     /// To be stored at their groups' coordinators.
     queued: VecDeque<GroupOffsets>,
     /// Stored, or not to be stored.
@@ -29,9 +32,11 @@ impl Inputs {
     pub fn new(own: Option<Arc<Counters>>) -> Inputs {
         Inputs {
             own,
-            own_records: None,
-            has_later_output: false,
-            has_unreported_abort: false,
+            read_before: 0,
+            read_before_output: 0,
+            covered: None,
+            has_all_offsets: false,
+            rewound: None,
             queued: VecDeque::new(),
             waiting: Vec::new(),
         }
@@ -43,10 +48,10 @@ impl Inputs {
 
     /// Returns whether the transaction may commit with these offsets.
     pub fn add(&mut self, offsets: GroupOffsets) -> bool {
-        let own = self.own.as_ref().filter(|own| Arc::ptr_eq(own, offsets.counters()));
-        let is_rewound = own.is_some() || !std::mem::take(&mut self.has_unreported_abort);
-        if let Some(own) = own {
-            (self.own_records, self.has_later_output) = (Some(own.records()), false);
+        let is_own = self.own.as_ref().is_some_and(|own| Arc::ptr_eq(own, offsets.counters()));
+        let is_rewound = is_own || self.note_rewound(offsets.counters());
+        if is_own {
+            self.covered = Some(offsets.last_record());
         }
         offsets.advance(Stage::Taken, Stage::Queued);
         let is_valid = is_rewound && offsets.is_valid();
@@ -57,17 +62,40 @@ impl Inputs {
         is_valid
     }
 
-    #[inline]
-    pub fn on_output(&mut self) {
-        if let (Some(records), Some(own)) = (self.own_records, &self.own) {
-            self.has_later_output = own.records() != records;
+    /// Returns whether the consumer has followed all aborts. If not, it follows this transaction's.
+    fn note_rewound(&mut self, consumer: &Arc<Counters>) -> bool {
+        let Some(rewound) = &mut self.rewound else { return true };
+        let is_known = rewound.iter().any(|it| it.as_ptr() == Arc::as_ptr(consumer));
+        if !is_known {
+            rewound.retain(|it| it.strong_count() > 0);
+            rewound.push(Arc::downgrade(consumer));
         }
+        is_known
     }
 
-    /// Errors: the offsets may not cover the input of all records.
-    pub fn check_complete(&self) -> Result<(), Error> {
-        let problem = "records were read and sent after send_offsets; call it last";
-        if self.has_later_output { Err(Error::WrongState { problem }) } else { Ok(()) }
+    #[inline]
+    fn read_count(&self) -> u64 {
+        self.own.as_ref().map_or(0, |own| own.records())
+    }
+
+    pub fn on_begun(&mut self) {
+        self.read_before = self.read_count();
+    }
+
+    #[inline]
+    pub fn on_output(&mut self) {
+        self.read_before_output = self.read_count();
+    }
+
+    /// Notes that no more offsets will come. Errors: they lack a record that was read during the
+    /// transaction and before some of its output.
+    pub fn complete(&mut self) -> Result<(), Error> {
+        self.has_all_offsets = true;
+        let problem = "records were read and sent after the offsets were taken; take them last";
+        match self.covered.is_some_and(|it| self.read_before_output > it.max(self.read_before)) {
+            true => Err(Error::WrongState { problem }),
+            false => Ok(()),
+        }
     }
 
     /// The offsets to store next.
@@ -101,11 +129,14 @@ impl Inputs {
         let outcome = if has_committed { Stage::Committed } else { Stage::Invalid };
         self.waiting.iter().for_each(|it| it.advance(Stage::Committing, outcome));
         if !has_committed {
-            self.has_unreported_abort |= self.waiting.is_empty();
+            if !self.has_all_offsets || self.waiting.is_empty() {
+                let reached = self.waiting.iter().map(|it| Arc::downgrade(it.counters()));
+                self.rewound = Some(reached.collect());
+            }
             self.rewind();
         }
         self.waiting.clear();
-        (self.own_records, self.has_later_output) = (None, false);
+        (self.covered, self.has_all_offsets) = (None, false);
     }
 
     /// Makes the consumers read again what they have not committed.

@@ -1,7 +1,8 @@
 //! Turns batches into Produce requests, and responses into outcomes.
 //!
-//! Nothing lingers: a batch is sent by the first poll at which its partition's window has room.
-//! Only a backlog is rationed: a run sends as much as was queued since the last, plus its budget.
+//! Nothing lingers: a batch is sent by the first poll at which its partition's window has room, and
+//! which has budget left. Batches wait in their queues, not in a connection's output, which would
+//! have to grow and move them.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::network::{Call, ConnectionId, Lane, Lost, Response, Role, Serial};
 use crate::options::millis;
 use crate::readiness::{Readiness, awaiting_coordinator, check_leader, check_topic};
 use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
-use crate::{Error, Options, TopicPartition};
+use crate::{Compression, Error, Options, TopicPartition};
 
 /// A request takes no further batch beyond this size.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -50,6 +51,10 @@ pub(crate) struct Sender {
     sendable: Vec<Sendable>,
     /// Whether [`Self::run`] has something new to look at.
     pub has_work: bool,
+    /// Whether a batch waits for the output of its connection to be written.
+    pub awaits_writes: bool,
+    /// What is left of this turn's work, in the unit of [`encoding_cost`].
+    pub budget: usize,
 }
 
 impl Sender {
@@ -66,6 +71,8 @@ impl Sender {
             compressor: Compressor::default(),
             sendable: Vec::new(),
             has_work: false,
+            awaits_writes: false,
+            budget: options.poll_bytes_max,
         }
     }
 
@@ -116,7 +123,7 @@ impl Sender {
     }
 
     pub fn run(&mut self, cx: &mut Context) {
-        self.has_work = false;
+        self.awaits_writes = false;
         if std::mem::take(&mut self.accumulator.doubts_metadata) {
             cx.refresh.want();
         }
@@ -126,12 +133,10 @@ impl Sender {
             Some(transactions) => transactions.run(cx, &self.accumulator.active),
             None => self.request_id(cx),
         };
-        let mut budget =
-            cx.options.poll_bytes_max + std::mem::take(&mut self.accumulator.new_bytes);
-        while budget > 0 && id.is_some_and(|id| self.find_sendable(cx, id, &mut budget)) {
+        while self.budget > 0 && id.is_some_and(|id| self.find_sendable(cx, id)) {
             self.send(cx);
         }
-        self.has_work = budget == 0;
+        self.has_work = self.budget == 0;
     }
 
     fn hold_replicas(&mut self, cx: &mut Context) {
@@ -196,20 +201,26 @@ impl Sender {
     }
 
     /// Finds the next batch of each partition within the budget, and returns whether there is any.
-    fn find_sendable(&mut self, cx: &mut Context, id: ProducerId, budget: &mut usize) -> bool {
+    fn find_sendable(&mut self, cx: &mut Context, id: ProducerId) -> bool {
         self.sendable.clear();
         for &partition in &self.accumulator.active {
             let queue = self.accumulator.queues.of(partition);
             queue.use_id(id, self.transactions.is_some());
-            if *budget > 0
+            if self.budget > 0
                 && let Some(position) = queue.sendable(&mut cx.clock)
                 && !(cx.options.stop_on_failure && queue.follows_failure(position))
                 && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
                 && let Some(leader) = cx.leader(partition)
                 && let Some(connection) = cx.leader_connection(leader.broker, Lane::Produce)
             {
+                let unwritten = cx.network.get(connection).map_or(0, |it| it.output().len());
+                if unwritten >= cx.options.poll_bytes_max {
+                    self.awaits_writes = true;
+                    continue;
+                }
                 let bytes = queue.batches[position].builder.size();
-                *budget = budget.saturating_sub(bytes);
+                let cost = encoding_cost(cx.options.compression, bytes);
+                self.budget = self.budget.saturating_sub(cost);
                 self.sendable.push(Sendable {
                     broker: leader.broker,
                     connection,
@@ -219,7 +230,7 @@ impl Sender {
                 });
             }
         }
-        if *budget == 0 {
+        if self.budget == 0 {
             // The partitions that were left out lead the next run.
             let served = self.sendable.iter().map(|it| it.partition);
             let mut unseen = served.clone().peekable();
@@ -346,6 +357,17 @@ impl Sender {
             }
         }
     }
+}
+
+/// The bytes that could be sent without compression in the time that this batch takes.
+fn encoding_cost(compression: Compression, bytes: usize) -> usize {
+    let (per_batch, per_byte) = match compression {
+        Compression::None => (256, 1),
+        Compression::Snappy | Compression::Lz4 => (2 << 10, 4),
+        Compression::Zstd => (8 << 10, 8),
+        Compression::Gzip => (32 << 10, 32),
+    };
+    bytes.saturating_mul(per_byte).saturating_add(per_batch)
 }
 
 /// How many of the batches go into the next request: at least one.

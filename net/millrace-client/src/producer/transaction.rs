@@ -153,13 +153,16 @@ impl Transactions {
     }
 
     pub fn begin(&mut self) -> Result<(), Error> {
-        self.check_idle().map(|()| self.phase = Phase::Open)
+        self.check_idle()?;
+        self.phase = Phase::Open;
+        self.inputs.on_begun();
+        Ok(())
     }
 
     pub fn end(&mut self, commits: bool) -> Result<(), Error> {
         self.check_phase(Phase::Open)?;
         match commits {
-            true => self.failure = self.failure.take().or(self.inputs.check_complete().err()),
+            true => self.failure = self.failure.take().or(self.inputs.complete().err()),
             // At once, so that the end of the abort does not undo a seek after this call.
             false => self.inputs.rewind(),
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::metadata::{on_metadata, request_metadata};
-use crate::network::{Call, Response, Role};
+use crate::network::{Call, Lane, Response, Role};
 use crate::wire::{Fault, Parsed};
 use crate::{Action, ConnectionId, Error, Event, Session};
 
@@ -17,7 +17,8 @@ pub struct Io<'a>(pub(super) &'a mut Session);
 
 impl Io<'_> {
     /// Handles timeouts, and encodes the requests that are due. It costs a few comparisons if
-    /// there is nothing to do.
+    /// there is nothing to do. It ends a turn, which encodes about
+    /// [`poll_bytes_max`](crate::Options::poll_bytes_max) of records.
     #[inline]
     pub fn advance(&mut self) {
         let Session { cx, sender, .. } = &mut *self.0;
@@ -29,6 +30,7 @@ impl Io<'_> {
             cx.has_changed = true;
         }
         self.prepare();
+        self.0.sender.budget = self.0.cx.options.poll_bytes_max;
     }
 
     /// Like [`advance`](Self::advance) without the timeouts, for sending before reading: a response
@@ -108,7 +110,13 @@ impl Io<'_> {
 
     /// The bytes to write: all of the connection's requests that are not written yet.
     pub fn output(&self, connection: ConnectionId) -> &[u8] {
-        self.0.cx.network.output(connection)
+        self.0.cx.network.get(connection).map_or(&[], |it| it.output())
+    }
+
+    /// The lane of a connection whose next request is the first after its login.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
+    pub(crate) fn lane_after_login(&self, connection: ConnectionId) -> Option<Lane> {
+        self.0.cx.network.get(connection).filter(|it| it.has_just_logged_in()).map(|it| it.lane)
     }
 
     /// Removes written bytes from the start of the output.
@@ -116,7 +124,9 @@ impl Io<'_> {
     /// # Panics
     /// If the output has fewer.
     pub fn wrote(&mut self, connection: ConnectionId, bytes: usize) {
-        self.0.cx.network.wrote(connection, bytes);
+        let Session { cx, sender, .. } = &mut *self.0;
+        cx.network.wrote(connection, bytes, cx.clock.now());
+        sender.has_work |= sender.awaits_writes && bytes > 0;
     }
 
     /// Space to read into. It is empty only if the connection is closed.

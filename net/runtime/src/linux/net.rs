@@ -66,9 +66,11 @@ impl TcpStream {
         stream
     }
 
-    pub fn share_memory(&self) -> io::Result<()> {
+    pub fn share_memory(&self, offer: &[u8], bytes: usize) -> io::Result<()> {
         assert!(!self.shares_memory(), "a connection has one shared memory");
-        shared_memory::accept(self.socket.as_fd()).map(|channel| self.switch_to(channel))
+        let traffic = shared_memory::offered(offer).ok_or(io::ErrorKind::InvalidInput)?;
+        shared_memory::accept(self.socket.as_fd(), traffic, bytes)
+            .map(|channel| self.switch_to(channel))
     }
 
     fn switch_to(&self, channel: Channel) {

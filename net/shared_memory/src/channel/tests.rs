@@ -9,6 +9,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
+use crate::layout::{RING_BYTES_MAX as RING_BYTES, Traffic};
 
 struct End {
     channel: Channel,
@@ -42,12 +43,17 @@ impl End {
 
 /// The client's end and the node's.
 fn pair() -> (End, End) {
-    let ((node, file), (near, far)) = (Region::create().unwrap(), UnixStream::pair().unwrap());
+    pair_for(Traffic::Both)
+}
+
+fn pair_for(traffic: Traffic) -> (End, End) {
+    let (node, file) = Region::create(traffic, traffic.region_bytes(usize::MAX)).unwrap();
+    let (near, far) = UnixStream::pair().unwrap();
     let end = |region, socket: UnixStream| {
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         End { channel: Channel::new(region), socket }
     };
-    (end(Region::open(&file).unwrap(), near), end(node, far))
+    (end(Region::open(&file, traffic).unwrap(), near), end(node, far))
 }
 
 fn pattern(from: usize, count: usize) -> Vec<u8> {
@@ -128,6 +134,23 @@ fn two_threads_that_sleep_at_every_chance_lose_neither_bytes_nor_wake_ups() {
         }
         drop(echo.join());
     });
+}
+
+#[test]
+fn rings_of_different_sizes_wrap_without_touching_each_other() {
+    for (traffic, sizes) in
+        [(Traffic::Requests, [RING_BYTES, 8 << 10]), (Traffic::Responses, [8 << 10, RING_BYTES])]
+    {
+        let (client, node) = pair_for(traffic);
+        for count in [5, RING_BYTES + 1] {
+            assert_eq!(client.write(&pattern(1, count)).unwrap(), count.min(sizes[0]));
+            assert_eq!(node.write(&pattern(2, count)).unwrap(), count.min(sizes[1]));
+            assert!(node.read(count).unwrap() == pattern(1, count.min(sizes[0])));
+            assert!(client.read(count).unwrap() == pattern(2, count.min(sizes[1])));
+        }
+        client.channel.outgoing().written.0.fetch_add(sizes[0] as u64 + 1, Ordering::Relaxed);
+        assert_eq!(node.read(9).unwrap_err().kind(), ErrorKind::InvalidData);
+    }
 }
 
 #[test]

@@ -5,13 +5,14 @@
 //! range until an entry shows that the range was stable. Segments without an index cost no I/O.
 //! Entries that this process did not derive are verified first (`txn_verification.rs`).
 
-use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
+
+use futures_util::future::LocalBoxFuture;
 
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::log_dir::LogDir;
 use super::partition_log::Log;
-use super::segment_check::missing_file;
 use super::txn_index::{AbortedTransaction, ENTRY_BYTES};
 use super::txn_index_rebuild::rebuild_txn_index;
 use super::txn_verification::{Verdict, verify};
@@ -21,6 +22,23 @@ const BLOCK_ENTRIES: usize = 256;
 /// How often one lookup rebuilds the index of one segment. A rebuild starts from the evidence of
 /// the mismatch, and the next mismatch may reach further back.
 const REBUILDS_MAX: usize = 8;
+
+/// Whether the entries of an index are known to be in order, which a search relies on.
+#[derive(PartialEq, Eq)]
+pub(super) enum Order {
+    Checked,
+    Unchecked,
+}
+
+/// The entries that the transaction index of one segment has at one moment.
+struct TxnIndex<'a> {
+    dir: &'a LogDir,
+    base: i64,
+    /// The number of entries in the file.
+    count: usize,
+    /// The bytes that follow them in memory.
+    pending: Vec<u8>,
+}
 
 impl Log {
     /// The aborted transactions with a batch in `offset..offset_end`, in the order of their
@@ -48,7 +66,7 @@ impl Log {
                 }
                 // Segments that were replaced or deleted meanwhile make the search unreliable.
                 let was_deleted = found.is_err() && self.log_start_offset() > start;
-                if self.inner.borrow().generation == generation
+                if self.inner.borrow().segments.generation() == generation
                     && !was_deleted
                     && let Some(found) = found?
                 {
@@ -79,7 +97,7 @@ impl Log {
             Verdict::VerifiedUntil(until) => self.search_aborted(&range, until).await.map(Some),
             Verdict::Invalid(base, mismatch) => {
                 if rebuilt.iter().filter(|it| **it == base).count() >= REBUILDS_MAX {
-                    return Err(self.invalid_txn_index(base, mismatch.reason()));
+                    return Err(invalid_txn_index(&self.dir, base, mismatch.reason()));
                 }
                 rebuilt.push(base);
                 rebuild_txn_index(self, base, mismatch, generation).await.map(|_| None)
@@ -105,7 +123,9 @@ impl Log {
                 is_stable = entry.last_stable_offset >= range.end;
                 !is_stable
             };
-            self.visit_txn_index(place.base_offset, at..place.end_offset.min(until), visit).await?;
+            TxnIndex::of(self, place.base_offset)?
+                .visit(at..place.end_offset.min(until), visit)
+                .await?;
             if is_stable {
                 break;
             }
@@ -119,56 +139,54 @@ impl Log {
         &self,
         base: i64,
         offsets: Range<i64>,
+        order: Order,
     ) -> Result<Vec<AbortedTransaction>, LogError> {
+        if order == Order::Unchecked {
+            let (mut next, mut is_ordered) = (base, true);
+            let follows = |entry: AbortedTransaction| {
+                is_ordered = entry.last_offset >= next;
+                next = entry.last_offset + 1;
+                is_ordered
+            };
+            TxnIndex::of(self, base)?.visit(i64::MIN..i64::MAX, follows).await?;
+            if !is_ordered || next > self.inner.borrow().segments.end_of(base) {
+                return Err(invalid_txn_index(&self.dir, base, "entries are out of order"));
+            }
+        }
         let mut entries = Vec::new();
         let collect = |entry| {
             entries.push(entry);
             true
         };
-        self.visit_txn_index(base, offsets, collect).await?;
+        TxnIndex::of(self, base)?.visit(offsets, collect).await?;
         Ok(entries)
     }
+}
 
-    /// Fails unless all entries of segment `base` are in order, which a search relies on.
-    pub(super) async fn check_abort_order(&self, base: i64) -> Result<(), LogError> {
-        let (mut next, mut is_ordered) = (base, true);
-        let follows = |entry: AbortedTransaction| {
-            is_ordered = entry.last_offset >= next;
-            next = entry.last_offset + 1;
-            is_ordered
+impl TxnIndex<'_> {
+    fn of(log: &Log, base: i64) -> Result<TxnIndex<'_>, LogError> {
+        let (dir, segments) = (&log.dir, &log.inner.borrow().segments);
+        let active = &segments.state().active;
+        let (bytes, pending) = match segments.get(base) {
+            Some(closed) => (closed.txn_index_bytes as usize, Vec::new()),
+            None if active.base_offset == base => {
+                (active.txn_index_bytes as usize, segments.pending().txn_index.clone())
+            }
+            None => return Err(invalid_txn_index(dir, base, "the segment is gone")),
         };
-        self.visit_txn_index(base, i64::MIN..i64::MAX, follows).await?;
-        let end_offset = self.inner.borrow().segment_after(base);
-        match is_ordered && next <= end_offset.unwrap_or(self.end_offset()) {
-            true => Ok(()),
-            false => Err(self.invalid_txn_index(base, "entries are out of order".to_owned())),
-        }
+        Ok(TxnIndex { dir, base, count: (bytes - pending.len()).div_ceil(ENTRY_BYTES), pending })
     }
 
-    /// Passes the entries of segment `base` whose markers are at `offsets` to `visit`, in order,
-    /// until it returns false.
-    async fn visit_txn_index(
+    /// Passes the entries with markers at `offsets` to `visit`, in order, until it returns false.
+    async fn visit(
         &self,
-        base: i64,
         offsets: Range<i64>,
         mut visit: impl FnMut(AbortedTransaction) -> bool,
     ) -> Result<(), LogError> {
-        let (written, pending) = {
-            let inner = self.inner.borrow();
-            match inner.closed_segment(base) {
-                Some(closed) => (closed.txn_index_bytes as usize, Vec::new()),
-                None if inner.state.active.base_offset == base => {
-                    let pending = inner.pending.txn_index.clone();
-                    (inner.state.active.txn_index_bytes as usize - pending.len(), pending)
-                }
-                None => return Err(self.invalid_txn_index(base, "the segment is gone".to_owned())),
-            }
-        };
-        let count = written.div_ceil(ENTRY_BYTES);
-        let (mut low, mut high) = (0, count);
+        let (count, mut low, mut high) = (self.count, 0, self.count);
         while high - low > BLOCK_ENTRIES {
             let middle = low + (high - low) / 2;
-            match self.read_txn_index(base, middle..middle + 1).await?[0].last_offset {
+            match self.read(middle..middle + 1).await?[0].last_offset {
                 offset if offset < offsets.start => low = middle + 1,
                 _ => high = middle,
             }
@@ -179,47 +197,43 @@ impl Log {
         };
         for first in (low..count).step_by(BLOCK_ENTRIES) {
             let block = first..count.min(first + BLOCK_ENTRIES);
-            if !visit_all(self.read_txn_index(base, block).await?) {
+            if !visit_all(self.read(block).await?) {
                 return Ok(());
             }
         }
-        visit_all(self.parse_txn_index(base, &pending)?);
+        visit_all(self.parse(&self.pending)?);
         Ok(())
     }
 
     /// Reads the entries with these numbers.
-    fn read_txn_index(
+    fn read(
         &self,
-        base: i64,
         entries: Range<usize>,
     ) -> LocalBoxFuture<'_, Result<Vec<AbortedTransaction>, LogError>> {
         Box::pin(async move {
-            let path = self.path(base, FileKind::TxnIndex);
-            let key = (self.id, base, FileKind::TxnIndex);
-            let file =
-                self.store.files.open(key, &path, false).await.map_err(missing_file(&path))?;
+            let (file, path) = self.dir.open_required(self.base, FileKind::TxnIndex).await?;
             let (position, len) =
                 ((entries.start * ENTRY_BYTES) as u64, entries.len() * ENTRY_BYTES);
             let bytes =
                 file.read_at(position, len).await.map_err(LogError::read(&path, position))?;
             match bytes.len() < len {
-                true => Err(self.invalid_txn_index(base, "the file is truncated".to_owned())),
-                false => self.parse_txn_index(base, &bytes),
+                true => Err(invalid_txn_index(self.dir, self.base, "the file is truncated")),
+                false => self.parse(&bytes),
             }
         })
     }
 
-    fn parse_txn_index(
-        &self,
-        base: i64,
-        bytes: &[u8],
-    ) -> Result<Vec<AbortedTransaction>, LogError> {
+    fn parse(&self, bytes: &[u8]) -> Result<Vec<AbortedTransaction>, LogError> {
         let entries = bytes.chunks(ENTRY_BYTES).map(AbortedTransaction::parse);
-        let invalid = || self.invalid_txn_index(base, "invalid transaction index entry".to_owned());
+        let invalid = || invalid_txn_index(self.dir, self.base, "invalid transaction index entry");
         entries.collect::<Option<_>>().ok_or_else(invalid)
     }
+}
 
-    pub(super) fn invalid_txn_index(&self, base: i64, reason: String) -> LogError {
-        LogError::Corrupt { file: self.path(base, FileKind::TxnIndex), position: 0, reason }
+pub(super) fn invalid_txn_index(dir: &LogDir, base: i64, reason: impl Into<String>) -> LogError {
+    LogError::Corrupt {
+        file: dir.file(base, FileKind::TxnIndex),
+        position: 0,
+        reason: reason.into(),
     }
 }

@@ -1,5 +1,7 @@
 //! Appends committed batches in three steps: plan the write, write, then publish the new state.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView};
@@ -7,9 +9,9 @@ use record::{BatchHeader, BatchView};
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::FileKind;
-use super::partition_log::{ClosedSegment, Inner, Log};
-use super::state::ActiveState;
-use super::time_index::TimestampOffset;
+use super::partition_log::{Inner, Log};
+use super::producers::Rebuild;
+use super::state::{ActiveState, LogState};
 use super::txn_index::AbortedTransaction;
 
 /// Pending index bytes above this size are written out with the append.
@@ -42,7 +44,7 @@ struct AppendPlan {
     bytes: u64,
     active: ActiveState,
     pending: PendingIndexes,
-    end_offset: i64,
+    offsets: Range<i64>,
     /// Leader epochs that start in these batches, with their start offsets.
     epochs: Vec<(i32, i64)>,
 }
@@ -70,16 +72,18 @@ impl Log {
         aborted: &'a [AbortedTransaction],
     ) -> LocalBoxFuture<'a, Result<Appended, LogError>> {
         Box::pin(async move {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+            let _permit = self.lock_prepared().await?;
             if source == Source::Copied && !batches.is_empty() {
-                let end_offset = self.end_offset();
-                self.inner.borrow_mut().discard_ahead_from(end_offset);
+                let state = self.state();
+                self.inner.borrow_mut().extents.discard_from(state.end_offset, &state);
             }
             let mut appended = Appended::default();
-            let mut rest = self.inner.borrow().skip_known(batches)?;
+            let mut rest = skip_known(batches, self.end_offset())?;
             appended.skipped = batches.len() - rest.len();
-            if self.inner.borrow().has_new_epoch(rest)? {
+            if let Some(last) = rest.last()
+                && parse(last, self.end_offset())?.partition_leader_epoch
+                    > self.state().latest_epoch
+            {
                 self.load_epochs().await?;
             }
             let now_ms = runtime::time::wall_clock_ms();
@@ -122,13 +126,13 @@ impl Log {
         mut plan: AppendPlan,
         batches: &[Bytes],
     ) -> Result<(), LogError> {
-        let before = self.inner.borrow().state.active;
+        let before = self.state().active;
         let position = u64::from(before.log_bytes);
         let mut bufs = std::mem::take(&mut plan.bufs);
-        if self.inner.borrow().ahead.as_ref().is_some_and(|ahead| ahead.is_in_file) {
+        if self.inner.borrow().extents.are_in_file() {
             bufs.clear();
         }
-        self.write(before.base_offset, FileKind::Log, position, bufs).await?;
+        self.dir.write(before.base_offset, FileKind::Log, position, bufs).await?;
         let flush = self.inner.borrow_mut().commit(plan, batches)?;
         if flush {
             self.flush_indexes().await?;
@@ -141,53 +145,25 @@ impl Log {
     /// caller holds the lock.
     pub(super) fn roll_segment(&self, now_ms: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
-            if self.inner.borrow().ahead.is_some() {
-                self.inner.borrow_mut().needs_roll = true;
+            if self.inner.borrow().extents.end_offset().is_some() {
+                self.inner.borrow_mut().segments.request_roll();
                 return Ok(());
             }
-            let (base, end_offset) = {
-                let mut inner = self.inner.borrow_mut();
-                let inner = &mut *inner;
-                inner.state.active.add_time_entry(&mut inner.pending);
-                (inner.state.active.base_offset, inner.state.end_offset)
-            };
+            self.inner.borrow_mut().segments.finish_time_index();
+            let LogState { end_offset, active, .. } = self.state();
+            let base = active.base_offset;
             assert!(end_offset > base, "cannot roll empty segment {base}");
-            self.truncate_failed_write(base).await?;
+            self.dir.truncate_after(&active).await?;
             self.flush_indexes().await?;
             for kind in [FileKind::Index, FileKind::TimeIndex] {
-                self.write(base, kind, 0, Vec::new()).await?;
+                self.dir.write(base, kind, 0, Vec::new()).await?;
             }
-            self.write_snapshot(end_offset, now_ms).await?;
-            self.remove_loose_snapshot(end_offset).await?;
+            self.write_snapshot(now_ms, Rebuild::IfCheap).await?;
             let mut inner = self.inner.borrow_mut();
-            let active = inner.state.active;
-            let closed = ClosedSegment {
-                base_offset: base,
-                bytes: u64::from(active.log_bytes),
-                max_timestamp: Some(active.last_time_entry),
-                written_ms: now_ms,
-                txn_index_bytes: active.txn_index_bytes.into(),
-            };
-            inner.closed.as_mut().expect("the log is prepared").push(closed);
-            inner.state.closed_bytes += closed.bytes;
-            inner.state.active = ActiveState::new(end_offset, now_ms);
-            inner.needs_roll = false;
-            inner.has_discarded = false;
-            inner.is_full_for_extents = false;
-            inner.is_active_name_synced = false;
+            inner.extents.begin_segment();
+            inner.segments.roll(now_ms);
             Ok(())
         })
-    }
-
-    /// Truncates any partial write that a full disk left after the end of the active segment.
-    pub(super) async fn truncate_failed_write(&self, base: i64) -> Result<(), LogError> {
-        let expected = u64::from(self.inner.borrow().state.active.log_bytes);
-        let path = self.path(base, FileKind::Log);
-        let file = self.store.files.open((self.id, base, FileKind::Log), &path, true).await?;
-        match file.len().await.map_err(LogError::io("stat", &path))? > expected {
-            true => self.truncate_file(base, FileKind::Log, expected).await,
-            false => Ok(()),
-        }
     }
 }
 
@@ -201,30 +177,23 @@ fn parse(bytes: &Bytes, offset: i64) -> Result<BatchHeader, LogError> {
     Ok(header)
 }
 
-impl Inner {
-    /// Skips the batches that are already in the log.
-    fn skip_known<'a>(&self, batches: &'a [Bytes]) -> Result<&'a [Bytes], LogError> {
-        let mut rest = batches;
-        while let Some(first) = rest.first() {
-            let header = parse(first, self.state.end_offset)?;
-            if header.base_offset >= self.state.end_offset {
-                break;
-            }
-            if header.last_offset() >= self.state.end_offset {
-                let (expected, found) = (self.state.end_offset, header.base_offset);
-                return Err(LogError::Gap { expected, found });
-            }
-            rest = &rest[1..];
+/// Skips the batches that are already in the log.
+fn skip_known(batches: &[Bytes], end_offset: i64) -> Result<&[Bytes], LogError> {
+    let mut rest = batches;
+    while let Some(first) = rest.first() {
+        let header = parse(first, end_offset)?;
+        if header.base_offset >= end_offset {
+            break;
         }
-        Ok(rest)
+        if header.last_offset() >= end_offset {
+            return Err(LogError::Gap { expected: end_offset, found: header.base_offset });
+        }
+        rest = &rest[1..];
     }
+    Ok(rest)
+}
 
-    fn has_new_epoch(&self, batches: &[Bytes]) -> Result<bool, LogError> {
-        let Some(last) = batches.last() else { return Ok(false) };
-        let header = parse(last, self.state.end_offset)?;
-        Ok(header.partition_leader_epoch > self.state.latest_epoch)
-    }
-
+impl Inner {
     /// Plans the write of as many batches as fit into the active segment.
     fn plan(
         &self,
@@ -232,20 +201,21 @@ impl Inner {
         aborted: &[AbortedTransaction],
         now_ms: i64,
     ) -> Result<AppendPlan, LogError> {
+        let state = self.segments.state();
         let mut plan = AppendPlan {
             taken: 0,
             bufs: Vec::with_capacity(batches.len()),
             bytes: 0,
-            active: self.state.active,
+            active: state.active,
             pending: PendingIndexes::default(),
-            end_offset: self.state.end_offset,
+            offsets: state.end_offset..state.end_offset,
             epochs: Vec::new(),
         };
-        let mut latest_epoch = self.state.latest_epoch;
+        let mut latest_epoch = state.latest_epoch;
         for bytes in batches {
-            let header = parse(bytes, plan.end_offset)?;
-            if header.base_offset != plan.end_offset || header.last_offset_delta < 0 {
-                let (expected, found) = (plan.end_offset, header.base_offset);
+            let header = parse(bytes, plan.offsets.end)?;
+            if header.base_offset != plan.offsets.end || header.last_offset_delta < 0 {
+                let (expected, found) = (plan.offsets.end, header.base_offset);
                 return Err(LogError::Gap { expected, found });
             }
             if header.size as u64 + u64::from(plan.active.log_bytes) > i32::MAX as u64
@@ -254,8 +224,8 @@ impl Inner {
                 return Err(LogError::BatchTooLarge { bytes: header.size });
             }
             // Batches that were written ahead stay where they are, and get a plan of their own.
-            let ends_plan = match &self.ahead {
-                Some(ahead) => header.base_offset >= ahead.end_offset,
+            let ends_plan = match self.extents.end_offset() {
+                Some(end_offset) => header.base_offset >= end_offset,
                 None => plan.active.should_roll(&header, &self.config, now_ms),
             };
             if ends_plan {
@@ -269,10 +239,10 @@ impl Inner {
             plan.taken += 1;
             plan.bytes += header.size as u64;
             plan.bufs.push(bytes.clone());
-            plan.end_offset = header.next_offset();
+            plan.offsets.end = header.next_offset();
         }
-        let written = self.state.end_offset..plan.end_offset;
-        for entry in aborted.iter().filter(|entry| written.contains(&entry.last_offset)) {
+
+        for entry in aborted.iter().filter(|entry| plan.offsets.contains(&entry.last_offset)) {
             let before = plan.pending.txn_index.len();
             entry.push_to(&mut plan.pending.txn_index);
             plan.active.txn_index_bytes += (plan.pending.txn_index.len() - before) as u32;
@@ -282,27 +252,20 @@ impl Inner {
 
     /// Publishes the written batches. Returns whether the pending index bytes should be written.
     fn commit(&mut self, plan: AppendPlan, batches: &[Bytes]) -> Result<bool, LogError> {
+        let offset = plan.offsets.start;
         for bytes in batches {
-            let offset = self.state.end_offset;
             BatchView::parse(bytes)
                 .and_then(|batch| self.producers.apply(&batch))
                 .map_err(|source| LogError::BadBatch { offset, source })?;
         }
-        self.state.active = plan.active;
-        self.state.end_offset = plan.end_offset;
-        self.release_ahead();
-        self.pending.extend(&plan.pending);
-        if let Some(epochs) = &mut self.epochs {
-            for (epoch, start_offset) in plan.epochs {
-                self.epochs_dirty |= epochs.assign(epoch, start_offset);
-                self.state.latest_epoch = self.state.latest_epoch.max(epoch);
+        self.segments.append(plan.offsets, plan.bytes, plan.active, &plan.pending);
+        self.extents.release(self.segments.state());
+        for (epoch, start_offset) in plan.epochs {
+            if self.epochs.update(|epochs| epochs.assign(epoch, start_offset)) {
+                self.segments.note_epoch(epoch);
             }
         }
-        Ok(self.pending.index.len() + self.pending.txn_index.len() > PENDING_BYTES_MAX)
-    }
-
-    /// The largest timestamp of the active segment.
-    pub fn active_max_timestamp(&self) -> TimestampOffset {
-        self.state.active.max_timestamp
+        let pending = self.segments.pending();
+        Ok(pending.index.len() + pending.txn_index.len() > PENDING_BYTES_MAX)
     }
 }

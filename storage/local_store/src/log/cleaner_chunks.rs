@@ -11,7 +11,7 @@ use record::{BatchError, BatchHeader};
 use runtime::task;
 
 use super::error::LogError;
-use super::partition_log::Log;
+use super::log_dir::LogDir;
 use super::segment_scan::SegmentScan;
 
 /// A chunk ends with the batch that brings it to this size.
@@ -31,9 +31,9 @@ pub(super) struct Chunk(Arc<Vec<Batch>>);
 
 impl Chunk {
     /// The next chunk of `scan`; `None` at its end. Fails if the log was closed meanwhile.
-    pub async fn read(log: &Log, scan: &mut SegmentScan) -> Result<Option<Chunk>, LogError> {
+    pub async fn read(dir: &LogDir, scan: &mut SegmentScan) -> Result<Option<Chunk>, LogError> {
         task::yield_if_needed().await;
-        log.check()?;
+        dir.check()?;
         let (mut batches, mut total) = (Vec::new(), 0);
         while total < CHUNK_BYTES
             && let Some((header, bytes)) = scan.next_verified().await?

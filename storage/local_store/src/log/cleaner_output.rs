@@ -12,8 +12,9 @@ use runtime::Mutant;
 
 use super::compaction::Compacted;
 use super::error::LogError;
-use super::partition_log::{ClosedSegment, Log};
-use super::replacement::Cleaned;
+use super::partition_log::Log;
+use super::replacement::{Cleaned, drop_cleaned};
+use super::segments::ClosedSegment;
 use super::txn_index::AbortedTransaction;
 
 /// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
@@ -103,8 +104,7 @@ impl<'a> CleanerOutput<'a> {
         }
         let group = std::mem::take(&mut self.group);
         let Some(cleaned) = self.cleaned.take() else { return Ok(()) };
-        let cleaned =
-            self.log.finish_cleaned(cleaned, group[0].base_offset, group[0].written_ms).await?;
+        let cleaned = cleaned.finish(&self.log.dir, group[0].written_ms).await?;
         self.unfinished = None;
         self.compacted.segments_before += group.len();
         self.compacted.segments_after += 1;
@@ -117,7 +117,7 @@ impl<'a> CleanerOutput<'a> {
     /// Removes the files of the open group, after an error.
     pub async fn discard(self) {
         if let Some(base) = self.unfinished {
-            self.log.drop_cleaned(base).await;
+            drop_cleaned(&self.log.dir, base).await;
         }
     }
 
@@ -144,7 +144,7 @@ impl<'a> CleanerOutput<'a> {
         let bytes = kept_bytes + next.bytes;
         (bytes <= segment_bytes || (self.last_batch.is_some() && kept_bytes < segment_bytes))
             && bytes <= MERGED_BYTES_MAX
-            && inner.end_of(next) - first.base_offset <= i64::from(i32::MAX)
+            && inner.segments.end_of(next.base_offset) - first.base_offset <= i64::from(i32::MAX)
     }
 
     async fn create_replacement(&mut self) -> Result<(), LogError> {
@@ -153,7 +153,7 @@ impl<'a> CleanerOutput<'a> {
         }
         let first = self.group[0];
         self.unfinished = Some(first.base_offset);
-        self.cleaned = Some(Cleaned::create(self.log, first.base_offset).await?);
+        self.cleaned = Some(Cleaned::create(&self.log.dir, first.base_offset).await?);
         self.copy(&first, self.retained_bytes).await
     }
 
@@ -162,7 +162,7 @@ impl<'a> CleanerOutput<'a> {
         if bytes == 0 || Mutant::CleanerDropsUnchangedBatches.is_on() {
             return Ok(());
         }
-        let mut scan = self.log.scan_closed(segment).await?;
+        let mut scan = segment.scan(&self.log.dir).await?;
         while scan.position < bytes
             && let Some((_, batch)) = scan.next_verified().await?
         {

@@ -7,6 +7,7 @@
 //! A corrupt segment and all segments before it are skipped (`uncleanable.rs`).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use record::{BatchError, BatchHeader, BatchView, Decompressor, layout};
@@ -14,12 +15,12 @@ use record::{BatchError, BatchHeader, BatchView, Decompressor, layout};
 use super::cleaner_chunks::{Batch, Chunk};
 use super::cleaner_output::CleanerOutput;
 use super::error::LogError;
-use super::file_names::FileKind;
-use super::partition_log::{ClosedSegment, Inner, Log};
-use super::segment_scan::SegmentScan;
+use super::log_dir::LogDir;
+use super::partition_log::{Inner, Log};
+use super::segments::ClosedSegment;
+use super::state::LogState;
 use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, empty_batch};
 
-const READ_BYTES: usize = 1 << 20;
 /// A larger key map is freed on another thread; unmapping takes about 0.1 ms per MiB.
 const FREED_ON_SHARD_BYTES_MAX: usize = 4 << 20;
 
@@ -74,12 +75,11 @@ impl Log {
             self.largest_timestamps().await?;
         }
         let (mut found, oldest) = {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+            let _permit = self.lock_prepared().await?;
             self.inner.borrow().dirty_segments(now_ms)
         };
         if let Some(oldest) = oldest.filter(|_| config.max_compaction_lag_ms < i64::MAX) {
-            let first_ms = self.first_timestamp(&oldest).await.unwrap_or(now_ms);
+            let first_ms = first_timestamp(&self.dir, &oldest).await.unwrap_or(now_ms);
             found.overdue |= now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
         }
         Ok(found)
@@ -90,16 +90,15 @@ impl Log {
     /// The result is at most `backdated_ms_max` before the segment's creation. Otherwise a producer
     /// that replays old records would force a roll and a compaction in every round of the cleaner.
     pub fn active_since_ms(&self, backdated_ms_max: i64) -> Option<i64> {
-        let active = self.inner.borrow().state.active;
+        let active = self.state().active;
         let earliest = active.created_ms.saturating_sub(backdated_ms_max);
         (active.log_bytes > 0).then_some(active.first_timestamp.max(earliest))
     }
 
     /// Closes the active segment unless it is empty. It can be compacted after the next checkpoint.
     pub async fn roll_active(&self, now_ms: i64) -> Result<(), LogError> {
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        let is_empty = self.inner.borrow().state.active.log_bytes == 0;
+        let _permit = self.lock_prepared().await?;
+        let is_empty = self.state().active.log_bytes == 0;
         if is_empty { Ok(()) } else { self.roll_segment(now_ms).await }
     }
 
@@ -107,7 +106,7 @@ impl Log {
     pub fn would_roll(&self, last: &BatchHeader, bytes: usize, now_ms: i64) -> bool {
         let inner = self.inner.borrow();
         bytes > inner.config.segment_bytes as usize
-            || inner.state.active.should_roll(
+            || inner.segments.state().active.should_roll(
                 &BatchHeader { size: bytes, ..*last },
                 &inner.config,
                 now_ms,
@@ -116,8 +115,7 @@ impl Log {
 
     /// Whether a segment was closed since the last checkpoint, and so cannot be compacted yet.
     pub fn has_rolled_since_checkpoint(&self) -> bool {
-        let inner = self.inner.borrow();
-        inner.checkpointed_base < inner.state.active.base_offset
+        self.inner.borrow().checkpointed.active_base() < self.state().active.base_offset
     }
 
     /// Compacts the closed segments within `bounds`. `map_bytes_max` bounds the memory for keys;
@@ -129,27 +127,18 @@ impl Log {
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
-        {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
-        }
+        self.lock_prepared().await?;
         if self.config().min_compaction_lag_ms > 0 {
             self.largest_timestamps().await?;
         }
         loop {
             match self.compact_cleanable(now_ms, bounds, map_bytes_max).await {
-                Err(error) if error.is_corruption() && self.mark_uncleanable(&error) => {}
+                Err(error)
+                    if error.is_corruption()
+                        && self.inner.borrow_mut().mark_uncleanable(&error) => {}
                 compacted => return compacted,
             }
         }
-    }
-
-    /// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
-    async fn first_timestamp(&self, segment: &ClosedSegment) -> Option<i64> {
-        let file = self.open_segment(segment.base_offset).await.ok()?;
-        let path = self.path(segment.base_offset, FileKind::Log);
-        let mut scan = SegmentScan::new(file, path, 0, segment.bytes, layout::BATCH_OVERHEAD);
-        Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
     /// Compacts the segments after the last one known to be corrupt.
@@ -162,11 +151,13 @@ impl Log {
         let segments = self.inner.borrow().compactible(bounds.stable_offset, now_ms);
         let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
-        let end_offset = self.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
+        let end_offset = self.inner.borrow().segments.end_of(last.base_offset);
         let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
+        let (dir, dirty) = (&self.dir, self.cleaned_offset()..end_offset);
         let map =
-            self.build_offset_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
+            KeyCollector::build_offset_map(dir, &segments, dirty, &aborted_batches, map_bytes_max)
+                .await?;
         let (cleaned_offset, map) = (map.end_offset(), Arc::new(map));
         let delete_retention_ms = self.config().delete_retention_ms;
         let mut filter =
@@ -184,51 +175,12 @@ impl Log {
             output.discard().await;
             return Err(error);
         }
-        self.inner.borrow_mut().state.cleaned_offset = cleaned_offset;
+        self.inner.borrow_mut().segments.set_cleaned_offset(cleaned_offset);
         Ok(Compacted {
             cleaned_offset,
             is_partial: cleaned_offset < end_offset,
             ..output.compacted
         })
-    }
-
-    pub(super) async fn scan_closed(
-        &self,
-        segment: &ClosedSegment,
-    ) -> Result<SegmentScan, LogError> {
-        self.scan_segment(segment.base_offset, 0..segment.bytes, READ_BYTES).await
-    }
-
-    /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.
-    async fn build_offset_map(
-        &self,
-        segments: &[ClosedSegment],
-        end_offset: i64,
-        aborted: &Arc<AbortedBatches>,
-        map_bytes_max: usize,
-    ) -> Result<OffsetMap, LogError> {
-        let from = self.cleaned_offset().max(segments[0].base_offset);
-        let needed = OffsetMap::bytes_for(u64::try_from(end_offset - from).unwrap_or(0));
-        let mut keys = KeyCollector {
-            map: OffsetMap::allocate(needed.min(map_bytes_max)).await,
-            aborted: aborted.clone(),
-            decompressor: Decompressor::default(),
-            from,
-            is_full: false,
-        };
-        let begun = segments.partition_point(|segment| segment.base_offset <= from);
-        for segment in &segments[begun - 1..] {
-            let mut scan = self.scan_closed(segment).await?;
-            while let Some(chunk) = Chunk::read(self, &mut scan).await? {
-                let collected = chunk.process(keys, KeyCollector::collect).await;
-                keys = collected.map_err(|error| scan.corrupt(error.to_string()))?.0;
-                if keys.is_full {
-                    return Ok(keys.map);
-                }
-            }
-        }
-        keys.map.set_end(end_offset);
-        Ok(keys.map)
     }
 
     /// Filters every batch of `segments`, and replaces the segments that change.
@@ -239,10 +191,10 @@ impl Log {
         output: &mut CleanerOutput<'_>,
     ) -> Result<(), LogError> {
         for segment in segments {
-            let end_offset = self.inner.borrow().end_of(segment);
-            let mut scan = self.scan_closed(segment).await?;
+            let end_offset = self.inner.borrow().segments.end_of(segment.base_offset);
+            let mut scan = segment.scan(&self.dir).await?;
             let (mut unchanged_bytes, mut has_changed, mut last_batch) = (0, false, None);
-            while let Some(chunk) = Chunk::read(self, &mut scan).await? {
+            while let Some(chunk) = Chunk::read(&self.dir, &mut scan).await? {
                 let filtered = chunk.process(filtering, Filtering::apply).await;
                 let results;
                 (filtering, results) = filtered.map_err(|error| scan.corrupt(error.to_string()))?;
@@ -276,6 +228,13 @@ impl Log {
     }
 }
 
+/// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
+async fn first_timestamp(dir: &LogDir, segment: &ClosedSegment) -> Option<i64> {
+    let scan = dir.scan(segment.base_offset, 0..segment.bytes, layout::BATCH_OVERHEAD);
+    let mut scan = scan.await.ok()?;
+    Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
+}
+
 /// The state of the first pass.
 struct KeyCollector {
     map: OffsetMap,
@@ -287,6 +246,38 @@ struct KeyCollector {
 }
 
 impl KeyCollector {
+    /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.
+    async fn build_offset_map(
+        dir: &LogDir,
+        segments: &[ClosedSegment],
+        dirty: Range<i64>,
+        aborted: &Arc<AbortedBatches>,
+        map_bytes_max: usize,
+    ) -> Result<OffsetMap, LogError> {
+        let (from, end_offset) = (dirty.start.max(segments[0].base_offset), dirty.end);
+        let needed = OffsetMap::bytes_for(u64::try_from(end_offset - from).unwrap_or(0));
+        let mut keys = KeyCollector {
+            map: OffsetMap::allocate(needed.min(map_bytes_max)).await,
+            aborted: aborted.clone(),
+            decompressor: Decompressor::default(),
+            from,
+            is_full: false,
+        };
+        let begun = segments.partition_point(|segment| segment.base_offset <= from);
+        for segment in &segments[begun - 1..] {
+            let mut scan = segment.scan(dir).await?;
+            while let Some(chunk) = Chunk::read(dir, &mut scan).await? {
+                let collected = chunk.process(keys, KeyCollector::collect).await;
+                keys = collected.map_err(|error| scan.corrupt(error.to_string()))?.0;
+                if keys.is_full {
+                    return Ok(keys.map);
+                }
+            }
+        }
+        keys.map.set_end(end_offset);
+        Ok(keys.map)
+    }
+
     fn collect(&mut self, Batch { header, bytes }: &Batch) -> Result<(), BatchError> {
         let has_keys = !header.is_control() && !self.aborted.contains(header);
         if self.is_full || header.next_offset() <= self.from || !has_keys {
@@ -322,17 +313,11 @@ impl Filtering {
 }
 
 impl Inner {
-    /// The closed segments, each with the offset where the next one begins.
-    pub(super) fn closed_and_ends(&self) -> impl Iterator<Item = (&ClosedSegment, i64)> {
-        let closed = self.closed.as_deref().unwrap_or_default();
-        let next = closed.iter().skip(1).map(|segment| segment.base_offset);
-        closed.iter().zip(next.chain([self.state.active.base_offset]))
-    }
-
     /// The closed segments that lie before `stable_offset`.
     fn compactible(&self, stable_offset: i64, now_ms: i64) -> Vec<ClosedSegment> {
-        self.closed_and_ends()
-            .take_while(|(_, end)| *end <= stable_offset.min(self.checkpointed_base))
+        self.segments
+            .closed_and_ends()
+            .take_while(|(_, end)| *end <= stable_offset.min(self.checkpointed.active_base()))
             .take_while(|(segment, _)| self.is_old_enough(segment, now_ms))
             .map(|(segment, _)| *segment)
             .collect()
@@ -344,22 +329,18 @@ impl Inner {
         lag <= 0 || segment.largest_ms(now_ms) <= now_ms.saturating_sub(lag)
     }
 
-    /// The offset where the segment after `segment` begins.
-    pub(super) fn end_of(&self, segment: &ClosedSegment) -> i64 {
-        self.segment_after(segment.base_offset).unwrap_or(self.state.end_offset)
-    }
-
     /// The dirty portion, based on each segment's largest timestamp, and the oldest dirty segment.
     fn dirty_segments(&self, now_ms: i64) -> (Dirty, Option<ClosedSegment>) {
-        let mut found = Dirty { total: self.state.closed_bytes, ..Dirty::default() };
+        let LogState { closed_bytes, cleaned_offset, .. } = *self.segments.state();
+        let mut found = Dirty { total: closed_bytes, ..Dirty::default() };
         let mut oldest = None;
         // A partly compacted segment counts as entirely dirty.
-        let dirty = self.closed_and_ends().filter(|(_, end)| *end > self.state.cleaned_offset);
+        let dirty = self.segments.closed_and_ends().filter(|(_, end)| *end > cleaned_offset);
         for (segment, end) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
             let age = now_ms.saturating_sub(segment.largest_ms(now_ms));
             found.overdue |= age > self.config.max_compaction_lag_ms;
             found.bytes += segment.bytes;
-            found.offsets += end.abs_diff(segment.base_offset.max(self.state.cleaned_offset));
+            found.offsets += end.abs_diff(segment.base_offset.max(cleaned_offset));
             oldest.get_or_insert(*segment);
         }
         (found, oldest)

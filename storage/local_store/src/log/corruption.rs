@@ -25,143 +25,83 @@
 //! shutdown.
 
 use std::path::Path;
-use std::rc::Rc;
 
 use bytes::Bytes;
-use record::layout;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs;
 
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
-use super::file_names::{FileKind, SWAP_SUFFIX, with_suffix};
-use super::offset_index;
-use super::partition_log::Log;
-use super::prepare::{Listing, REBUILD_READ_BYTES};
+use super::file_names::FileKind;
+use super::index_search::index_position;
+use super::log_dir::LogDir;
+use super::prepare::REBUILD_READ_BYTES;
 use super::read::SEARCH_BYTES;
 use super::segment_scan::SegmentScan;
 use super::state::ActiveState;
 use super::txn_index::{ENTRY_BYTES, NO_ENTRY};
 
-impl Log {
-    /// Pads the active segment from `found` bytes to the length that the checkpoint records.
-    pub(super) async fn pad_segment(
-        &self,
-        base: i64,
-        expected: u64,
-        found: u64,
-    ) -> Result<(), LogError> {
-        let file = self.path(base, FileKind::Log);
-        tracing::error!(
-            file = %file.display(), expected, found,
-            "segment is truncated; reads of the lost records fail with CORRUPT_MESSAGE"
-        );
-        self.write(base, FileKind::Log, 0, Vec::new()).await?;
-        self.truncate_file(base, FileKind::Log, expected).await
-    }
+/// Pads the active segment from `found` bytes to the length that the checkpoint records.
+pub(super) async fn pad_segment(
+    dir: &LogDir,
+    base: i64,
+    expected: u64,
+    found: u64,
+) -> Result<(), LogError> {
+    let file = dir.file(base, FileKind::Log);
+    tracing::error!(
+        file = %file.display(), expected, found,
+        "segment is truncated; reads of the lost records fail with CORRUPT_MESSAGE"
+    );
+    dir.write(base, FileKind::Log, 0, Vec::new()).await?;
+    dir.truncate(base, FileKind::Log, expected).await
+}
 
-    /// Whether the batch headers from the last index entry on lead to the end of the active
-    /// segment. If they do not, batches appended later could not be found.
-    pub(super) async fn leads_to_end(
-        &self,
-        active: &ActiveState,
-        end_offset: i64,
-    ) -> Result<bool, LogError> {
-        let (base, limit) = (active.base_offset, u64::from(active.log_bytes));
-        let index_bytes = Some(u64::from(active.index_bytes));
-        let position = match limit {
-            0 => return Ok(true),
-            _ => self.index_position(base, index_bytes, end_offset - 1).await?,
-        };
-        let position = if position < limit { position } else { 0 };
-        let path = self.path(base, FileKind::Log);
-        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
-        let mut scan = SegmentScan::new(file, path, position, limit, SEARCH_BYTES);
-        loop {
-            match scan.header().await {
-                Ok(Some(header)) => scan.skip(&header),
-                Ok(None) => return Ok(true),
-                Err(error) if error.is_corruption() => {
-                    tracing::error!(
-                        %error,
-                        "segment tail is corrupt; reads of lost records fail with CORRUPT_MESSAGE"
-                    );
-                    return Ok(false);
-                }
-                Err(error) => return Err(error),
+/// Whether the batch headers from the last index entry on lead to the end of the active
+/// segment. If they do not, batches appended later could not be found.
+pub(super) async fn leads_to_end(
+    dir: &LogDir,
+    active: &ActiveState,
+    end_offset: i64,
+) -> Result<bool, LogError> {
+    let (base, limit) = (active.base_offset, u64::from(active.log_bytes));
+    let index_bytes = Some(u64::from(active.index_bytes));
+    let position = match limit {
+        0 => return Ok(true),
+        _ => index_position(dir, base, index_bytes, end_offset - 1).await?,
+    };
+    let position = if position < limit { position } else { 0 };
+    let (file, path) = dir.open(base, FileKind::Log, false).await?;
+    let mut scan = SegmentScan::new(file, path, position, limit, SEARCH_BYTES);
+    loop {
+        match scan.header().await {
+            Ok(Some(header)) => scan.skip(&header),
+            Ok(None) => return Ok(true),
+            Err(error) if error.is_corruption() => {
+                tracing::error!(
+                    %error,
+                    "segment tail is corrupt; reads of lost records fail with CORRUPT_MESSAGE"
+                );
+                return Ok(false);
             }
-            runtime::task::yield_if_needed().await;
+            Err(error) => return Err(error),
         }
+        runtime::task::yield_if_needed().await;
     }
+}
 
-    /// Pads the active segment's transaction index to the length that the checkpoint records.
-    pub(super) async fn pad_txn_index(
-        &self,
-        base: i64,
-        expected: u64,
-        found: u64,
-    ) -> Result<(), LogError> {
-        let file = self.path(base, FileKind::TxnIndex);
-        tracing::warn!(file = %file.display(), expected, found, "transaction index is truncated");
-        let entries = found - found % ENTRY_BYTES as u64;
-        let mark = vec![Bytes::from_static(&NO_ENTRY)];
-        self.write(base, FileKind::TxnIndex, entries, mark).await?;
-        self.truncate_file(base, FileKind::TxnIndex, expected).await
-    }
-
-    /// Returns the offset after the last in-order batch of a `.log.swap`, and the file's size. If
-    /// no segment begins at that offset, writes an invalid header there so that reads fail.
-    pub(super) async fn end_of_swap(
-        &self,
-        base: i64,
-        path: &Path,
-        bytes: u64,
-        listing: &Listing,
-    ) -> Result<(i64, u64), LogError> {
-        let active = self.inner.borrow().state.active.base_offset;
-        let file = File::open(path, &OpenOptions { write: true, ..OpenOptions::READ }).await;
-        let file = Rc::new(file.map_err(LogError::io("open", path))?);
-        let read_bytes = REBUILD_READ_BYTES;
-        let mut scan = SegmentScan::new(file.clone(), path.to_owned(), 0, bytes, read_bytes);
-        let mut end_offset = base;
-        let reason = loop {
-            match scan.header().await {
-                Ok(Some(header)) if header.base_offset < end_offset => break "offset goes back",
-                Ok(Some(header)) if header.next_offset() > active => break "offset too high",
-                Ok(Some(header)) => {
-                    end_offset = header.next_offset();
-                    scan.skip(&header);
-                }
-                Ok(None) if end_offset > base && is_boundary(end_offset, active, listing) => {
-                    return Ok((end_offset, bytes));
-                }
-                Ok(None) => break "unexpected end of file",
-                Err(error) if error.is_corruption() => break "corrupt batch",
-                Err(error) => return Err(error),
-            }
-        };
-        let position = scan.position;
-        tracing::error!(
-            file = %path.display(), position, reason,
-            "compacted segment is corrupt; reads past this position fail with CORRUPT_MESSAGE"
-        );
-        let mark = Bytes::from_static(&[0; layout::BATCH_OVERHEAD]);
-        file.write_all_at(position, mark).await.map_err(LogError::io("write", path))?;
-        self.truncate_swap_index(base, bytes).await?;
-        Ok((end_offset, bytes.max(position + layout::BATCH_OVERHEAD as u64)))
-    }
-
-    /// Removes the index entries that point past the end of a `.log.swap`.
-    async fn truncate_swap_index(&self, base: i64, log_bytes: u64) -> Result<(), LogError> {
-        let path = with_suffix(&self.path(base, FileKind::Index), SWAP_SUFFIX);
-        // The index already has its final name, or does not exist.
-        let Some(bytes) = read_small(&path).await? else { return Ok(()) };
-        let count = bytes.len() / offset_index::ENTRY_BYTES;
-        let is_within = |at| u64::from(offset_index::entry(&bytes, at).1) < log_bytes;
-        let within = offset_index::partition_point(count, is_within) * offset_index::ENTRY_BYTES;
-        let file = File::open(&path, &OpenOptions { write: true, ..OpenOptions::default() }).await;
-        let file = file.map_err(LogError::io("open", &path))?;
-        file.set_len(within as u64).await.map_err(LogError::io("truncate", &path))
-    }
+/// Pads the active segment's transaction index to the length that the checkpoint records.
+pub(super) async fn pad_txn_index(
+    dir: &LogDir,
+    base: i64,
+    expected: u64,
+    found: u64,
+) -> Result<(), LogError> {
+    let file = dir.file(base, FileKind::TxnIndex);
+    tracing::warn!(file = %file.display(), expected, found, "transaction index is truncated");
+    let entries = found - found % ENTRY_BYTES as u64;
+    let mark = vec![Bytes::from_static(&NO_ENTRY)];
+    dir.write(base, FileKind::TxnIndex, entries, mark).await?;
+    dir.truncate(base, FileKind::TxnIndex, expected).await
 }
 
 /// Reads a small file, if it exists. An unreadable file is returned as empty. A valid file is never
@@ -178,19 +118,17 @@ pub(super) async fn read_small(path: &Path) -> Result<Option<Bytes>, LogError> {
     }
 }
 
-/// Whether a segment begins at `offset`, so that a compacted group may end there.
-fn is_boundary(offset: i64, active: i64, listing: &Listing) -> bool {
-    offset == active || listing.contains_key(&(offset, FileKind::Log))
-}
-
-/// Rebuilds a segment's index entries, up to its end or the first corrupt batch. Returns the
-/// resulting state, the entries, and whether corruption was found.
-pub(super) async fn index_batches(
-    scan: &mut SegmentScan,
+/// Rebuilds both indexes of the active segment, up to its end or the first corrupt batch (Kafka's
+/// `LogSegment.recover`). Returns the resulting state, and whether corruption was found.
+pub(super) async fn rebuild_indexes(
+    dir: &LogDir,
     active: &ActiveState,
     interval_bytes: u32,
-) -> Result<(ActiveState, PendingIndexes, bool), LogError> {
-    let mut rebuilt = ActiveState::new(active.base_offset, active.created_ms);
+) -> Result<(ActiveState, bool), LogError> {
+    let base = active.base_offset;
+    let (file, path) = dir.open(base, FileKind::Log, false).await?;
+    let mut scan = SegmentScan::new(file, path, 0, active.log_bytes.into(), REBUILD_READ_BYTES);
+    let mut rebuilt = ActiveState::new(base, active.created_ms);
     let (mut indexes, mut is_corrupt) = (PendingIndexes::default(), false);
     loop {
         match scan.header().await {
@@ -215,5 +153,12 @@ pub(super) async fn index_batches(
         runtime::task::yield_if_needed().await;
     }
     rebuilt.txn_index_bytes = active.txn_index_bytes;
-    Ok((rebuilt, indexes, is_corrupt))
+    for (kind, bytes) in
+        [(FileKind::Index, indexes.index), (FileKind::TimeIndex, indexes.time_index)]
+    {
+        let len = bytes.len() as u64;
+        dir.write(base, kind, 0, vec![bytes.into()]).await?;
+        dir.truncate(base, kind, len).await?;
+    }
+    Ok((rebuilt, is_corrupt))
 }

@@ -84,6 +84,11 @@ impl LogError {
         matches!(self, LogError::Io { .. } | LogError::Failed { .. }) && !self.is_disk_full()
     }
 
+    /// Whether the log was taken offline or deleted, or its directory belongs to another topic.
+    pub fn is_closed(&self) -> bool {
+        matches!(self, LogError::Deleted { .. } | LogError::Offline { .. })
+    }
+
     /// Whether data written since the previous sync may be lost.
     pub fn is_failed_sync(&self) -> bool {
         matches!(self, LogError::Failed { .. })

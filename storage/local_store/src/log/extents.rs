@@ -16,13 +16,14 @@ use std::path::Path;
 use bytes::Bytes;
 use record::BatchHeader;
 use runtime::Mutant;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs::{File, OpenOptions};
 
 use super::active_segment::PendingIndexes;
+use super::config::LogConfig;
 use super::error::LogError;
 use super::file_names::{FileKind, segment_path};
 use super::partition_log::{Inner, Log};
-use super::state::ActiveState;
+use super::state::{ActiveState, LogState};
 
 /// Earlier batches are gathered without yielding, at most about this many bytes per write.
 const EARLIER_WRITE_BYTES: usize = 4 << 20;
@@ -35,14 +36,25 @@ pub struct SegmentPosition {
     pub position: u32,
 }
 
+/// What a log has written past the end of its active segment.
+#[derive(Default)]
+pub(super) struct Extents {
+    ahead: Option<Box<WrittenAhead>>,
+    /// The file may continue with extents that nothing needs.
+    has_discarded: bool,
+    /// An extent did not fit into the segment.
+    is_full: bool,
+    is_name_synced: bool,
+}
+
 /// The durable bytes after the end of a log that a WAL entry refers to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WrittenAhead {
+struct WrittenAhead {
     /// The active segment once they are appended. After a restart only `log_bytes` is exact.
-    pub active: ActiveState,
-    pub end_offset: i64,
+    active: ActiveState,
+    end_offset: i64,
     /// False if the file may lack the batches, so that appends must write them.
-    pub is_in_file: bool,
+    is_in_file: bool,
     /// False if `log_bytes` is only an upper bound. No extent can follow then.
     is_exact: bool,
     uncommitted: Option<UncommittedExtents>,
@@ -66,10 +78,10 @@ impl Log {
     pub fn accepts_extents(&self) -> bool {
         let inner = self.inner.borrow();
         !self.extents_await_checkpoint()
-            && !inner.is_full_for_extents
-            && !inner.needs_roll
-            && inner.failed.is_none()
-            && inner.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
+            && !inner.extents.is_full
+            && !inner.segments.needs_roll()
+            && self.dir.check().is_ok()
+            && inner.extents.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
     }
 
     /// Whether a batch directly follows uncommitted extents of its own leader epoch.
@@ -81,8 +93,8 @@ impl Log {
 
     /// Must be called for each batch when it is committed. Discards the extents that it replaces.
     pub fn batch_committed(&self, batch: &BatchHeader) {
-        let mut inner = self.inner.borrow_mut();
-        let Some(ahead) = &mut inner.ahead else { return };
+        let Inner { extents, segments, .. } = &mut *self.inner.borrow_mut();
+        let Some(ahead) = &mut extents.ahead else { return };
         let next_offset = batch.next_offset();
         let Some(next) = ahead.uncommitted.filter(|it| it.base_offset < next_offset) else {
             return;
@@ -92,24 +104,23 @@ impl Log {
             let rest = UncommittedExtents { base_offset: next_offset, ..next };
             ahead.uncommitted = (next_offset < ahead.end_offset).then_some(rest);
         } else {
-            inner.discard_ahead_from(next.base_offset.min(batch.base_offset));
+            extents.discard_from(next.base_offset.min(batch.base_offset), segments.state());
         }
     }
 
     /// Discards the uncommitted extents, which can no longer be committed.
     pub fn discard_uncommitted_extents(&self) {
-        let mut inner = self.inner.borrow_mut();
-        if let Some(uncommitted) = inner.written_end().uncommitted
+        let Inner { extents, segments, .. } = &mut *self.inner.borrow_mut();
+        if let Some(uncommitted) = extents.ahead.as_ref().and_then(|ahead| ahead.uncommitted)
             && !Mutant::ReplacedExtentKept.is_on()
         {
-            inner.discard_ahead_from(uncommitted.base_offset);
+            extents.discard_from(uncommitted.base_offset, segments.state());
         }
     }
 
     /// Whether the active segment is newer than the last checkpoint.
     pub fn extents_await_checkpoint(&self) -> bool {
-        let inner = self.inner.borrow();
-        inner.checkpointed_base != inner.state.active.base_offset
+        self.inner.borrow().checkpointed.active_base() != self.state().active.base_offset
     }
 
     /// Writes and syncs `extent`, which holds whole stamped batches. `earlier` are the committed
@@ -128,8 +139,7 @@ impl Log {
         extent: Bytes,
         refer: impl FnOnce(SegmentPosition) -> bool,
     ) -> Result<bool, LogError> {
-        let _permit = self.lock().await?;
-        self.prepare().await?;
+        let _permit = self.lock_prepared().await?;
         let start = self.inner.borrow().written_end();
         let first = BatchHeader::parse(&extent)
             .map_err(|source| LogError::BadBatch { offset: start.end_offset, source })?;
@@ -143,15 +153,16 @@ impl Log {
             BatchHeader::parse(batch).is_ok_and(|it| it.base_offset < start.end_offset)
         };
         let earlier = &earlier[earlier.partition_point(is_written)..];
-        let Some(end) = self.plan_extent(start, earlier, &extent)? else {
-            self.inner.borrow_mut().is_full_for_extents = true;
+        let Some(end) = start.followed_by(earlier, &extent, &self.config())? else {
+            self.inner.borrow_mut().extents.is_full = true;
             return Ok(false);
         };
         let segment = start.active.base_offset;
         let position = end.active.log_bytes - extent.len() as u32;
-        let had_discarded = std::mem::replace(&mut self.inner.borrow_mut().has_discarded, true);
+        let had_discarded =
+            std::mem::replace(&mut self.inner.borrow_mut().extents.has_discarded, true);
         self.write_and_sync_extent(segment, start.active.log_bytes, earlier, extent).await?;
-        self.check()?;
+        self.dir.check()?;
         // The extents before it may have been committed or discarded meanwhile.
         let before = self.inner.borrow().written_end();
         let is_kept = before.is_exact
@@ -161,39 +172,10 @@ impl Log {
             let own = UncommittedExtents { base_offset, leader_epoch };
             let uncommitted = before.uncommitted.or(Some(own));
             let mut inner = self.inner.borrow_mut();
-            inner.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
-            inner.has_discarded = had_discarded;
+            inner.extents.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
+            inner.extents.has_discarded = had_discarded;
         }
         Ok(is_kept)
-    }
-
-    /// The end after these batches; `None` if one of them belongs into the next segment.
-    fn plan_extent(
-        &self,
-        mut end: WrittenAhead,
-        earlier: &[Bytes],
-        extent: &Bytes,
-    ) -> Result<Option<WrittenAhead>, LogError> {
-        let (config, now_ms) = (self.config(), runtime::time::wall_clock_ms());
-        let mut indexes = PendingIndexes::default();
-        for bytes in earlier.iter().chain([extent]) {
-            let mut rest = &bytes[..];
-            while !rest.is_empty() {
-                let expected = end.end_offset;
-                let header = BatchHeader::parse(rest)
-                    .map_err(|source| LogError::BadBatch { offset: expected, source })?;
-                if header.base_offset != expected {
-                    return Err(LogError::Gap { expected, found: header.base_offset });
-                }
-                if end.active.should_roll(&header, &config, now_ms) {
-                    return Ok(None);
-                }
-                end.active.add_batch(&header, config.index_interval_bytes, &mut indexes);
-                end.end_offset = header.next_offset();
-                rest = &rest[header.size..];
-            }
-        }
-        Ok(Some(end))
     }
 
     async fn write_and_sync_extent(
@@ -203,8 +185,7 @@ impl Log {
         mut earlier: &[Bytes],
         extent: Bytes,
     ) -> Result<(), LogError> {
-        let path = self.path(segment, FileKind::Log);
-        let file = self.store.files.open((self.id, segment, FileKind::Log), &path, true).await?;
+        let (file, path) = self.dir.open(segment, FileKind::Log, true).await?;
         let mut position = u64::from(position);
         while !earlier.is_empty() {
             let (mut count, mut bytes) = (0, 0);
@@ -220,12 +201,11 @@ impl Log {
         // A failed sync may also have lost earlier appends, so it fails the log.
         let is_replica = Mutant::ReplicaExtentNotSynced.is_on() && self.config().has_replicas;
         if !Mutant::ExtentNotSynced.is_on() && !is_replica {
-            file.sync_data().await.map_err(|error| self.fail(&path, &error))?;
+            file.sync_data().await.map_err(|error| self.dir.fail(&path, &error))?;
         }
-        if !self.inner.borrow().is_active_name_synced {
-            let dir = self.dir();
-            fs::sync_dir(&**dir).await.map_err(|error| self.fail(&dir, &error))?;
-            self.inner.borrow_mut().is_active_name_synced = true;
+        if !self.inner.borrow().extents.is_name_synced {
+            self.dir.sync_new_names().await?;
+            self.inner.borrow_mut().extents.is_name_synced = true;
         }
         Ok(())
     }
@@ -234,11 +214,11 @@ impl Log {
     /// `end_offset`. Must be called after a restart before the log is used.
     pub fn restore_extent(&self, end: SegmentPosition, end_offset: i64) {
         let mut inner = self.inner.borrow_mut();
-        let state = inner.state;
+        let state = *inner.segments.state();
         if end.segment == state.active.base_offset && end_offset > state.end_offset {
             let log_bytes = end.position.max(state.active.log_bytes);
             let active = ActiveState { log_bytes, ..state.active };
-            inner.ahead = Some(Box::new(WrittenAhead::of_log(active, end_offset)));
+            inner.extents.ahead = Some(Box::new(WrittenAhead::of_log(active, end_offset)));
         }
     }
 
@@ -252,7 +232,7 @@ impl Log {
     ) {
         self.restore_extent(end, end_offset);
         let base_offset = uncommitted.base_offset.max(self.end_offset());
-        if let Some(ahead) = &mut self.inner.borrow_mut().ahead {
+        if let Some(ahead) = &mut self.inner.borrow_mut().extents.ahead {
             ahead.uncommitted = Some(UncommittedExtents { base_offset, ..uncommitted });
             (ahead.is_in_file, ahead.is_exact) = (false, false);
         }
@@ -260,11 +240,11 @@ impl Log {
 
     /// Rolls the active segment, or fails if extents defer that. The caller holds the lock.
     pub(super) async fn roll_now(&self) -> Result<(), LogError> {
-        let base = self.inner.borrow().state.active.base_offset;
+        let base = self.state().active.base_offset;
         self.roll_segment(runtime::time::wall_clock_ms()).await?;
-        if self.inner.borrow().state.active.base_offset == base {
+        if self.state().active.base_offset == base {
             let waiting = io::Error::new(io::ErrorKind::WouldBlock, "the roll waits for an extent");
-            return Err(LogError::io("roll", &self.path(base, FileKind::Log))(waiting));
+            return Err(LogError::io("roll", &self.dir.file(base, FileKind::Log))(waiting));
         }
         Ok(())
     }
@@ -272,13 +252,11 @@ impl Log {
     /// Removes the bytes of discarded extents, unless others are written ahead. The caller holds
     /// the lock.
     pub(super) async fn truncate_discarded(&self) -> Result<(), LogError> {
-        let (is_due, base) = {
-            let inner = self.inner.borrow();
-            (inner.has_discarded && inner.ahead.is_none(), inner.state.active.base_offset)
-        };
+        let is_due =
+            matches!(self.inner.borrow().extents, Extents { has_discarded: true, ahead: None, .. });
         if is_due {
-            self.truncate_failed_write(base).await?;
-            self.inner.borrow_mut().has_discarded = false;
+            self.dir.truncate_after(&self.state().active).await?;
+            self.inner.borrow_mut().extents.has_discarded = false;
         }
         Ok(())
     }
@@ -303,31 +281,93 @@ impl WrittenAhead {
     fn of_log(active: ActiveState, end_offset: i64) -> WrittenAhead {
         WrittenAhead { active, end_offset, is_in_file: true, is_exact: true, uncommitted: None }
     }
+
+    /// The end after these batches; `None` if one of them belongs into the next segment.
+    fn followed_by(
+        mut self,
+        earlier: &[Bytes],
+        extent: &Bytes,
+        config: &LogConfig,
+    ) -> Result<Option<WrittenAhead>, LogError> {
+        let now_ms = runtime::time::wall_clock_ms();
+        let mut indexes = PendingIndexes::default();
+        for bytes in earlier.iter().chain([extent]) {
+            let mut rest = &bytes[..];
+            while !rest.is_empty() {
+                let expected = self.end_offset;
+                let header = BatchHeader::parse(rest)
+                    .map_err(|source| LogError::BadBatch { offset: expected, source })?;
+                if header.base_offset != expected {
+                    return Err(LogError::Gap { expected, found: header.base_offset });
+                }
+                if self.active.should_roll(&header, config, now_ms) {
+                    return Ok(None);
+                }
+                self.active.add_batch(&header, config.index_interval_bytes, &mut indexes);
+                self.end_offset = header.next_offset();
+                rest = &rest[header.size..];
+            }
+        }
+        Ok(Some(self))
+    }
 }
 
 impl Inner {
     /// The end of the bytes written ahead, or of the log if there are none.
     fn written_end(&self) -> WrittenAhead {
-        let of_log = || WrittenAhead::of_log(self.state.active, self.state.end_offset);
-        self.ahead.as_deref().copied().unwrap_or_else(of_log)
+        let state = self.segments.state();
+        let of_log = || WrittenAhead::of_log(state.active, state.end_offset);
+        self.extents.ahead.as_deref().copied().unwrap_or_else(of_log)
+    }
+}
+
+impl Extents {
+    /// The offset after the batches that are written ahead, if there are any.
+    pub fn end_offset(&self) -> Option<i64> {
+        self.ahead.as_ref().map(|ahead| ahead.end_offset)
+    }
+
+    /// Whether the next batches need no write.
+    pub fn are_in_file(&self) -> bool {
+        self.ahead.as_ref().is_some_and(|ahead| ahead.is_in_file)
+    }
+
+    /// Takes note of the size of the segment's file. Returns the size up to which it must be kept.
+    pub fn reconcile(&mut self, found_bytes: u64) -> Option<u64> {
+        let ahead = self.ahead.as_mut()?;
+        ahead.is_in_file &= found_bytes >= ahead.active.log_bytes.into();
+        Some(ahead.active.log_bytes.into())
+    }
+
+    pub fn forget_full(&mut self) {
+        self.is_full = false;
+    }
+
+    pub fn forget_name_sync(&mut self) {
+        self.is_name_synced = false;
+    }
+
+    /// Starts over in a new active segment.
+    pub fn begin_segment(&mut self) {
+        let previous = std::mem::take(self).ahead;
+        assert!(previous.is_none(), "rolled a segment with extents: {previous:?}");
     }
 
     /// Discards the batches that are written ahead from `offset` on.
-    pub fn discard_ahead_from(&mut self, offset: i64) {
+    pub fn discard_from(&mut self, offset: i64, log: &LogState) {
         if let Some(ahead) = &mut self.ahead {
             (ahead.end_offset, ahead.is_exact, ahead.uncommitted) = (offset, false, None);
             self.has_discarded = true;
-            self.release_ahead();
+            self.release(log);
         }
     }
 
     /// Forgets the bytes written ahead once the log has reached their end.
-    pub fn release_ahead(&mut self) {
-        let state = self.state;
-        let released = self.ahead.take_if(|ahead| ahead.end_offset <= state.end_offset);
+    pub fn release(&mut self, log: &LogState) {
+        let released = self.ahead.take_if(|ahead| ahead.end_offset <= log.end_offset);
         if let Some(ahead) = released.filter(|ahead| ahead.is_exact) {
             assert_eq!(
-                (state.end_offset, state.active.log_bytes),
+                (log.end_offset, log.active.log_bytes),
                 (ahead.end_offset, ahead.active.log_bytes),
                 "the appended batches do not end where those written ahead do"
             );

@@ -7,7 +7,9 @@ use runtime::fs::{self, File, OpenOptions};
 
 use super::error::LogError;
 use super::file_names::{self, FileKind, PARTITION_METADATA};
+use super::log_dir::LogDir;
 use super::partition_log::Log;
+use super::state::ActiveState;
 
 /// The temporary file with which [`Log::probe_files`] tests the directory.
 const PROBE_FILE: &str = "write-probe.tmp";
@@ -49,28 +51,10 @@ impl Log {
     /// A cheap check for logs without traffic: opens one file. Missing files are not an error
     /// here; they count as corruption when the log is used.
     pub async fn open_one_file(&self) -> Result<(), LogError> {
-        let active = self.inner.borrow().state.active;
+        let active = self.state().active;
         match active.log_bytes {
             0 => open_if_present(&self.dir().join(PARTITION_METADATA), &OpenOptions::READ).await,
-            _ => open_if_present(&self.path(active.base_offset, FileKind::Log), &WRITE).await,
-        }
-    }
-
-    /// Checks that unsynced appends are in the file that has the active segment's name. Writes to
-    /// an open descriptor still succeed after the file was removed, replaced or made read-only,
-    /// and a checkpoint must not rely on them. The caller holds the lock.
-    pub(super) async fn verify_active_segment(&self) -> Result<(), LogError> {
-        let active = self.inner.borrow().state.active;
-        if !self.inner.borrow().dirty.contains_key(&(active.base_offset, FileKind::Log)) {
-            return Ok(());
-        }
-        let path = self.path(active.base_offset, FileKind::Log);
-        let file = File::open(&path, &WRITE).await.map_err(LogError::io("open", &path))?;
-        let found = file.len().await.map_err(LogError::io("stat", &path))?;
-        let expected = u64::from(active.log_bytes);
-        match found < expected {
-            true => Err(LogError::Truncated { file: path, expected, found }),
-            false => Ok(()),
+            _ => open_if_present(&self.dir.file(active.base_offset, FileKind::Log), &WRITE).await,
         }
     }
 }
@@ -79,5 +63,25 @@ async fn open_if_present(path: &Path, options: &OpenOptions) -> Result<(), LogEr
     match File::open(path, options).await.map_err(LogError::io("open", path)) {
         Err(error) if !error.is_not_found() => Err(error),
         _ => Ok(()),
+    }
+}
+
+/// Checks that unsynced appends are in the file that has the active segment's name. Writes to
+/// an open descriptor still succeed after the file was removed, replaced or made read-only,
+/// and a checkpoint must not rely on them. The caller holds the lock.
+pub(super) async fn verify_active_segment(
+    dir: &LogDir,
+    active: ActiveState,
+) -> Result<(), LogError> {
+    if !dir.dirty().contains(active.base_offset, FileKind::Log) {
+        return Ok(());
+    }
+    let path = dir.file(active.base_offset, FileKind::Log);
+    let file = File::open(&path, &WRITE).await.map_err(LogError::io("open", &path))?;
+    let found = file.len().await.map_err(LogError::io("stat", &path))?;
+    let expected = u64::from(active.log_bytes);
+    match found < expected {
+        true => Err(LogError::Truncated { file: path, expected, found }),
+        false => Ok(()),
     }
 }

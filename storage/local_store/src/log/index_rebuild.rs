@@ -11,9 +11,11 @@ use runtime::fs;
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::FileKind;
-use super::partition_log::{ClosedSegment, Inner, Log};
+use super::index_search::index_position;
+use super::partition_log::{Inner, Log};
 use super::read::SEARCH_BYTES;
 use super::segment_check::OffsetCheck;
+use super::segments::ClosedSegment;
 use super::state::ActiveState;
 use super::time_index::TimestampOffset;
 use super::txn_index_check::TxnIndexCheck;
@@ -24,7 +26,7 @@ use super::txn_verification::TxnIndexTrust;
 pub(super) struct IndexState {
     pub trust: TxnIndexTrust,
     /// The base offsets of closed segments without an offset index or a time index.
-    pub unindexed: BTreeSet<i64>,
+    unindexed: BTreeSet<i64>,
     /// Where the last rebuild of a transaction index ended.
     pub last_rebuild: Option<Box<Replay>>,
     /// The offset at which the last scrub ended within a transaction, and its state there.
@@ -38,6 +40,16 @@ impl IndexState {
         IndexState { trust, unindexed, last_rebuild: None, last_scrub: None }
     }
 
+    pub fn note_unindexed(&mut self, bases: impl Iterator<Item = i64>) {
+        self.unindexed.extend(bases);
+    }
+
+    /// Records that segment `base` was written anew, with its indexes.
+    pub fn note_replaced(&mut self, base: i64) {
+        self.unindexed.remove(&base);
+        self.last_rebuild = None;
+    }
+
     /// Voids what is known about the transaction indexes before `offset`.
     pub fn distrust_before(&mut self, offset: i64) {
         self.trust.distrust_before(offset);
@@ -49,12 +61,8 @@ impl Inner {
     /// Forgets what is known about the index files, which may have been changed or removed.
     pub(super) fn forget_indexes(&mut self) {
         // Includes a copy that is being appended.
-        let end_offset = self.state.end_offset.max(self.indexes.trust.verified_from());
+        let end_offset = self.segments.state().end_offset.max(self.indexes.trust.verified_from());
         self.indexes = IndexState::new(end_offset);
-    }
-
-    pub(super) fn closed_segment_mut(&mut self, base_offset: i64) -> Option<&mut ClosedSegment> {
-        self.closed.iter_mut().flatten().find(|segment| segment.base_offset == base_offset)
     }
 }
 
@@ -85,8 +93,8 @@ pub(super) async fn verified_largest_timestamp(
 /// Whether a batch after the last entry of the offset index has a later timestamp.
 async fn ends_later_than(log: &Log, base: i64, timestamp: i64) -> Result<bool, LogError> {
     let Some((segment, end)) = closed_segment(log, base) else { return Ok(false) };
-    let position = log.index_position(base, None, end - 1).await?;
-    let mut scan = log.scan_segment(base, position..segment.bytes, SEARCH_BYTES).await?;
+    let position = index_position(&log.dir, base, None, end - 1).await?;
+    let mut scan = log.dir.scan(base, position..segment.bytes, SEARCH_BYTES).await?;
     while let Some(header) = scan.header().await? {
         if header.max_timestamp > timestamp {
             return Ok(true);
@@ -99,7 +107,7 @@ async fn ends_later_than(log: &Log, base: i64, timestamp: i64) -> Result<bool, L
 
 fn closed_segment(log: &Log, base: i64) -> Option<(ClosedSegment, i64)> {
     let inner = log.inner.borrow();
-    inner.closed_segment(base).map(|segment| (*segment, inner.end_of(segment)))
+    inner.segments.get(base).map(|segment| (*segment, inner.segments.end_of(segment.base_offset)))
 }
 
 /// Returns the segment's largest timestamp, unless it is corrupt or gone. The files of a corrupt
@@ -107,14 +115,15 @@ fn closed_segment(log: &Log, base: i64) -> Option<(ClosedSegment, i64)> {
 fn rebuild(log: &Log, base: i64) -> LocalBoxFuture<'_, Result<Option<TimestampOffset>, LogError>> {
     Box::pin(async move {
         log.inner.borrow_mut().indexes.unindexed.remove(&base);
-        let generation = log.inner.borrow().generation;
+        let generation = log.inner.borrow().segments.generation();
         let Some((segment, end)) = closed_segment(log, base) else { return Ok(None) };
         let (largest, indexes) = match index_segment(log, &segment, end).await {
             Err(error) if error.is_corruption() => return Ok(None),
             indexed => indexed?,
         };
-        let is_current =
-            || generation.is_multiple_of(2) && log.inner.borrow().generation == generation;
+        let is_current = || {
+            generation.is_multiple_of(2) && log.inner.borrow().segments.generation() == generation
+        };
         let dir = log.dir();
         match replace_indexes(log, base, indexes, is_current).await {
             Ok(true) => tracing::warn!(dir = %dir.display(), base, "rebuilt a segment's indexes"),
@@ -131,7 +140,7 @@ async fn index_segment(
     segment: &ClosedSegment,
     end_offset: i64,
 ) -> Result<(TimestampOffset, PendingIndexes), LogError> {
-    let mut scan = log.scan_closed(segment).await?;
+    let mut scan = segment.scan(&log.dir).await?;
     let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
     let (mut state, mut indexes) = (ActiveState::new(segment.base_offset, 0), Default::default());
     let interval_bytes = log.config().index_interval_bytes;
@@ -154,21 +163,19 @@ pub(super) async fn replace_indexes(
 ) -> Result<bool, LogError> {
     let _permit = log.lock().await?;
     // After a crash a segment that no checkpoint knows as closed is the active one again.
-    let is_final = base < log.inner.borrow().checkpointed_base;
+    let is_final = log.inner.borrow().checkpointed.has_closed(base);
     if !is_final || !is_current() || closed_segment(log, base).is_none() {
         return Ok(false);
     }
     for (kind, bytes) in
         [(FileKind::Index, rebuilt.index), (FileKind::TimeIndex, rebuilt.time_index)]
     {
-        let path = log.path(base, kind);
+        let path = log.dir.file(base, kind);
         fs::write_atomic(&path, &bytes).await.map_err(LogError::io("write", &path))?;
     }
-    log.store.files.close_segment(log.id, base);
+    log.dir.close_segment(base);
     let mut inner = log.inner.borrow_mut();
     inner.indexes.unindexed.remove(&base);
-    if let Some(segment) = inner.closed_segment_mut(base) {
-        segment.max_timestamp = None;
-    }
+    inner.segments.set_max_timestamp(base, None);
     Ok(true)
 }

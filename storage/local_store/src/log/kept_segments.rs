@@ -23,7 +23,7 @@ pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogErro
     log.list_segments().await?;
     let bases: Vec<i64> = {
         let inner = log.inner.borrow();
-        let stored = inner.closed_and_ends().filter(|(it, _)| !it.is_placeholder());
+        let stored = inner.segments.closed_and_ends().filter(|(it, _)| !it.is_placeholder());
         let ranges = stored.map(|(it, end)| it.base_offset..end);
         ranges
             .filter(|it| it.start < offsets.end && offsets.start < it.end)
@@ -37,19 +37,19 @@ pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogErro
         if fs::exists(&finished).await.map_err(LogError::io("stat", &finished))? {
             continue;
         }
-        let path = log.path(base, FileKind::Log);
+        let path = log.dir.file(base, FileKind::Log);
         let source = match File::open(&path, &OpenOptions::READ).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             opened => opened.map_err(LogError::io("open", &path))?,
         };
-        log.store.create_log_dir(&stray).await?;
+        log.dir.store.create_log_dir(&stray).await?;
         let target = segment_path(&stray, base, FileKind::Log);
         if let Err(error) = copy_readable(&source, &target).await {
             let _ = fs::remove_dir_all(&stray).await;
             return Err(LogError::io("write", &target)(error));
         }
         finish_stray(&stray, &log.topic_id()).await?;
-        log.store.report_stray(&stray);
+        log.dir.store.report_stray(&stray);
     }
     Ok(())
 }

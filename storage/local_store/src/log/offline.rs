@@ -1,24 +1,21 @@
-//! Taking a log offline when its files fail, and reopening it.
+//! Taking a log offline when its files fail, reopening it, and releasing it to another shard.
 //!
 //! An offline log rejects every write. It reopens at its last synced state, exactly as it would
 //! after a crash: anything written later is truncated, and the caller appends it again. That also
 //! makes a failed sync recoverable, because no page whose fate is unknown is trusted.
 
-use super::error::LogError;
-use super::partition_log::Log;
+use super::partition_log::{Inner, Log};
 use super::state::LogState;
 
 impl Log {
-    /// Closes the log's files and fails every write with [`LogError::Offline`] until
-    /// [`Log::reopen`].
+    /// Closes the log's files and fails every write with `LogError::Offline` until [`Log::reopen`].
     pub fn take_offline(&self) {
-        self.inner.borrow_mut().failed = Some(LogError::Offline { dir: self.dir().to_path_buf() });
-        self.forget_files();
+        self.dir.take_offline();
     }
 
     /// Whether the log is between [`Log::take_offline`] and [`Log::reopen`].
     pub fn is_offline(&self) -> bool {
-        matches!(self.inner.borrow().failed, Some(LogError::Offline { .. }))
+        self.dir.is_offline()
     }
 
     /// The newest state that is known to be durable in the log's files.
@@ -28,7 +25,7 @@ impl Log {
 
     /// The end offset in the last durable checkpoint.
     pub fn checkpointed_end(&self) -> i64 {
-        self.inner.borrow().checkpointed_end
+        self.inner.borrow().checkpointed.end_offset()
     }
 
     /// Takes the log offline and makes it reopen empty at `offset`. The caller must checkpoint
@@ -46,20 +43,27 @@ impl Log {
         if !self.is_offline() {
             return;
         }
-        let (dir, state) = (self.dir().to_path_buf(), self.synced_state());
-        let old = Log::open(&self.store, dir, self.topic_id(), self.config(), state);
-        self.inner.swap(&old.inner);
-        self.forget_files();
+        let start = self.log_start_offset();
+        self.dir.reopen();
         {
-            let (old, mut inner) = (old.inner.borrow(), self.inner.borrow_mut());
-            // Reads in flight retry. An odd generation would mean a replacement in progress.
-            inner.generation = (old.generation | 1) + 1;
-            inner.began_dir = old.began_dir;
-            inner.surplus_from = old.surplus_from;
-            inner.is_surplus_replicated = old.is_surplus_replicated;
-            inner.are_extents_ruled_out = old.are_extents_ruled_out;
-            inner.replayed = old.replayed.clone();
+            let mut inner = self.inner.borrow_mut();
+            let new = Inner::new(inner.config.clone(), inner.segments.reopened_at(inner.synced));
+            *inner = Inner { surplus: inner.surplus.take(), ..new };
         }
-        self.delete_before(old.log_start_offset());
+        self.delete_before(start);
+    }
+
+    /// Whether compaction, retention or a repair is changing closed segments.
+    pub fn is_under_maintenance(&self) -> bool {
+        self.maintenance.try_acquire(1).is_none()
+    }
+
+    /// Fails all later operations with `LogError::Deleted`, waits for the writes in progress, and
+    /// closes the descriptors. The files are then in a state that a killed process could have left.
+    pub async fn release(&self) {
+        self.dir.mark_deleted();
+        let _maintenance = self.maintenance.acquire(1).await;
+        let _permit = self.mutation.acquire(1).await;
+        self.dir.close_files();
     }
 }

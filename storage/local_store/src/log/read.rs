@@ -8,29 +8,25 @@
 //! does not cover the base offset; a wrong one is detected when the batch overlaps a neighbour or
 //! falls outside its segment.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView, layout};
-use runtime::Mutant;
 
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_rebuild::rebuild_if_unindexed;
-use super::index_search::offset_entry_for;
+use super::index_search::index_position;
+use super::log_dir::LogDir;
 use super::offset_index;
-use super::partition_log::{Hint, Inner, Log};
+use super::partition_log::Log;
 use super::segment_check::missing_offsets;
 use super::segment_scan::SegmentScan;
+use super::segments::{Hint, Segments};
 
 /// The maximum size of one read, unless a single batch is larger.
 pub const READ_BYTES_MAX: usize = 16 << 20;
 /// The read size while scanning for the first batch.
 pub(super) const SEARCH_BYTES: usize = 64 << 10;
-
-/// Index entries that a lookup tries, from the best one backwards, until one matches its batch.
-const INDEX_ENTRIES_TRIED_MAX: usize = 4;
 
 /// The parameters of a read.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +66,16 @@ impl Place {
         self.base_offset <= header.base_offset
             && (header.base_offset..self.end_offset).contains(&header.last_offset())
     }
+
+    /// The error for a segment whose batches end before `offset`.
+    pub fn ends_before(&self, dir: &LogDir, offset: i64) -> LogError {
+        let reason = missing_offsets(&(offset..self.end_offset));
+        LogError::Corrupt {
+            file: dir.file(self.base_offset, FileKind::Log),
+            position: self.limit,
+            reason,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -82,6 +88,16 @@ enum Start {
     Index(Option<u64>),
 }
 
+impl Start {
+    /// The position in the segment file to start scanning from.
+    async fn position(self, dir: &LogDir, base: i64, offset: i64) -> Result<u64, LogError> {
+        match self {
+            Start::Exact(position) | Start::From(position) => Ok(position),
+            Start::Index(index_bytes) => index_position(dir, base, index_bytes, offset).await,
+        }
+    }
+}
+
 impl Log {
     /// Reads whole batches from an offset on.
     ///
@@ -91,7 +107,7 @@ impl Log {
     pub fn read(&self, request: ReadRequest) -> LocalBoxFuture<'_, Result<ReadBatches, LogError>> {
         Box::pin(async move {
             let offset = request.offset;
-            self.check_range(offset)?;
+            self.inner.borrow().segments.check_range(offset)?;
             loop {
                 if offset >= self.end_offset() {
                     return Ok(ReadBatches { bytes: Bytes::new(), next_offset: offset });
@@ -99,7 +115,7 @@ impl Log {
                 let generation = self.generation().await?;
                 let place = self.find_segment(offset).await?;
                 let read = self.read_at(&place, offset, &request).await;
-                if self.inner.borrow().generation != generation {
+                if self.inner.borrow().segments.generation() != generation {
                     // A segment was replaced meanwhile, so the read may mix old and new data.
                     continue;
                 }
@@ -107,12 +123,12 @@ impl Log {
                     Ok(Some(batches)) => return Ok(batches),
                     // Every segment's last batch ends where the next segment begins, even after
                     // compaction.
-                    Ok(None) => return Err(self.ends_before(&place, offset)),
+                    Ok(None) => return Err(place.ends_before(&self.dir, offset)),
                     Err(error) if error.is_corruption() => {
                         // The segment was deleted meanwhile, or its files are lost.
-                        self.check_range(offset)?;
-                        self.check()?;
-                        if self.inner.borrow().has_segment(place.base_offset) {
+                        self.inner.borrow().segments.check_range(offset)?;
+                        self.dir.check()?;
+                        if self.inner.borrow().segments.contains(place.base_offset) {
                             return Err(error);
                         }
                     }
@@ -120,22 +136,6 @@ impl Log {
                 }
             }
         })
-    }
-
-    pub(super) fn ends_before(&self, place: &Place, offset: i64) -> LogError {
-        LogError::Corrupt {
-            file: self.path(place.base_offset, FileKind::Log),
-            position: place.limit,
-            reason: missing_offsets(&(offset..place.end_offset)),
-        }
-    }
-
-    fn check_range(&self, offset: i64) -> Result<(), LogError> {
-        let (log_start_offset, end_offset) = (self.log_start_offset(), self.end_offset());
-        if offset < log_start_offset || offset > end_offset {
-            return Err(LogError::OutOfRange { offset, log_start_offset, end_offset });
-        }
-        Ok(())
     }
 
     /// Like [`Log::locate`], for a caller that reads the segment.
@@ -147,16 +147,11 @@ impl Log {
 
     /// The segment that holds `offset`, which lies before the end.
     pub(super) async fn locate(&self, offset: i64) -> Result<Place, LogError> {
-        let needs_listing = {
-            let inner = self.inner.borrow();
-            inner.closed.is_none() && offset < inner.state.active.base_offset
-        };
-        if needs_listing {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
-            self.check_range(offset)?;
+        if !self.inner.borrow().segments.can_locate(offset) {
+            let _permit = self.lock_prepared().await?;
+            self.inner.borrow().segments.check_range(offset)?;
         }
-        Ok(self.inner.borrow().place_of(offset))
+        Ok(self.inner.borrow().segments.place_of(offset))
     }
 
     /// A cursor at the batch that contains `offset` or is the first after it, if there is one.
@@ -167,16 +162,15 @@ impl Log {
         read_bytes: usize,
     ) -> Result<Option<(SegmentScan, BatchHeader)>, LogError> {
         let base = place.base_offset;
-        let path = self.path(base, FileKind::Log);
-        let file = self.open_segment(base).await?;
+        let (file, path) = self.dir.open_required(base, FileKind::Log).await?;
         let scan_at = |position| {
             SegmentScan::new(file.clone(), path.clone(), position, place.limit, read_bytes)
         };
-        let mut scan = scan_at(self.position(base, place.start, offset).await?);
+        let mut scan = scan_at(place.start.position(&self.dir, base, offset).await?);
         if matches!(place.start, Start::Exact(_)) && !scan.begins_at(offset).await? {
             // Compaction left a gap here, or the hint is based on a misread batch length.
-            let start = self.inner.borrow().start_without_hint(base, offset);
-            scan = scan_at(self.position(base, start, offset).await?);
+            let start = self.inner.borrow().segments.start_without_hint(base, offset);
+            scan = scan_at(start.position(&self.dir, base, offset).await?);
         }
         let began = scan.position;
         let (passed, found) = walk_to(&mut scan, place, offset).await?;
@@ -187,74 +181,12 @@ impl Log {
             scan_at(passed).verify().await?;
             if passed == began && offset > base {
                 // Or its base offset is corrupt, which only its predecessor reveals.
-                let start = self.inner.borrow().start_without_hint(base, offset - 1);
-                let earlier = self.position(base, start, offset - 1).await?;
+                let start = self.inner.borrow().segments.start_without_hint(base, offset - 1);
+                let earlier = start.position(&self.dir, base, offset - 1).await?;
                 walk_to(&mut scan_at(earlier), place, offset).await?;
             }
         }
         Ok(found.map(|header| (scan, header)))
-    }
-
-    /// A cursor over these bytes of segment `base`.
-    pub(super) async fn scan_segment(
-        &self,
-        base: i64,
-        bytes: Range<u64>,
-        read_bytes: usize,
-    ) -> Result<SegmentScan, LogError> {
-        let (file, path) = (self.open_segment(base).await?, self.path(base, FileKind::Log));
-        Ok(SegmentScan::new(file, path, bytes.start, bytes.end, read_bytes))
-    }
-
-    /// The position in the segment file to start scanning from.
-    async fn position(&self, base: i64, start: Start, offset: i64) -> Result<u64, LogError> {
-        match start {
-            Start::Exact(position) | Start::From(position) => Ok(position),
-            Start::Index(index_bytes) => self.index_position(base, index_bytes, offset).await,
-        }
-    }
-
-    /// Where to begin the search for an offset, from the index file.
-    ///
-    /// The index has no checksum, and a wrong entry could silently skip batches. So an entry is
-    /// used only if the batch that it points to has its offset.
-    pub(super) async fn index_position(
-        &self,
-        base: i64,
-        index_bytes: Option<u64>,
-        offset: i64,
-    ) -> Result<u64, LogError> {
-        let path = self.path(base, FileKind::Index);
-        let key = (self.id, base, FileKind::Index);
-        let file = match self.store.files.open(key, &path, false).await {
-            // Without an index the segment is walked from its start.
-            Err(error) if error.is_not_found() => return Ok(0),
-            file => file?,
-        };
-        let index_bytes = match index_bytes {
-            Some(bytes) => bytes,
-            None => file.len().await.map_err(LogError::io("stat", &path))?,
-        };
-        let segment = self.open_segment(base).await?;
-        let (mut wanted, mut fallback) = (offset - base, 0);
-        for _ in 0..INDEX_ENTRIES_TRIED_MAX {
-            let entry = offset_entry_for(&file, &path, index_bytes, wanted).await?;
-            let Some((relative, position)) = entry else { return Ok(0) };
-            let (relative, position) = (i64::from(relative), u64::from(position));
-            let Ok(bytes) = segment.read_at(position, layout::BATCH_OVERHEAD).await else {
-                // The caller's own read reports the error.
-                return Ok(position);
-            };
-            fallback = match BatchHeader::parse_prefix(&bytes) {
-                Ok(header) if header.last_offset() == base + relative => return Ok(position),
-                _ if Mutant::IndexPointsTooFar.is_on() => return Ok(position),
-                // The segment is probably what is corrupt: fail there instead of walking all of it.
-                Err(_) if bytes.len() == layout::BATCH_OVERHEAD => position,
-                _ => 0,
-            };
-            wanted = relative - 1;
-        }
-        Ok(fallback)
     }
 
     async fn read_at(
@@ -292,10 +224,7 @@ impl Log {
             base_offset: place.base_offset,
             position: scan.position + end as u64,
         };
-        let mut inner = self.inner.borrow_mut();
-        if inner.has_segment(place.base_offset) {
-            inner.add_hint(hint);
-        }
+        self.inner.borrow_mut().segments.add_hint(hint);
         Ok(Some(ReadBatches { bytes: bytes.slice(..end), next_offset }))
     }
 }
@@ -363,55 +292,36 @@ fn out_of_order(scan: &SegmentScan, header: &BatchHeader) -> LogError {
     scan.corrupt(format!("a batch with base offset {} is out of order", header.base_offset))
 }
 
-impl Inner {
+impl Segments {
     /// Finds the segment that holds `offset`. If that is a closed segment, the directory must have
     /// been listed.
     pub(super) fn place_of(&self, offset: i64) -> Place {
-        let hint = self.hints.iter().flatten().find(|hint| hint.offset == offset);
-        let active = &self.state.active;
-        let closed = self.closed.as_deref().unwrap_or_default();
+        let (active, closed) = (&self.state().active, self.closed());
         let after = closed.partition_point(|segment| segment.base_offset <= offset);
         let (base_offset, end_offset, limit) = if offset >= active.base_offset || closed.is_empty()
         {
-            (active.base_offset, self.state.end_offset, u64::from(active.log_bytes))
+            (active.base_offset, self.state().end_offset, u64::from(active.log_bytes))
         } else {
             let nth = after.saturating_sub(1);
             let end = closed.get(nth + 1).map_or(active.base_offset, |next| next.base_offset);
             (closed[nth].base_offset, end, closed[nth].bytes)
         };
-        let start = match hint {
+        let start = match self.hint(offset) {
             Some(hint) if hint.base_offset == base_offset => Start::Exact(hint.position),
             _ => self.start_without_hint(base_offset, offset),
         };
         Place { base_offset, end_offset, limit, start }
     }
 
+    /// In the active segment, checks the pending index entries before the index file.
     fn start_without_hint(&self, base_offset: i64, offset: i64) -> Start {
-        match base_offset == self.state.active.base_offset {
-            true => self.active_start(offset),
-            false => Start::Index(None),
+        let (active, pending) = (&self.state().active, &self.pending().index);
+        if base_offset != active.base_offset {
+            return Start::Index(None);
         }
-    }
-
-    /// Checks the pending index entries before falling back to the index file.
-    fn active_start(&self, offset: i64) -> Start {
-        let active = &self.state.active;
-        let pending = &self.pending.index;
-        match offset_index::lookup(pending, offset - active.base_offset) {
+        match offset_index::lookup(pending, offset - base_offset) {
             Some(position) => Start::From(u64::from(position)),
             None => Start::Index(Some(u64::from(active.index_bytes) - pending.len() as u64)),
         }
-    }
-
-    pub fn has_segment(&self, base_offset: i64) -> bool {
-        base_offset == self.state.active.base_offset
-            || self.closed.iter().flatten().any(|segment| segment.base_offset == base_offset)
-    }
-
-    pub fn segment_after(&self, base_offset: i64) -> Option<i64> {
-        let closed = self.closed.as_deref().unwrap_or_default();
-        let after = closed.partition_point(|segment| segment.base_offset <= base_offset);
-        let next = closed.get(after).map_or(self.state.active.base_offset, |it| it.base_offset);
-        (next > base_offset).then_some(next)
     }
 }

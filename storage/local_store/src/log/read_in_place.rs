@@ -13,8 +13,10 @@ use bytes::{Buf, Bytes};
 use record::{BatchHeader, layout};
 use runtime::fs::{File, FileRange};
 
-use super::partition_log::{Hint, Log};
+use super::file_names::FileKind;
+use super::partition_log::Log;
 use super::read::{READ_BYTES_MAX, ReadRequest};
+use super::segments::Hint;
 
 /// Copying fewer bytes costs less than the additional system calls. The simulator's logs are small.
 const BYTES_MIN: usize = if cfg!(simulation) { 1 << 10 } else { 128 << 10 };
@@ -45,18 +47,17 @@ impl Log {
     pub async fn read_in_place(&self, request: ReadRequest) -> Option<BatchesInFile> {
         let (generation, hint, segment_end, synced_end) = {
             let inner = self.inner.borrow();
-            let hint = *inner.hints.iter().flatten().find(|hint| hint.offset == request.offset)?;
-            let is_plain = !inner.config.compact && inner.generation.is_multiple_of(2);
-            let is_listed =
-                inner.closed.is_some() || request.offset >= inner.state.active.base_offset;
+            let hint = inner.segments.hint(request.offset)?;
+            let is_plain = !inner.config.compact && inner.segments.generation().is_multiple_of(2);
+            let is_listed = inner.segments.can_locate(request.offset);
             if !is_plain || !is_listed || request.offset < self.log_start_offset() {
                 return None;
             }
-            let place = inner.place_of(request.offset);
+            let place = inner.segments.place_of(request.offset);
             // A log that is reopened after a failure truncates what was not synced.
             let synced_end = inner.synced.end_offset.min(place.end_offset);
             (
-                inner.generation,
+                inner.segments.generation(),
                 (place.base_offset == hint.base_offset).then_some(hint)?,
                 place.limit,
                 synced_end,
@@ -67,7 +68,7 @@ impl Log {
         if wanted < BYTES_MIN || request.offset >= synced_end {
             return None;
         }
-        let file = self.open_segment(hint.base_offset).await.ok()?;
+        let (file, _) = self.dir.open_required(hint.base_offset, FileKind::Log).await.ok()?;
         // Small reads from the disk would be slow.
         file.range(hint.position, wanted)?;
         let (position, end) = (hint.position, segment_end);
@@ -89,11 +90,14 @@ impl Log {
             runtime::task::yield_if_needed().await;
         }
         let mut inner = self.inner.borrow_mut();
-        if bytes == 0 || inner.generation != generation || !inner.has_segment(hint.base_offset) {
+        if bytes == 0
+            || inner.segments.generation() != generation
+            || !inner.segments.contains(hint.base_offset)
+        {
             return None;
         }
         let (range, end) = (file.range(hint.position, bytes)?, hint.position + bytes as u64);
-        inner.add_hint(Hint { offset: next_offset, position: end, ..hint });
+        inner.segments.add_hint(Hint { offset: next_offset, position: end, ..hint });
         let ahead = (segment_end - end).min(wanted as u64) as usize;
         if ahead >= BYTES_MIN {
             file.prefetch(end, ahead);

@@ -50,7 +50,7 @@ impl Relocation {
     pub async fn begin(log: Rc<Log>, drive: &Path) -> Result<Relocation, LogError> {
         let name = drive.join(log.dir().file_name().unwrap_or_default());
         let future = unique_path(&name, FUTURE_DIR_SUFFIX);
-        log.store.create_log_dir(&future).await?;
+        log.dir.store.create_log_dir(&future).await?;
         let (files, queue) = (BTreeMap::new(), VecDeque::new());
         Ok(Relocation { log, future, files, queue, generation: 0, unsynced_bytes: 0 })
     }
@@ -76,7 +76,11 @@ impl Relocation {
         let listed = fs::read_dir(&**dir).await.map_err(LogError::io("list", &dir))?;
         let (active, generation, stable_from) = {
             let inner = self.log.inner.borrow();
-            (inner.state.active, inner.generation, inner.checkpointed_base)
+            (
+                inner.segments.state().active,
+                inner.segments.generation(),
+                inner.checkpointed.active_base(),
+            )
         };
         let is_rewritten = std::mem::replace(&mut self.generation, generation) != generation;
         let mut before = std::mem::take(&mut self.files);
@@ -178,13 +182,13 @@ impl Relocation {
         let dir = self.future.with_file_name(log.dir().file_name().unwrap_or_default());
         // The caller deletes the copies that it can prove obsolete before it begins.
         let earlier_copy = [(dir.clone(), log.topic_id())];
-        log.store.rename_topic_dirs(&earlier_copy, RenameReason::Stray).await?;
+        log.dir.store.rename_topic_dirs(&earlier_copy, RenameReason::Stray).await?;
         fs::rename(&self.future, &dir).await.map_err(LogError::io("rename", &self.future))?;
         // From here on, a failure has to remove the copy under its new name.
         self.future = dir.clone();
         let drive = dir.parent().unwrap_or(&dir);
         fs::sync_dir(drive).await.map_err(LogError::io("sync", drive))?;
-        log.check()?;
+        log.dir.check()?;
         log.set_dir(dir);
         log.forget_listing();
         Ok(true)
@@ -192,7 +196,7 @@ impl Relocation {
 
     /// Keeps the unfinished copy as a stray directory, because its source has failed.
     pub async fn keep(self) -> Result<(), LogError> {
-        self.log.store.dispose_of(&[self.future], RenameReason::Stray).await
+        self.log.dir.store.dispose_of(&[self.future], RenameReason::Stray).await
     }
 
     /// Removes the unfinished copy.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::{FutureExt, LocalBoxFuture, join_all};
 use runtime::fs;
 
 use super::error::LogError;
@@ -20,7 +20,7 @@ use super::file_names::{
     DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX,
 };
 use super::partition_log::Log;
-use super::partition_metadata::{DirOwner, TopicId, owner_of_dir, topic_id_from_file};
+use super::partition_metadata::{TopicId, topic_id_from_file};
 use super::store::LogStore;
 use super::sync_together::CONCURRENT_LOGS_MAX;
 
@@ -125,7 +125,7 @@ impl LogStore {
         Ok(())
     }
 
-    fn follow_rename(&self, renamed: PathBuf, reason: RenameReason, delay: Duration) {
+    pub(super) fn follow_rename(&self, renamed: PathBuf, reason: RenameReason, delay: Duration) {
         match reason {
             RenameReason::Deletion(proof) => {
                 tracing::debug!(dir = %renamed.display(), ?proof, "deleting a directory");
@@ -183,60 +183,9 @@ impl LogStore {
     }
 }
 
-impl Log {
-    /// Closes the log and renames its directory, if it has one; the name is not durable yet.
-    ///
-    /// A new topic of the same name may already have renamed it and created its own directory.
-    fn close_and_rename_dir(
-        &self,
-        reason: RenameReason,
-    ) -> LocalBoxFuture<'_, Result<Option<PathBuf>, LogError>> {
-        Box::pin(async move {
-            let _permit = self.mutation.acquire(1).await;
-            if !self.is_offline() {
-                self.check()?;
-            }
-            let (dir, own) = (self.dir(), self.topic_id());
-            let began = self.inner.borrow().began_dir;
-            self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
-            self.store.files.close_log(self.id);
-            rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
-        })
-    }
-
-    /// Moves the directory at this log's path away unless it is the log's own. It is deleted only if
-    /// it is empty or its topic was deleted. Returns whether the log's own directory exists.
-    pub(super) async fn set_foreign_dir_aside(&self) -> Result<bool, LogError> {
-        let (dir, store) = (self.dir(), &self.store);
-        loop {
-            let (found, is_obsolete) = match owner_of_dir(&dir).await {
-                Ok(DirOwner::Topic(id)) if id == self.topic_id() => return Ok(true),
-                Ok(DirOwner::Topic(id)) => (
-                    Some(id),
-                    store.is_deleted_topic.get().is_some_and(|is_deleted| is_deleted(id)),
-                ),
-                Ok(owner) => (None, owner == DirOwner::Unfinished),
-                Err(error) if error.is_not_found() => return Ok(false),
-                Err(error) => return Err(error),
-            };
-            let reason = if is_obsolete {
-                RenameReason::Deletion(Proof::TopicDeleted)
-            } else {
-                RenameReason::Stray
-            };
-            // The shard that hosted the other topic may rename it meanwhile.
-            if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
-                sync_parents(std::iter::once(&*renamed)).await?;
-                store.follow_rename(renamed, reason, self.delete_delay());
-                return Ok(false);
-            }
-        }
-    }
-}
-
 /// Renames a partition directory if `fits` accepts its owner. Returns the new name, which is not
 /// durable yet.
-async fn rename_if(
+pub(super) async fn rename_if(
     dir: &Path,
     reason: RenameReason,
     fits: impl FnOnce(Option<TopicId>) -> bool + Send + 'static,
@@ -257,10 +206,14 @@ async fn close_and_rename(
     let mut failed = None;
     let mut dirs = Vec::with_capacity(logs.len());
     for together in logs.chunks(CONCURRENT_LOGS_MAX) {
-        let renamed = join_all(together.iter().map(|log| log.close_and_rename_dir(reason))).await;
+        let renamed = together.iter().map(|log| async move {
+            let _permit = log.mutation.acquire(1).await;
+            log.dir.close_and_rename(reason).await
+        });
+        let renamed = join_all(renamed.map(FutureExt::boxed_local)).await;
         for (log, renamed) in together.iter().zip(renamed) {
             match renamed {
-                Ok(Some(dir)) => dirs.push((dir, log.delete_delay())),
+                Ok(Some(dir)) => dirs.push((dir, log.dir.delete_delay.get())),
                 Ok(None) | Err(LogError::Deleted { .. }) => {}
                 Err(error) => failed = failed.or(Some(error)),
             }
@@ -318,7 +271,7 @@ pub(super) fn path_with_id(dir: &Path, id: u128, suffix: &str) -> PathBuf {
 }
 
 /// Makes the names of directories durable.
-async fn sync_parents<'a>(dirs: impl Iterator<Item = &'a Path>) -> Result<(), LogError> {
+pub(super) async fn sync_parents<'a>(dirs: impl Iterator<Item = &'a Path>) -> Result<(), LogError> {
     let parents: BTreeSet<&Path> = dirs.filter_map(Path::parent).collect();
     for parent in parents {
         fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))?;

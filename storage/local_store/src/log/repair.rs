@@ -17,12 +17,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use record::BatchHeader;
-use runtime::fs;
 use runtime::sync::Permit;
 
 use super::error::LogError;
-use super::partition_log::{ClosedSegment, Log};
-use super::replacement::Cleaned;
+use super::missing::write_placeholder;
+use super::partition_log::Log;
+use super::replacement::{Cleaned, drop_cleaned};
+use super::segments::ClosedSegment;
 use super::txn_index::AbortedTransaction;
 
 /// Consecutive batches from another replica.
@@ -53,18 +54,18 @@ impl Log {
     pub async fn begin_repair(&self, base_offset: i64) -> Result<Option<Repair<'_>>, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
         let _permit = self.lock().await?;
-        let dir = self.dir();
-        if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
+        if !self.dir.exists().await? {
             self.forget_listing();
         }
         self.prepare().await?;
-        let active = self.inner.borrow().state.active;
+        let active = self.state().active;
         if active.base_offset == base_offset && active.log_bytes > 0 {
             self.roll_now().await?;
         }
         let mut inner = self.inner.borrow_mut();
-        let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
-        segments.retain(|(_, end)| *end > inner.state.log_start_offset);
+        let mut segments: Vec<_> =
+            inner.segments.closed_and_ends().map(|(it, end)| (*it, end)).collect();
+        segments.retain(|(_, end)| *end > inner.segments.state().log_start_offset);
         // A missing file drops out of a new listing: its predecessor covers its offsets then.
         let covers =
             |(it, end): &(ClosedSegment, i64)| (it.base_offset..*end).contains(&base_offset);
@@ -77,7 +78,7 @@ impl Log {
         }
         segments.push(corrupted);
         // The other replica may have compacted less.
-        inner.state.cleaned_offset = 0;
+        inner.segments.set_cleaned_offset(0);
         Ok(Some(Repair { log: self, segments, _maintenance }))
     }
 }
@@ -109,30 +110,31 @@ impl Repair<'_> {
         let (log, mut bytes) = (self.log, 0);
         for (segment, end_offset) in &self.segments {
             // A checkpoint leaves out a log that has gone offline.
-            log.check()?;
-            let (base, known) = (segment.base_offset, log.inner.borrow().checkpointed_base);
+            log.dir.check()?;
+            let (base, checkpointed) = (segment.base_offset, log.inner.borrow().checkpointed);
             assert!(
-                base < known,
-                "cannot repair segment {base}: the checkpoint's active segment is {known}"
+                checkpointed.has_closed(base),
+                "cannot repair segment {base}: the checkpoint's active segment is {}",
+                checkpointed.active_base()
             );
-            let mut offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
+            let mut offsets = base.max(checkpointed.log_start_offset())..*end_offset;
             let mut segment = *segment;
             while !offsets.is_empty() {
                 let written = self.rewrite_segment(&segment, &mut offsets, &mut source).await;
                 if written.is_err() {
-                    log.drop_cleaned(segment.base_offset).await;
+                    drop_cleaned(&log.dir, segment.base_offset).await;
                 }
                 let (replaced, written) = (segment, written?);
                 let _permit = log.lock().await?;
                 if !offsets.is_empty() {
-                    segment = log.write_placeholder(offsets.start).await?;
-                    log.inner.borrow_mut().replace(&[], segment);
+                    segment = write_placeholder(&log.dir, offsets.start).await?;
+                    log.replace_segments(&[], segment);
                 }
                 log.swap_in(&[replaced], written).await?;
                 log.inner.borrow_mut().indexes.distrust_before(*end_offset);
                 bytes += written.bytes;
             }
-            log.inner.borrow_mut().corrupted.take_if(|corrupted| *corrupted == base);
+            log.inner.borrow_mut().corruption.mark_repaired(base);
         }
         Ok(bytes)
     }
@@ -155,7 +157,7 @@ impl Repair<'_> {
         source: &mut impl AsyncFnMut(Range<i64>) -> Result<RepairChunk, E>,
     ) -> Result<ClosedSegment, E> {
         let (log, base) = (self.log, segment.base_offset);
-        let mut fresh = Cleaned::create(log, base).await?;
+        let mut fresh = Cleaned::create(&log.dir, base).await?;
         let mut written_to = base;
         'segment: while !offsets.is_empty() {
             let RepairChunk { batches, aborted } = source(offsets.clone()).await?;
@@ -183,6 +185,6 @@ impl Repair<'_> {
                 offsets.start = written_to;
             }
         }
-        Ok(log.finish_cleaned(fresh, base, segment.written_ms).await?)
+        Ok(fresh.finish(&log.dir, segment.written_ms).await?)
     }
 }

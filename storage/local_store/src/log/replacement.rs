@@ -8,7 +8,7 @@
 //! 3. The old segments after the first are renamed to `.deleted`, and the `.swap` files replace the
 //!    first, the `.log` last.
 //!
-//! Readers detect a replacement through `Inner::generation`. It is odd while a replacement is in
+//! Readers detect a replacement through `Segments::generation`. It is odd while a replacement is in
 //! progress, when the files and the in-memory state disagree.
 
 use std::path::PathBuf;
@@ -20,7 +20,9 @@ use runtime::fs::{self, File, OpenOptions};
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
 use super::file_names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, with_suffix};
-use super::partition_log::{ClosedSegment, Inner, Log};
+use super::log_dir::LogDir;
+use super::partition_log::Log;
+use super::segments::ClosedSegment;
 use super::state::ActiveState;
 
 /// A segment is written in pieces of about this size.
@@ -40,60 +42,6 @@ pub(super) struct Cleaned {
 }
 
 impl Log {
-    /// Writes the buffered batches and the indexes. All `.cleaned` files are durable on return.
-    pub(super) async fn finish_cleaned(
-        &self,
-        mut cleaned: Cleaned,
-        base: i64,
-        written_ms: i64,
-    ) -> Result<ClosedSegment, LogError> {
-        cleaned.flush().await?;
-        self.check()?;
-        cleaned.active.add_time_entry(&mut cleaned.indexes);
-        let synced = cleaned.log.sync_data().await;
-        synced.map_err(LogError::io("sync", &cleaned.path))?;
-        let PendingIndexes { index, time_index, txn_index } = cleaned.indexes;
-        let txn_index_bytes = txn_index.len() as u64;
-        for (kind, bytes) in INDEXES.into_iter().zip([index, time_index, txn_index]) {
-            let old = self.path(base, kind);
-            // An empty transaction index is only needed to replace an existing one.
-            if kind == FileKind::TxnIndex
-                && bytes.is_empty()
-                && !fs::exists(&old).await.map_err(LogError::io("stat", &old))?
-            {
-                continue;
-            }
-            let path = with_suffix(&old, CLEANED_SUFFIX);
-            let io = |operation| LogError::io(operation, &path);
-            let file = File::open(&path, &OpenOptions::REPLACE).await.map_err(io("create"))?;
-            file.write_all_at(0, Bytes::from(bytes)).await.map_err(io("write"))?;
-            file.sync_data().await.map_err(io("sync"))?;
-        }
-        Ok(ClosedSegment {
-            base_offset: base,
-            bytes: cleaned.written,
-            max_timestamp: Some(cleaned.active.last_time_entry),
-            written_ms,
-            txn_index_bytes,
-        })
-    }
-
-    /// Removes the `.cleaned` files of a group. They are as large as a segment, and on a full disk
-    /// they would use the space that retention needs before it can free any.
-    pub(super) async fn drop_cleaned(&self, base: i64) {
-        if self.check().is_err() {
-            return; // If this log was deleted, a recreated one may use the same file names.
-        }
-        for kind in INDEXES.into_iter().chain([FileKind::Log]) {
-            let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
-            let to_delete = with_suffix(&path, DELETED_SUFFIX);
-            // A file that cannot be renamed is removed the next time the log is prepared.
-            if fs::rename(&path, &to_delete).await.is_ok() {
-                self.store.reaper.add_file(to_delete, Duration::ZERO);
-            }
-        }
-    }
-
     /// Replaces `group` with the cleaned segment. The caller holds the lock.
     pub(super) async fn swap_in(
         &self,
@@ -101,27 +49,42 @@ impl Log {
         cleaned: ClosedSegment,
     ) -> Result<(), LogError> {
         let base = cleaned.base_offset;
+        assert!(self.is_under_maintenance(), "replacing segment {base} while retention may run");
+        assert_eq!(base, group[0].base_offset, "a replacement must begin where its group does");
         for kind in INDEXES {
-            let path = self.path(base, kind);
+            let path = self.dir.file(base, kind);
             rename(&with_suffix(&path, CLEANED_SUFFIX), &with_suffix(&path, SWAP_SUFFIX)).await?;
         }
         // This file must exist, or the group would be deleted without a replacement.
-        let path = with_suffix(&self.path(base, FileKind::Log), CLEANED_SUFFIX);
-        let swap = with_suffix(&self.path(base, FileKind::Log), SWAP_SUFFIX);
+        let path = with_suffix(&self.dir.file(base, FileKind::Log), CLEANED_SUFFIX);
+        let swap = with_suffix(&self.dir.file(base, FileKind::Log), SWAP_SUFFIX);
         fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
-        self.sync_own_dir().await?;
+        self.dir.sync_renames().await?;
         let others: Vec<i64> = group[1..].iter().map(|segment| segment.base_offset).collect();
         let mut replacement = Replacement::begin(self);
-        self.inner.borrow_mut().replace(group, cleaned);
-        self.finish_swap(base, &others).await?;
+        self.replace_segments(group, cleaned);
+        finish_swap(&self.dir, base, &others).await?;
         replacement.done = true;
         Ok(())
+    }
+
+    /// Replaces `group`, which may be empty, in memory, and forgets what was known about it.
+    pub(super) fn replace_segments(&self, group: &[ClosedSegment], new: ClosedSegment) {
+        let bases: Vec<i64> = group.iter().map(|segment| segment.base_offset).collect();
+        let mut inner = self.inner.borrow_mut();
+        inner.segments.replace(group, new);
+        inner.indexes.note_replaced(new.base_offset);
+        inner.corruption.forget_replaced(&bases);
+        let kept = (new.base_offset, FileKind::Snapshot);
+        self.dir.update_dirty(|it| {
+            it.forget(|base, kind| bases.contains(&base) && (base, kind) != kept)
+        });
     }
 
     /// Waits until no replacement is in progress, and returns the generation, which is then even.
     pub(super) async fn generation(&self) -> Result<u64, LogError> {
         loop {
-            let generation = self.inner.borrow().generation;
+            let generation = self.inner.borrow().segments.generation();
             if generation.is_multiple_of(2) {
                 return Ok(generation);
             }
@@ -129,39 +92,50 @@ impl Log {
             drop(self.lock().await?);
         }
     }
+}
 
-    /// Renames the `.swap` files to segment `base`, replacing it and the segments in `others`.
-    pub(super) async fn finish_swap(&self, base: i64, others: &[i64]) -> Result<(), LogError> {
-        for other in others {
-            for kind in FileKind::ALL {
-                self.schedule_deletion(*other, kind).await?;
-            }
-            self.store.files.close_segment(self.id, *other);
+/// Renames the `.swap` files to segment `base`, replacing it and the segments in `others`.
+pub(super) async fn finish_swap(dir: &LogDir, base: i64, others: &[i64]) -> Result<(), LogError> {
+    for other in others {
+        for kind in FileKind::ALL {
+            dir.schedule_deletion(*other, kind).await?;
         }
-        self.schedule_deletion(base, FileKind::Unrepairable).await?;
-        // Only `.log.swap` marks these segments as replaced, so their deletion must be durable
-        // before it is renamed.
-        if !others.is_empty() {
-            self.sync_own_dir().await?;
-        }
-        for kind in INDEXES {
-            let path = self.path(base, kind);
-            rename(&with_suffix(&path, SWAP_SUFFIX), &path).await?;
-        }
-        let path = self.path(base, FileKind::Log);
-        let swap = with_suffix(&path, SWAP_SUFFIX);
-        if fs::exists(&swap).await.map_err(LogError::io("stat", &swap))? {
-            // Renaming over the old file would free all its blocks at once, on its last close.
-            self.schedule_deletion(base, FileKind::Log).await?;
-            rename(&swap, &path).await?;
-        }
-        self.store.files.close_segment(self.id, base);
-        self.sync_own_dir().await
+        dir.close_segment(*other);
     }
+    dir.schedule_deletion(base, FileKind::Unrepairable).await?;
+    // Only `.log.swap` marks these segments as replaced, so their deletion must be durable
+    // before it is renamed.
+    if !others.is_empty() {
+        dir.sync_renames().await?;
+    }
+    for kind in INDEXES {
+        let path = dir.file(base, kind);
+        rename(&with_suffix(&path, SWAP_SUFFIX), &path).await?;
+    }
+    let path = dir.file(base, FileKind::Log);
+    let swap = with_suffix(&path, SWAP_SUFFIX);
+    if fs::exists(&swap).await.map_err(LogError::io("stat", &swap))? {
+        // Renaming over the old file would free all its blocks at once, on its last close.
+        dir.schedule_deletion(base, FileKind::Log).await?;
+        rename(&swap, &path).await?;
+    }
+    dir.close_segment(base);
+    dir.sync_renames().await
+}
 
-    pub(super) async fn sync_own_dir(&self) -> Result<(), LogError> {
-        let dir = self.dir();
-        fs::sync_dir(&**dir).await.map_err(LogError::io("sync", &dir))
+/// Removes the `.cleaned` files of a group. They are as large as a segment, and on a full disk
+/// they would use the space that retention needs before it can free any.
+pub(super) async fn drop_cleaned(dir: &LogDir, base: i64) {
+    if dir.check().is_err() {
+        return; // If this log was deleted, a recreated one may use the same file names.
+    }
+    for kind in INDEXES.into_iter().chain([FileKind::Log]) {
+        let path = with_suffix(&dir.file(base, kind), CLEANED_SUFFIX);
+        let to_delete = with_suffix(&path, DELETED_SUFFIX);
+        // A file that cannot be renamed is removed the next time the log is prepared.
+        if fs::rename(&path, &to_delete).await.is_ok() {
+            dir.store.reaper.add_file(to_delete, Duration::ZERO);
+        }
     }
 }
 
@@ -181,7 +155,7 @@ pub(super) struct Replacement<'a> {
 
 impl Replacement<'_> {
     fn begin(log: &Log) -> Replacement<'_> {
-        log.inner.borrow_mut().generation += 1;
+        log.inner.borrow_mut().segments.begin_swap();
         Replacement { log, done: false }
     }
 
@@ -195,19 +169,14 @@ impl Replacement<'_> {
 
 impl Drop for Replacement<'_> {
     fn drop(&mut self) {
-        let mut inner = self.log.inner.borrow_mut();
-        inner.generation += 1;
-        if !self.done {
-            // Only some files were swapped. Preparing the log again completes the swap.
-            inner.closed = None;
-        }
+        self.log.inner.borrow_mut().segments.end_swap(self.done);
     }
 }
 
 impl Cleaned {
-    pub async fn create(of: &Log, base: i64) -> Result<Cleaned, LogError> {
-        of.check()?;
-        let path = with_suffix(&of.path(base, FileKind::Log), CLEANED_SUFFIX);
+    pub async fn create(dir: &LogDir, base: i64) -> Result<Cleaned, LogError> {
+        dir.check()?;
+        let path = with_suffix(&dir.file(base, FileKind::Log), CLEANED_SUFFIX);
         let log = File::open(&path, &OpenOptions::REPLACE).await;
         let log = log.map_err(LogError::io("create", &path))?;
         Ok(Cleaned {
@@ -243,6 +212,44 @@ impl Cleaned {
         if self.buffer.len() >= WRITE_BYTES { self.flush().await } else { Ok(()) }
     }
 
+    /// Writes the buffered batches and the indexes. All `.cleaned` files are durable on return.
+    pub async fn finish(
+        mut self,
+        dir: &LogDir,
+        written_ms: i64,
+    ) -> Result<ClosedSegment, LogError> {
+        let base = self.active.base_offset;
+        self.flush().await?;
+        dir.check()?;
+        self.active.add_time_entry(&mut self.indexes);
+        let synced = self.log.sync_data().await;
+        synced.map_err(LogError::io("sync", &self.path))?;
+        let PendingIndexes { index, time_index, txn_index } = self.indexes;
+        let txn_index_bytes = txn_index.len() as u64;
+        for (kind, bytes) in INDEXES.into_iter().zip([index, time_index, txn_index]) {
+            let old = dir.file(base, kind);
+            // An empty transaction index is only needed to replace an existing one.
+            if kind == FileKind::TxnIndex
+                && bytes.is_empty()
+                && !fs::exists(&old).await.map_err(LogError::io("stat", &old))?
+            {
+                continue;
+            }
+            let path = with_suffix(&old, CLEANED_SUFFIX);
+            let io = |operation| LogError::io(operation, &path);
+            let file = File::open(&path, &OpenOptions::REPLACE).await.map_err(io("create"))?;
+            file.write_all_at(0, Bytes::from(bytes)).await.map_err(io("write"))?;
+            file.sync_data().await.map_err(io("sync"))?;
+        }
+        Ok(ClosedSegment {
+            base_offset: base,
+            bytes: self.written,
+            max_timestamp: Some(self.active.last_time_entry),
+            written_ms,
+            txn_index_bytes,
+        })
+    }
+
     async fn flush(&mut self) -> Result<(), LogError> {
         let bytes = Bytes::from(std::mem::take(&mut self.buffer));
         let len = bytes.len() as u64;
@@ -250,25 +257,5 @@ impl Cleaned {
         written.map_err(LogError::io("write", &self.path))?;
         self.written += len;
         Ok(())
-    }
-}
-
-impl Inner {
-    pub(super) fn replace(&mut self, group: &[ClosedSegment], cleaned: ClosedSegment) {
-        let bases: Vec<i64> = group.iter().map(|segment| segment.base_offset).collect();
-        let closed = self.closed.as_mut().expect("the log is prepared");
-        closed.retain(|segment| !bases.contains(&segment.base_offset));
-        let at = closed.partition_point(|segment| segment.base_offset < cleaned.base_offset);
-        closed.insert(at, cleaned);
-        let before: u64 = group.iter().map(|segment| segment.bytes).sum();
-        self.state.closed_bytes = self.state.closed_bytes - before + cleaned.bytes;
-        self.hints = Default::default();
-        self.indexes.unindexed.remove(&cleaned.base_offset);
-        self.indexes.last_rebuild = None;
-        self.known_corruption.retain(|base, _| !bases.contains(base));
-        self.scrubbed_segments.retain(|it| it.upgrade().is_some_and(|base| !bases.contains(&base)));
-        self.dirty.retain(|(base, kind), _| {
-            *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)
-        });
     }
 }

@@ -65,7 +65,7 @@ impl Log {
                 Err(error) if error.is_corruption() => Ok(ResumePoint::at(place.end_offset)),
                 found => found,
             };
-            if self.inner.borrow().generation == generation {
+            if self.inner.borrow().segments.generation() == generation {
                 self.note_corruption(place.base_offset, Corruption::Everywhere);
                 return found;
             }
@@ -78,7 +78,7 @@ impl Log {
         offset: i64,
     ) -> Result<ResumePoint, LogError> {
         let base = place.base_offset;
-        let (file, path) = (self.open_segment(base).await?, self.path(base, FileKind::Log));
+        let (file, path) = self.dir.open_required(base, FileKind::Log).await?;
         let mut entries = self.index_entries(base).await?;
         let after = entries.partition_point(|(last_offset, _)| *last_offset <= offset);
         let mut start = after.checked_sub(1).map_or(0, |nth| entries[nth].1);
@@ -112,12 +112,15 @@ impl Log {
 
     /// Last offset and position of each indexed batch of a segment.
     async fn index_entries(&self, base: i64) -> Result<Vec<(i64, u64)>, LogError> {
-        let stored = read_small(&self.path(base, FileKind::Index)).await?;
+        let stored = read_small(&self.dir.file(base, FileKind::Index)).await?;
         let mut bytes = stored.unwrap_or_default().to_vec();
         let inner = self.inner.borrow();
-        if base == inner.state.active.base_offset {
-            bytes.truncate(inner.state.active.index_bytes as usize - inner.pending.index.len());
-            bytes.extend_from_slice(&inner.pending.index);
+        if base == inner.segments.state().active.base_offset {
+            bytes.truncate(
+                inner.segments.state().active.index_bytes as usize
+                    - inner.segments.pending().index.len(),
+            );
+            bytes.extend_from_slice(&inner.segments.pending().index);
         }
         let entries = bytes.chunks_exact(offset_index::ENTRY_BYTES).map(|entry| {
             let (relative_offset, position) = offset_index::entry(entry, 0);

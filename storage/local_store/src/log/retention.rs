@@ -13,11 +13,15 @@
 //! A roll and a new checkpoint need space. On a full disk, a segment that waits for them has its
 //! blocks freed in place, once the amended checkpoint has none of its records.
 
+use std::task::Poll;
+
+use futures_util::future::LocalBoxFuture;
+
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::log_dir::LogDir;
 use super::partition_log::{Inner, Log};
 use super::state::LogState;
-use futures_util::future::LocalBoxFuture;
 
 /// The result of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,15 +55,15 @@ impl Log {
 
     /// The log start offset under `retention.bytes` and `retention.ms`, if a segment has expired.
     pub fn expired_until(&self, now_ms: i64) -> LocalBoxFuture<'_, Result<Option<i64>, LogError>> {
+        if !self.inner.borrow().may_have_expired(now_ms) {
+            // A future without data needs no allocation.
+            return Box::pin(std::future::poll_fn(|_| Poll::Ready(Ok(None))));
+        }
         Box::pin(async move {
-            if !self.inner.borrow().may_have_expired(now_ms) {
-                return Ok(None);
-            }
             // Compaction may take minutes, and other logs must not wait for it.
             let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
             self.largest_timestamps().await?;
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+            let _permit = self.lock_prepared().await?;
             let inner = self.inner.borrow();
             let candidates = inner.candidates(now_ms);
             let live = &candidates[inner.count_before_start(&candidates)..];
@@ -77,13 +81,12 @@ impl Log {
             return Ok(unchanged);
         }
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(unchanged) };
-        let permit = self.lock().await?;
-        self.prepare().await?;
+        let permit = self.lock_prepared().await?;
         let candidates = self.inner.borrow().candidates(now_ms);
         let count = self.inner.borrow().count_before_start(&candidates);
         let to_delete = candidates[..count].iter().filter(|it| !kept.contains(&it.base_offset));
         let to_delete = Vec::from_iter(to_delete);
-        let mut lacks_space = self.store.reaper.is_urgent();
+        let mut lacks_space = self.dir.store.reaper.is_urgent();
         if candidates[..count].last().is_some_and(|last| last.is_active) {
             match self.roll_segment(now_ms).await {
                 Err(error) if error.is_disk_full() => lacks_space = true,
@@ -94,13 +97,9 @@ impl Log {
             self.free_in_place(&to_delete).await;
         }
         let mut retained = Retained::default();
-        let (base, start) = {
-            let inner = self.inner.borrow();
-            (inner.checkpointed_base, inner.checkpointed_start)
-        };
+        let checkpointed = self.inner.borrow().checkpointed;
         drop(permit);
-        let is_free =
-            |to_delete: &&&Candidate| to_delete.base_offset < base && to_delete.end_offset <= start;
+        let is_free = |it: &&&Candidate| checkpointed.has_released(it.base_offset, it.end_offset);
         for segment in to_delete.iter().take_while(is_free) {
             // Lock per segment, so that writers can run in between.
             let _permit = self.lock().await?;
@@ -116,78 +115,67 @@ impl Log {
     /// Advances the log start offset to `offset`, capped at the log end offset, with the next
     /// checkpoint, as retention does.
     pub fn request_log_start(&self, offset: i64) {
-        let mut inner = self.inner.borrow_mut();
-        inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
+        self.inner.borrow_mut().segments.request_start(offset);
     }
 
     /// The log start offset that the next checkpoint will record.
     pub fn next_start_offset(&self) -> i64 {
-        self.inner.borrow().state_to_checkpoint().log_start_offset
+        self.inner.borrow().segments.state_to_checkpoint().log_start_offset
     }
 
     /// Frees the checkpointed part of the checkpoint's active segment, if that is among `obsolete`.
     /// The WAL may refer to the bytes after it. The caller holds the lock.
     async fn free_in_place(&self, obsolete: &[&Candidate]) {
-        let (base, bytes, is_empty) = {
-            let inner = self.inner.borrow();
-            let is_empty =
-                inner.checkpointed_start >= inner.checkpointed_end && inner.ahead.is_none();
-            (inner.checkpointed_base, inner.checkpointed_position, is_empty)
-        };
-        if !is_empty || obsolete.iter().all(|segment| segment.base_offset != base) {
+        let Some((base, bytes)) = self.inner.borrow().checkpointed.unused_front() else { return };
+        let has_extents = self.inner.borrow().extents.end_offset().is_some();
+        if has_extents || obsolete.iter().all(|segment| segment.base_offset != base) {
             return;
         }
-        let path = self.path(base, FileKind::Log);
+        let path = self.dir.file(base, FileKind::Log);
         let is_freed = runtime::fs::free_front(&path, bytes.into()).await.unwrap_or_else(|error| {
             tracing::warn!(file = %path.display(), %error, "failed to free deleted records; will retry");
             false
         });
         // Compaction and the rebuild of an index read from the front, so no record may follow.
         let mut inner = self.inner.borrow_mut();
-        inner.needs_roll |= is_freed && inner.state.active.base_offset == base;
-    }
-
-    /// Whether an earlier run has freed the front of the active segment, and not rolled it.
-    pub(super) async fn was_freed_in_place(&self, state: &LogState) -> Result<bool, LogError> {
-        let (base, bytes) = (state.active.base_offset, u64::from(state.active.log_bytes));
-        if state.log_start_offset <= base || bytes < runtime::fs::TRUNCATION_BYTES {
-            return Ok(false);
+        if is_freed && inner.segments.state().active.base_offset == base {
+            inner.segments.request_roll();
         }
-        let path = self.path(base, FileKind::Log);
-        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
-        // A batch begins with its offset and its length. A bad sector there is not a hole.
-        Ok(file.read_at(0, 12).await.is_ok_and(|front| front.iter().all(|byte| *byte == 0)))
     }
 
     async fn delete_segment(&self, segment: &Candidate, kept: &[i64]) -> Result<(), LogError> {
         let base = segment.base_offset;
         // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
-            self.schedule_deletion(base, kind).await?;
+            self.dir.schedule_deletion(base, kind).await?;
         }
         // Renames may become durable in any order. Without this sync, a power loss could restore
         // this segment but not the next one, leaving a gap.
-        self.sync_own_dir().await?;
-        self.store.files.close_segment(self.id, base);
+        self.dir.sync_renames().await?;
+        self.dir.close_segment(base);
+        self.dir.update_dirty(|dirty| dirty.forget(|other, _| other == base));
         let mut inner = self.inner.borrow_mut();
-        let inner = &mut *inner;
-        if let Some(closed) = &mut inner.closed {
-            closed.retain(|other| other.base_offset != base);
-        }
-        inner.state.closed_bytes -= segment.bytes;
-        inner.dirty.retain(|(other, _), _| *other != base);
-        inner
-            .known_corruption
-            .retain(|other, _| *other >= segment.end_offset || kept.contains(other));
-        inner.forget_hints_before(segment.end_offset);
+        inner.segments.remove(base..segment.end_offset, segment.bytes);
+        inner.corruption.forget_deleted(segment.end_offset, kept);
         Ok(())
     }
+}
+
+/// Whether an earlier run has freed the front of the active segment, and not rolled it.
+pub(super) async fn was_freed_in_place(dir: &LogDir, state: &LogState) -> Result<bool, LogError> {
+    let (base, bytes) = (state.active.base_offset, u64::from(state.active.log_bytes));
+    if state.log_start_offset <= base || bytes < runtime::fs::TRUNCATION_BYTES {
+        return Ok(false);
+    }
+    let (file, _) = dir.open(base, FileKind::Log, false).await?;
+    // A batch begins with its offset and its length. A bad sector there is not a hole.
+    Ok(file.read_at(0, 12).await.is_ok_and(|front| front.iter().all(|byte| *byte == 0)))
 }
 
 impl Inner {
     /// False if no segment can have expired. Does not need the directory.
     fn may_have_expired(&self, now_ms: i64) -> bool {
-        let (config, state) = (&self.config, &self.state);
+        let (config, state) = (&self.config, self.segments.state());
         let bytes = state.closed_bytes + u64::from(state.active.log_bytes);
         let by_size = u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit);
         let active_age_ms = now_ms.saturating_sub(state.active.max_timestamp.timestamp);
@@ -198,57 +186,52 @@ impl Inner {
 
     /// False if no file can be due for deletion. Does not need the directory.
     fn may_have_deletable(&self) -> bool {
-        let state = self.state_to_checkpoint();
+        let state = self.segments.state_to_checkpoint();
         let has_closed = state.closed_bytes > 0;
         let has_active = state.active.log_bytes > 0;
         // The first listing after startup finds files that were renamed for deletion, and lets an
         // idle replica detect that its files are missing.
         let is_replica = self.config.has_replicas && has_active;
         let needs_listing =
-            !self.tidied && (has_closed || state.active.base_offset > 0 || is_replica);
+            !self.is_tidied && (has_closed || state.active.base_offset > 0 || is_replica);
         needs_listing
             || (has_closed && state.log_start_offset > 0)
             || (has_active && state.log_start_offset >= state.end_offset)
     }
 
     fn candidates(&self, now_ms: i64) -> Vec<Candidate> {
-        let active = &self.state.active;
-        let closed = self.closed.as_deref().unwrap_or_default();
-        let mut candidates: Vec<Candidate> = closed
-            .iter()
-            .map(|segment| Candidate {
-                base_offset: segment.base_offset,
-                end_offset: 0,
-                bytes: segment.bytes,
-                largest_timestamp: segment.largest_ms(now_ms),
-                is_active: false,
-            })
-            .collect();
+        let LogState { active, end_offset, .. } = *self.segments.state();
+        let closed = self.segments.closed_and_ends().map(|(segment, end_offset)| Candidate {
+            base_offset: segment.base_offset,
+            end_offset,
+            bytes: segment.bytes,
+            largest_timestamp: segment.largest_ms(now_ms),
+            is_active: false,
+        });
+        let mut candidates = Vec::from_iter(closed);
         let timestamp = active.max_timestamp.timestamp;
         candidates.push(Candidate {
             base_offset: active.base_offset,
-            end_offset: 0,
+            end_offset,
             bytes: u64::from(active.log_bytes),
             largest_timestamp: if timestamp >= 0 { timestamp } else { active.created_ms },
             is_active: true,
         });
-        let mut end = self.state.end_offset;
+
         let mut next_timestamp = i64::MAX;
         for (nth, candidate) in candidates.iter_mut().enumerate().rev() {
             // A placeholder is younger than the records it stands for, and would hold up the rest.
-            if closed.get(nth).is_some_and(|segment| segment.is_placeholder()) {
+            if self.segments.closed().get(nth).is_some_and(|segment| segment.is_placeholder()) {
                 candidate.largest_timestamp = candidate.largest_timestamp.min(next_timestamp);
             }
             next_timestamp = candidate.largest_timestamp;
-            candidate.end_offset = end;
-            end = candidate.base_offset;
         }
         candidates
     }
 
     /// How many of the oldest candidates lie wholly before the log start offset.
     fn count_before_start(&self, candidates: &[Candidate]) -> usize {
-        let start = self.state_to_checkpoint().log_start_offset;
+        let start = self.segments.state_to_checkpoint().log_start_offset;
         count_while(candidates, |segment| segment.end_offset <= start)
     }
 

@@ -11,12 +11,14 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use runtime::fs::{File, OpenOptions};
 
+use super::aborted::Order;
 use super::active_segment::PendingIndexes;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_check::IndexCheck;
 use super::index_rebuild::replace_indexes;
+use super::index_search::index_position;
 use super::partition_log::Log;
 use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
 use super::segment_scan::SegmentScan;
@@ -69,24 +71,21 @@ impl Log {
         if offset.max(self.log_start_offset()) >= self.end_offset() {
             return Ok(None);
         }
-        let _permit = self.lock().await?;
-        self.prepare().await?;
+        let _permit = self.lock_prepared().await?;
         let mut inner = self.inner.borrow_mut();
-        let log_start_offset = inner.state.log_start_offset;
-        if log_start_offset >= inner.state.end_offset {
+        let log_start_offset = inner.segments.state().log_start_offset;
+        if log_start_offset >= inner.segments.state().end_offset {
             return Ok(None);
         }
-        let place = inner.place_of(offset.max(log_start_offset));
-        let registration = Rc::new(place.base_offset);
-        inner.scrubbed_segments.retain(|other| other.strong_count() > 0);
-        inner.scrubbed_segments.push(Rc::downgrade(&registration));
+        let place = inner.segments.place_of(offset.max(log_start_offset));
+        let registration = inner.corruption.begin_scrub(place.base_offset);
         Ok(Some(SegmentScrub {
             log: self,
             registration,
             base_offset: place.base_offset,
             offsets: place.base_offset.max(log_start_offset)..place.end_offset,
             bytes: place.limit,
-            is_closed: place.base_offset < inner.state.active.base_offset,
+            is_closed: place.base_offset < inner.segments.state().active.base_offset,
             cursor: None,
         }))
     }
@@ -104,7 +103,7 @@ impl SegmentScrub<'_> {
     /// Corruption ([`LogError::corrupt_segment`]), and other failures to read the files.
     pub async fn step(&mut self) -> Result<ScrubStep, LogError> {
         let step = self.verify_next().await;
-        self.log.check()?;
+        self.log.dir.check()?;
         match self.is_current() {
             true => step,
             false => Ok(ScrubStep { is_done: true, ..ScrubStep::default() }),
@@ -114,7 +113,8 @@ impl SegmentScrub<'_> {
     /// Whether the segment was neither replaced nor deleted since the scrub began.
     fn is_current(&self) -> bool {
         let inner = self.log.inner.borrow();
-        Rc::weak_count(&self.registration) > 0 && inner.state.log_start_offset < self.offsets.end
+        Rc::weak_count(&self.registration) > 0
+            && inner.segments.state().log_start_offset < self.offsets.end
     }
 
     fn verify_next(&mut self) -> LocalBoxFuture<'_, Result<ScrubStep, LogError>> {
@@ -169,16 +169,16 @@ impl SegmentScrub<'_> {
 
     async fn open(&self) -> Result<Cursor, LogError> {
         let (log, base) = (self.log, self.base_offset);
-        let path = log.path(base, FileKind::Log);
+        let path = log.dir.file(base, FileKind::Log);
         let file = File::open(&path, &OpenOptions::READ).await;
-        let file = file.map_err(LogError::io("open", &path)).map_err(missing_file(&path))?;
+        let file = file.map_err(LogError::io("open", &path)).map_err(missing_file)?;
         if self.bytes < record::layout::BATCH_OVERHEAD as u64 {
             let reason = missing_offsets(&self.offsets);
             return Err(LogError::Corrupt { file: path, position: 0, reason });
         }
         let (mut position, mut indexes) = (0, None);
         if self.offsets.start > base {
-            position = log.index_position(base, None, self.offsets.start).await?;
+            position = index_position(&log.dir, base, None, self.offsets.start).await?;
         } else if self.is_closed {
             let (index, time_index) =
                 (self.read(FileKind::Index).await?, self.read(FileKind::TimeIndex).await?);
@@ -191,11 +191,7 @@ impl SegmentScrub<'_> {
         let last_scrub = log.inner.borrow_mut().indexes.last_scrub.take();
         let continued = last_scrub.filter(|last| last.0 == self.offsets.start);
         let (mut txn_index, mut mismatch) = (continued.map(|it| it.1).unwrap_or_default(), None);
-        let listed = async {
-            log.check_abort_order(base).await?;
-            log.txn_entries(base, self.offsets.clone()).await
-        };
-        match listed.await {
+        match log.txn_entries(base, self.offsets.clone(), Order::Unchecked).await {
             Err(error) if error.is_corruption() => {
                 mismatch = Some(Mismatch::at(self.offsets.start))
             }
@@ -206,7 +202,7 @@ impl SegmentScrub<'_> {
     }
 
     async fn read(&self, kind: FileKind) -> Result<Bytes, LogError> {
-        Ok(read_small(&self.log.path(self.base_offset, kind)).await?.unwrap_or_default())
+        Ok(read_small(&self.log.dir.file(self.base_offset, kind)).await?.unwrap_or_default())
     }
 
     /// Returns false if the segment is busy or gone; the next pass checks it again.

@@ -4,17 +4,12 @@
 //! compaction. A segment that was removed while the node was stopped therefore shows as corruption
 //! of its predecessor. Segments missing before the first one are covered by `missing.rs`.
 
+use std::io::ErrorKind;
 use std::ops::Range;
-use std::path::Path;
-use std::rc::Rc;
 
 use record::BatchHeader;
-use runtime::fs::File;
 
 use super::error::LogError;
-use super::file_names::FileKind;
-use super::partition_log::Log;
-use super::read::SEARCH_BYTES;
 
 /// Checks that the batches of one segment ascend, stay within its offsets and reach its end.
 pub(super) struct OffsetCheck {
@@ -54,35 +49,12 @@ pub(super) fn missing_offsets(offsets: &Range<i64>) -> String {
 }
 
 /// Turns the failure to find a segment's `.log` file into corruption, which is what gets repaired.
-pub(super) fn missing_file(path: &Path) -> impl FnOnce(LogError) -> LogError {
-    move |error| match error.is_not_found() {
-        true => LogError::Corrupt {
-            file: path.to_owned(),
-            position: 0,
-            reason: "the file is missing".to_owned(),
-        },
-        false => error,
-    }
-}
-
-impl Log {
-    /// Opens the `.log` file of a segment that holds batches.
-    pub(super) async fn open_segment(&self, base_offset: i64) -> Result<Rc<File>, LogError> {
-        let path = self.path(base_offset, FileKind::Log);
-        let key = (self.id, base_offset, FileKind::Log);
-        self.store.files.open(key, &path, false).await.map_err(missing_file(&path))
-    }
-
-    /// Fails if the records just before the segment at `base_offset` are missing.
-    pub(super) async fn check_predecessor(&self, base_offset: i64) -> Result<(), LogError> {
-        if base_offset <= self.log_start_offset() {
-            return Ok(());
+pub(super) fn missing_file(error: LogError) -> LogError {
+    match error {
+        LogError::Io { file, kind: ErrorKind::NotFound, .. } => {
+            LogError::Corrupt { file, position: 0, reason: "the file is missing".to_owned() }
         }
-        let place = self.find_segment(base_offset - 1).await?;
-        match self.scan_from(&place, base_offset - 1, SEARCH_BYTES).await? {
-            Some(_) => Ok(()),
-            None => Err(self.ends_before(&place, base_offset - 1)),
-        }
+        error => error,
     }
 }
 

@@ -14,7 +14,7 @@
 //! elsewhere committed. Nothing local tells those from a rollback, so their stray is *unconfirmed*:
 //! the caller deletes it once it has seen that the partition has the records.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -29,12 +29,14 @@ use super::file_names::{
     UNCONFIRMED_DIR_SUFFIX, segment_path,
 };
 use super::leader_epochs::{EpochStart, LeaderEpochs};
+use super::listing::Listing;
+use super::log_dir::LogDir;
 use super::partition_log::Log;
 use super::partition_metadata::{self, TopicId};
-use super::prepare::Listing;
 use super::read::SEARCH_BYTES;
 use super::removal::unique_path;
 use super::segment_scan::SegmentScan;
+use super::state::{ActiveState, LogState};
 use super::store::LogStore;
 use super::{offset_index, time_index};
 
@@ -49,6 +51,28 @@ impl LogStore {
     }
 }
 
+/// The records of a directory that may exist nowhere else.
+#[derive(Clone)]
+pub(super) struct Surplus {
+    /// Those from this offset on.
+    from: i64,
+    /// And those that differ from these batches, which the WAL replays: base offset and checksum.
+    replayed: Box<[(i64, u32)]>,
+    /// Other replicas are expected to have the records.
+    is_replicated: bool,
+    may_be_extents: bool,
+}
+
+/// Finds the surplus of a listed directory, and copies it.
+struct Search<'a> {
+    surplus: Surplus,
+    dir: &'a LogDir,
+    listing: &'a Listing<'a>,
+    /// The checkpointed part of the active segment.
+    active: ActiveState,
+    index_interval_bytes: u32,
+}
+
 impl Log {
     /// Declares that records from `offset` on exist nowhere else, unless they are extents.
     /// Neither do those that differ from the `replayed` batches, which the WAL has up to there.
@@ -57,21 +81,21 @@ impl Log {
         let end = self.end_offset();
         let headers = replayed.iter().filter_map(|batch| BatchHeader::parse(batch).ok());
         let headers = headers.filter(|header| header.base_offset >= end);
-        let mut inner = self.inner.borrow_mut();
-        inner.replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
-        inner.surplus_from = Some(offset);
-        (inner.is_surplus_replicated, inner.are_extents_ruled_out) = (false, false);
+        let replayed = headers.map(|header| (header.base_offset, header.crc)).collect();
+        let surplus =
+            Surplus { from: offset, replayed, is_replicated: false, may_be_extents: true };
+        self.inner.borrow_mut().surplus = Some(Box::new(surplus));
     }
 
     /// Like [`Log::surplus_begins_at`], for records that other replicas are expected to have.
     pub fn surplus_may_begin_at(&self, offset: i64, replayed: &[Bytes]) {
         self.surplus_begins_at(offset, replayed);
-        self.inner.borrow_mut().is_surplus_replicated = true;
+        self.inner.borrow_mut().surplus.iter_mut().for_each(|it| it.is_replicated = true);
     }
 
     /// Declares that the surplus which was just declared cannot be extents, so that all is kept.
     pub fn rule_out_extents(&self) {
-        self.inner.borrow_mut().are_extents_ruled_out = true;
+        self.inner.borrow_mut().surplus.iter_mut().for_each(|it| it.may_be_extents = false);
     }
 
     /// Declares that the whole directory of a stale replica is surplus, as it must be copied again.
@@ -82,41 +106,47 @@ impl Log {
 
     /// Sets any surplus aside now, because the directory is about to be deleted.
     pub async fn secure_surplus(&self) -> Result<(), LogError> {
-        let dir = self.dir();
-        let is_unchecked = self.inner.borrow().surplus_from.is_some();
-        if is_unchecked && fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+        let is_unchecked = self.inner.borrow().surplus.is_some();
+        if is_unchecked && self.dir.exists().await? {
+            self.lock_prepared().await?;
         }
         Ok(())
     }
 
     /// Moves any surplus to a stray directory, and out of `listing`. The caller holds the lock.
-    pub(super) async fn set_surplus_aside(&self, listing: &mut Listing) -> Result<(), LogError> {
-        let Some(from) = self.inner.borrow().surplus_from else { return Ok(()) };
-        let from = self.first_replaced(listing).await?.unwrap_or(from);
-        let from = from.max(self.extents_end().0);
-        if self.has_surplus(from, listing).await? && !Mutant::NewerRecordsTruncated.is_on() {
-            self.keep_surplus(from, listing).await?;
+    pub(super) async fn set_surplus_aside(
+        &self,
+        listing: &mut Listing<'_>,
+    ) -> Result<(), LogError> {
+        let Some(surplus) = self.inner.borrow().surplus.as_deref().cloned() else { return Ok(()) };
+        let (dir, LogState { active, end_offset, .. }) = (&self.dir, self.state());
+        let index_interval_bytes = self.config().index_interval_bytes;
+        let mut search = Search { surplus, dir, listing, active, index_interval_bytes };
+        let from = search.first_replaced(end_offset).await?.unwrap_or(search.surplus.from);
+        search.surplus.from = from.max(self.extents_end().0);
+        let follows_extent = || self.inner.borrow().extents.end_offset().is_some();
+        if search.has_surplus(follows_extent).await? && !Mutant::NewerRecordsTruncated.is_on() {
+            let _in_progress = Rc::clone(&dir.store.setting_aside);
+            let stray = search.create_stray().await?;
+            listing.move_later_segments(&stray).await?;
+            for dir in [&stray, &*dir.path()] {
+                fs::sync_dir(dir).await.map_err(LogError::io("sync", dir))?;
+            }
         }
-        let mut inner = self.inner.borrow_mut();
-        inner.surplus_from = None;
-        inner.replayed = Box::default();
+        self.inner.borrow_mut().surplus = None;
         Ok(())
     }
+}
 
+impl Search<'_> {
     /// The offset of the first valid batch in the files at which the WAL has another one.
-    async fn first_replaced(&self, listing: &Listing) -> Result<Option<i64>, LogError> {
-        let (active, mut next, replayed) = {
-            let inner = self.inner.borrow();
-            (inner.state.active, inner.state.end_offset, inner.replayed.clone())
-        };
-        let dir = self.dir();
+    /// The checkpointed batches end at `next`.
+    async fn first_replaced(&self, mut next: i64) -> Result<Option<i64>, LogError> {
+        let (active, replayed, dir) = (self.active, &self.surplus.replayed, self.dir.path());
         let Some(&(last, _)) = replayed.last() else { return Ok(None) };
-        for (&(base, kind), listed) in listing {
+        for (base, bytes) in self.listing.of_kind(FileKind::Log) {
             let start = if base == active.base_offset { u64::from(active.log_bytes) } else { 0 };
-            let is_replayed = kind == FileKind::Log && (active.base_offset..=last).contains(&base);
-            if !is_replayed || listed.bytes <= start {
+            if !(active.base_offset..=last).contains(&base) || bytes <= start {
                 continue;
             }
             let mut cursor = scan(&dir, base, start).await?;
@@ -140,16 +170,15 @@ impl Log {
         Ok(None)
     }
 
-    async fn has_surplus(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
-        let (active, dir) = (self.inner.borrow().state.active, self.dir());
-        let Some((&(last, _), listed)) = listing.iter().rfind(|(it, _)| it.1 == FileKind::Log)
-        else {
+    async fn has_surplus(&self, follows_extent: impl Fn() -> bool) -> Result<bool, LogError> {
+        let (active, from, dir) = (self.active, self.surplus.from, self.dir.path());
+        let Some((last, bytes)) = self.listing.of_kind(FileKind::Log).next_back() else {
             return Ok(false);
         };
-        if (last, listed.bytes) <= (active.base_offset, u64::from(active.log_bytes)) {
+        if (last, bytes) <= (active.base_offset, u64::from(active.log_bytes)) {
             let is_shorter = active.log_bytes > 0
-                && (last, listed.bytes) < (active.base_offset, u64::from(active.log_bytes));
-            return Ok(is_shorter && self.compacted_into(from, listing).await?.is_some());
+                && (last, bytes) < (active.base_offset, u64::from(active.log_bytes));
+            return Ok(is_shorter && self.compacted_into().await?.is_some());
         }
         if last > from {
             return Ok(true);
@@ -157,66 +186,68 @@ impl Log {
         if last_batch_of(&dir, last).await?.is_none_or(|batch| batch.next_offset() <= from) {
             return Ok(false);
         }
-        Ok(last > active.base_offset || !self.is_unreferenced_extent(from, listing).await?)
+        Ok(last > active.base_offset || !self.is_unreferenced_extent(follows_extent).await?)
     }
 
     /// The segment with surplus records that compaction has put in the active one's place, if the
     /// active one is gone or has not grown.
-    async fn compacted_into(&self, from: i64, listing: &Listing) -> Result<Option<i64>, LogError> {
-        let active = self.inner.borrow().state.active;
-        let found =
-            listing.iter().rfind(|(it, _)| it.1 == FileKind::Log && it.0 <= active.base_offset);
-        let Some((&(base, _), listed)) = found else { return Ok(None) };
-        if base == active.base_offset && listed.bytes > u64::from(active.log_bytes) {
+    async fn compacted_into(&self) -> Result<Option<i64>, LogError> {
+        let active = self.active;
+        let found = self.listing.of_kind(FileKind::Log).rfind(|it| it.0 <= active.base_offset);
+        let Some((base, bytes)) = found else { return Ok(None) };
+        if base == active.base_offset && bytes > u64::from(active.log_bytes) {
             return Ok(None);
         }
-        let last = last_batch_of(&self.dir(), base).await?;
-        Ok(last.filter(|batch| batch.next_offset() > from).map(|_| base))
+        let last = last_batch_of(&self.dir.path(), base).await?;
+        Ok(last.filter(|batch| batch.next_offset() > self.surplus.from).map(|_| base))
     }
 
-    /// Whether the active segment ends, from `from` on, with batches that were only written ahead.
+    /// Whether the surplus is the end of the active segment, and was only written ahead.
     /// Only committed batches get index entries, producer snapshots and listed leader epochs.
-    async fn is_unreferenced_extent(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
-        let Some(bytes_min) = self.store.extent_batch_bytes_min.get() else { return Ok(false) };
-        if self.inner.borrow().are_extents_ruled_out
-            || self.index_may_cover(from, listing).await?
-            || listing.keys().any(|(offset, kind)| *kind == FileKind::Snapshot && *offset > from)
-        {
+    async fn is_unreferenced_extent(
+        &self,
+        follows_extent: impl Fn() -> bool,
+    ) -> Result<bool, LogError> {
+        let Some(bytes_min) = self.dir.store.extent_batch_bytes_min.get() else { return Ok(false) };
+        let Surplus { from, may_be_extents, .. } = self.surplus;
+        let has_snapshot = self.listing.of_kind(FileKind::Snapshot).any(|it| it.0 > from);
+        if !may_be_extents || self.index_may_cover().await? || has_snapshot {
             return Ok(false);
         }
-        let Some((_, first)) = self.first_in_active(from).await? else { return Ok(false) };
-        let follows_extent = self.inner.borrow().ahead.is_some();
-        Ok((follows_extent || first.size >= bytes_min) && !self.begins_listed_epoch(&first).await?)
+        let Some((_, first)) = self.first_in_active().await? else { return Ok(false) };
+        Ok((follows_extent() || first.size >= bytes_min)
+            && !self.begins_listed_epoch(&first).await?)
     }
 
-    /// Whether the active segment's indexes have an entry from `from` on, or cannot be relied on.
-    async fn index_may_cover(&self, from: i64, listing: &Listing) -> Result<bool, LogError> {
-        let active = self.inner.borrow().state.active;
-        let found = listing.get(&(active.base_offset, FileKind::Index)).map_or(0, |it| it.bytes);
+    /// Whether the active segment's indexes have an entry for the surplus, or cannot be relied on.
+    async fn index_may_cover(&self) -> Result<bool, LogError> {
+        let active = self.active;
+        let found = self.listing.bytes(active.base_offset, FileKind::Index);
         if found < u64::from(active.index_bytes)
-            || self.config().index_interval_bytes > INDEX_INTERVAL_BYTES_MAX
+            || self.index_interval_bytes > INDEX_INTERVAL_BYTES_MAX
         {
             return Ok(true);
         }
-        let last = last_index_entry(&self.dir(), active.base_offset).await?;
+        let last = last_index_entry(&self.dir.path(), active.base_offset).await?;
         // A clean stop adds an entry to the time index, even if it cannot write a snapshot.
-        let last_timed = last_timed_offset(&self.dir(), active.base_offset).await?;
-        Ok(last.map(|(offset, _)| offset).max(last_timed) >= Some(from))
+        let last_timed = last_timed_offset(&self.dir.path(), active.base_offset).await?;
+        Ok(last.map(|(offset, _)| offset).max(last_timed) >= Some(self.surplus.from))
     }
 
     /// Whether `leader-epoch-checkpoint` names this batch. A log's first one has no index entry.
     async fn begins_listed_epoch(&self, batch: &BatchHeader) -> Result<bool, LogError> {
-        let file = read_small(&self.dir().join(LEADER_EPOCH_CHECKPOINT)).await?.unwrap_or_default();
+        let file =
+            read_small(&self.dir.path().join(LEADER_EPOCH_CHECKPOINT)).await?.unwrap_or_default();
         let listed = LeaderEpochs::from_file(&String::from_utf8_lossy(&file)).unwrap_or_default();
         let own =
             EpochStart { epoch: batch.partition_leader_epoch, start_offset: batch.base_offset };
         Ok(listed.entries().contains(&own))
     }
 
-    /// The position and the header of the batch at `from`, if it follows the checkpointed ones.
-    async fn first_in_active(&self, from: i64) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        let active = self.inner.borrow().state.active;
-        let mut scan = scan(&self.dir(), active.base_offset, active.log_bytes.into()).await?;
+    /// The position and the header of the first surplus batch, if it follows the checkpointed ones.
+    async fn first_in_active(&self) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let (active, from) = (self.active, self.surplus.from);
+        let mut scan = scan(&self.dir.path(), active.base_offset, active.log_bytes.into()).await?;
         while let Some(header) = valid_header(&mut scan).await? {
             if header.next_offset() > from {
                 return Ok((header.base_offset == from).then_some((scan.position, header)));
@@ -226,67 +257,49 @@ impl Log {
         Ok(None)
     }
 
-    async fn keep_surplus(&self, from: i64, listing: &mut Listing) -> Result<(), LogError> {
-        let dir = self.dir();
-        let _in_progress = Rc::clone(&self.store.setting_aside);
-        let is_replicated = self.inner.borrow().is_surplus_replicated;
-        let suffix = if is_replicated { UNCONFIRMED_DIR_SUFFIX } else { STRAY_DIR_SUFFIX };
+    /// Creates and reports the stray, which still lacks the segments after the active one.
+    async fn create_stray(&self) -> Result<PathBuf, LogError> {
+        let (dir, Surplus { from, is_replicated, .. }) = (self.dir.path(), &self.surplus);
+        let suffix = if *is_replicated { UNCONFIRMED_DIR_SUFFIX } else { STRAY_DIR_SUFFIX };
         let stray = unique_path(&dir, suffix);
-        if let Err(error) = self.copy_active(from, listing, &stray).await {
+        if let Err(error) = self.copy_active(&stray).await {
             // On a full disk every attempt would leave a part behind.
             let _ = fs::remove_dir_all(&stray).await;
             return Err(error);
         }
-        if is_replicated {
-            self.store.report_unconfirmed_stray(&stray);
+        if *is_replicated {
+            self.dir.store.report_unconfirmed_stray(&stray);
         } else {
             tracing::error!(
                 dir = %dir.display(), offset = from,
                 "the partition's files are newer than the WAL, which was put back to a backup or \
                  has lost writes; the partition continues at this offset without its later records"
             );
-            self.store.report_stray(&stray);
+            self.dir.store.report_stray(&stray);
         }
-        let active = self.inner.borrow().state.active.base_offset;
-        let later = listing.keys().filter(|(base, kind)| *base > active && *kind == FileKind::Log);
-        for (base, kind) in later.copied().collect::<Vec<_>>() {
-            let path = self.path(base, kind);
-            let renamed = fs::rename(&path, segment_path(&stray, base, kind)).await;
-            renamed.map_err(LogError::io("rename", &path))?;
-            listing.remove(&(base, kind));
-        }
-        for dir in [&stray, &*dir] {
-            fs::sync_dir(dir).await.map_err(LogError::io("sync", dir))?;
-        }
-        Ok(())
+        Ok(stray)
     }
 
     /// Durably creates `stray`, with what a truncation would take from the active segment.
-    async fn copy_active(
-        &self,
-        from: i64,
-        listing: &Listing,
-        stray: &Path,
-    ) -> Result<(), LogError> {
-        self.store.create_log_dir(stray).await?;
-        let active = self.inner.borrow().state.active;
-        let bytes = listing.get(&(active.base_offset, FileKind::Log)).map_or(0, |it| it.bytes);
-        let next = (active.base_offset + 1, FileKind::Log);
-        let next = listing.range(next..).find(|(it, _)| it.1 == FileKind::Log).map(|(it, _)| it.0);
-        if bytes > u64::from(active.log_bytes) && next.is_none_or(|next| next > from) {
+    async fn copy_active(&self, stray: &Path) -> Result<(), LogError> {
+        self.dir.store.create_log_dir(stray).await?;
+        let (active, from) = (self.active, self.surplus.from);
+        let bytes = self.listing.bytes(active.base_offset, FileKind::Log);
+        let next = self.listing.of_kind(FileKind::Log).find(|it| it.0 > active.base_offset);
+        if bytes > u64::from(active.log_bytes) && next.is_none_or(|(next, _)| next > from) {
             // Compaction may have moved the batches since the checkpoint.
-            let first = self.first_in_active(from).await?;
+            let first = self.first_in_active().await?;
             let (position, base) = first.map_or((0, active.base_offset), |(at, _)| (at, from));
-            let source = self.path(active.base_offset, FileKind::Log);
+            let source = self.dir.file(active.base_offset, FileKind::Log);
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, position, &target).await.map_err(LogError::io("write", &target))?;
         }
-        if let Some(base) = self.compacted_into(from, listing).await? {
-            let source = self.path(base, FileKind::Log);
+        if let Some(base) = self.compacted_into().await? {
+            let source = self.dir.file(base, FileKind::Log);
             let target = segment_path(stray, base, FileKind::Log);
             copy(&source, 0, &target).await.map_err(LogError::io("write", &target))?;
         }
-        finish_stray(stray, &self.topic_id()).await
+        finish_stray(stray, &self.dir.topic_id).await
     }
 }
 

@@ -4,17 +4,17 @@
 //! everything out and record what is not durable ([`Unsynced`]), sync, then clear those dirty
 //! marks. Dropping the [`Unsynced`] early leaves the log dirty.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
-use runtime::Mutant;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs;
 
+use super::dirty_files::DirtyFiles;
 use super::error::LogError;
+use super::file_check::verify_active_segment;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
+use super::producers::Rebuild;
 use super::state::LogState;
 
 /// A log's writes that are not synced yet.
@@ -22,10 +22,7 @@ pub(super) struct Unsynced<'a> {
     log: &'a Log,
     /// The log state that these writes produce.
     state: LogState,
-    /// The dirty files, each with the value of `writes` at its last write.
-    files: BTreeMap<(i64, FileKind), u64>,
-    /// Whether the directory's entries need a sync.
-    names: bool,
+    files: DirtyFiles,
     /// Leader epochs in a temporary file that is still to be renamed.
     epochs: Option<PendingEpochs>,
 }
@@ -45,25 +42,23 @@ impl Log {
         Box::pin(async move {
             let unsynced = {
                 let _permit = self.lock().await?;
-                if !self.is_dirty() && !self.inner.borrow().dir_dirty {
+                if !self.needs_sync() {
                     return Ok(Unsynced::of(self).made_durable());
                 }
-                self.verify_active_segment().await?;
+                verify_active_segment(&self.dir, self.state().active).await?;
                 self.flush_indexes().await?;
                 self.write_epochs().await?;
                 Unsynced::of(self)
             };
-            for (base, kind) in unsynced.files.keys() {
+            for (base, kind) in unsynced.files.files() {
                 // The writer of an extent syncs the same descriptor, and only one of two concurrent
                 // syncs would see an error.
-                let is_active =
-                    (*base, *kind) == (unsynced.state.active.base_offset, FileKind::Log);
+                let is_active = (base, kind) == (unsynced.state.active.base_offset, FileKind::Log);
                 let _permit = if is_active { Some(self.lock().await?) } else { None };
-                self.sync_file(*base, *kind).await?;
+                self.dir.sync_file(base, kind).await?;
             }
-            if unsynced.names {
-                let dir = self.dir();
-                fs::sync_dir(&**dir).await.map_err(|error| self.fail(&dir, &error))?;
+            if unsynced.files.has_new_names() {
+                self.dir.sync_new_names().await?;
             }
             Ok(unsynced.made_durable())
         })
@@ -72,13 +67,17 @@ impl Log {
     /// The result of [`Log::sync`], if the log has not changed since the last one.
     pub fn state_if_synced(&self) -> Option<LogState> {
         let inner = self.inner.borrow();
-        let is_clean = !self.is_dirty() && !inner.dir_dirty && inner.failed.is_none();
-        Some(inner.synced).filter(|synced| is_clean && *synced == inner.state_to_checkpoint())
+        let is_clean = !self.needs_sync() && self.dir.check().is_ok();
+        Some(inner.synced)
+            .filter(|synced| is_clean && *synced == inner.segments.state_to_checkpoint())
     }
 
     /// Whether [`Log::close`] writes files that [`Log::sync`] does not.
     pub fn needs_closing(&self) -> bool {
-        self.needs_shutdown_files()
+        let inner = self.inner.borrow();
+        let active = &inner.segments.state().active;
+        let lacks_time = active.max_timestamp.timestamp > active.last_time_entry.timestamp;
+        active.log_bytes > 0 && (inner.segments.is_listed() || lacks_time)
     }
 
     /// Closes the log for a clean shutdown. Everything is durable afterwards, and the files match
@@ -90,113 +89,66 @@ impl Log {
             self.write_shutdown_files().await?;
         }
         let state = self.sync().await?;
-        self.forget_files();
+        self.dir.close_files();
         Ok(state)
     }
 
     /// The first step of [`Log::sync`] or [`Log::close`] when one `syncfs` does the rest.
     pub(super) async fn write_out(&self, closes: bool) -> Result<Unsynced<'_>, LogError> {
         let _permit = self.lock().await?;
-        self.verify_active_segment().await?;
+        verify_active_segment(&self.dir, self.state().active).await?;
         if closes {
             self.write_shutdown_files().await?;
         }
         self.flush_indexes().await?;
-        let epochs = self.write_pending_epochs().await?;
+        let (unsaved, mut epochs) = (self.inner.borrow().epochs.unsaved(), None);
+        if let Some(text) = unsaved {
+            // The epochs stay dirty until the temporary file is renamed.
+            let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
+            let written = fs::write_temp_file(&path, text.as_bytes()).await;
+            epochs =
+                Some(PendingEpochs { text, path: written.map_err(LogError::io("write", &path))? });
+        }
         let mut unsynced = Unsynced::of(self);
         unsynced.epochs = epochs;
         Ok(unsynced)
     }
 
-    async fn sync_file(&self, base: i64, kind: FileKind) -> Result<(), LogError> {
-        let path = self.path(base, kind);
-        let file = if kind == FileKind::Snapshot {
-            let options = OpenOptions { write: true, ..OpenOptions::default() };
-            File::open(&path, &options).await.map(Rc::new).map_err(LogError::io("open", &path))
-        } else {
-            self.store.files.open((self.id, base, kind), &path, false).await
-        };
-        match file {
-            _ if Mutant::CheckpointWithoutSync.is_on() => Ok(()),
-            // Retention has already deleted the file.
-            Err(error) if error.is_not_found() => Ok(()),
-            Err(error) => Err(error),
-            Ok(file) => file.sync_data().await.map_err(|error| self.fail(&path, &error)),
-        }
-    }
-
-    pub(super) fn fail(&self, path: &std::path::Path, error: &std::io::Error) -> LogError {
-        let failed = LogError::Failed { file: path.to_path_buf(), message: error.to_string() };
-        self.inner.borrow_mut().failed.get_or_insert(failed).clone()
-    }
-
     async fn write_epochs(&self) -> Result<(), LogError> {
-        let Some(text) = self.unsaved_epochs() else { return Ok(()) };
+        let Some(text) = self.inner.borrow().epochs.unsaved() else { return Ok(()) };
         let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
         fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
-        self.inner.borrow_mut().epochs_dirty = false;
+        self.inner.borrow_mut().epochs.mark_saved();
         Ok(())
-    }
-
-    /// Writes the leader epochs to a temporary file. They stay dirty until it is renamed.
-    async fn write_pending_epochs(&self) -> Result<Option<PendingEpochs>, LogError> {
-        let Some(text) = self.unsaved_epochs() else { return Ok(None) };
-        let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let written = fs::write_temp_file(&path, text.as_bytes()).await;
-        let path = written.map_err(LogError::io("write", &path))?;
-        Ok(Some(PendingEpochs { text, path }))
-    }
-
-    fn unsaved_epochs(&self) -> Option<String> {
-        let inner = self.inner.borrow();
-        inner.epochs.as_ref().filter(|_| inner.epochs_dirty).map(|epochs| epochs.to_file())
-    }
-
-    /// Whether closing the log writes files.
-    pub(super) fn needs_shutdown_files(&self) -> bool {
-        let inner = self.inner.borrow();
-        let active = &inner.state.active;
-        let lacks_time = active.max_timestamp.timestamp > active.last_time_entry.timestamp;
-        active.log_bytes > 0 && (inner.closed.is_some() || lacks_time)
     }
 
     /// Writes the files of a clean shutdown, unless the log is untouched. The caller holds the
     /// lock.
     async fn write_shutdown_files(&self) -> Result<(), LogError> {
-        if !self.needs_shutdown_files() {
+        if !self.needs_closing() {
             return Ok(());
         }
         // The log may have hibernated since it was last prepared.
         self.prepare().await?;
-        let state = {
-            let mut inner = self.inner.borrow_mut();
-            let inner = &mut *inner;
-            let before = inner.state;
-            inner.state.active.add_time_entry(&mut inner.pending);
-            before
-        };
+        self.inner.borrow_mut().segments.finish_time_index();
         self.flush_indexes().await?;
         for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            self.write(state.active.base_offset, kind, 0, Vec::new()).await?;
+            self.dir.write(self.state().active.base_offset, kind, 0, Vec::new()).await?;
         }
-        let now_ms = runtime::time::wall_clock_ms();
-        self.write_last_snapshot(state.end_offset, now_ms).await?;
-        self.remove_loose_snapshot(state.end_offset).await
+        self.write_snapshot(runtime::time::wall_clock_ms(), Rebuild::Never).await
     }
 
-    /// Closes the log's file descriptors.
-    pub(super) fn forget_files(&self) {
-        self.store.files.close_log(self.id);
+    /// Whether the log has unsynced writes or names.
+    pub(super) fn needs_sync(&self) -> bool {
+        self.is_dirty() || self.dir.dirty().has_new_names()
     }
 }
 
 impl<'a> Unsynced<'a> {
     /// Captures the unsynced writes of `log`. The caller holds the lock.
     fn of(log: &'a Log) -> Unsynced<'a> {
-        let mut inner = log.inner.borrow_mut();
-        let names = std::mem::take(&mut inner.dir_dirty);
-        let state = inner.state_to_checkpoint();
-        Unsynced { log, state, files: inner.dirty.clone(), names, epochs: None }
+        let state = log.inner.borrow().segments.state_to_checkpoint();
+        Unsynced { log, state, files: log.dir.update_dirty(DirtyFiles::capture), epochs: None }
     }
 
     /// Renames the leader epoch file into place. Returns whether another sync is needed to make the
@@ -205,16 +157,16 @@ impl<'a> Unsynced<'a> {
     pub async fn place_epochs(&mut self) -> Result<bool, LogError> {
         let Some(PendingEpochs { text, path }) = self.epochs.take() else { return Ok(false) };
         let _permit = self.log.lock().await?;
-        let unsaved = self.log.unsaved_epochs();
+        let unsaved = self.log.inner.borrow().epochs.unsaved();
         if unsaved.is_none() {
             // A concurrent sync has already written them.
             return Ok(false);
         }
-        self.names = true;
+        self.files.mark_names(true);
         let place = self.log.dir().join(LEADER_EPOCH_CHECKPOINT);
         if unsaved.as_ref() == Some(&text) {
             fs::rename(&path, &place).await.map_err(LogError::io("rename", &path))?;
-            self.log.inner.borrow_mut().epochs_dirty = false;
+            self.log.inner.borrow_mut().epochs.mark_saved();
         } else {
             self.log.write_epochs().await?;
         }
@@ -223,23 +175,16 @@ impl<'a> Unsynced<'a> {
 
     /// Marks the captured writes as synced, and returns the state that describes them.
     pub fn made_durable(mut self) -> LogState {
-        let mut inner = self.log.inner.borrow_mut();
-        for (file, written) in &self.files {
-            if inner.dirty.get(file) == Some(written) {
-                inner.dirty.remove(file);
-            }
+        self.log.dir.update_dirty(|dirty| dirty.clear_synced(&mut self.files));
+        if self.log.dir.check().is_ok() {
+            self.log.inner.borrow_mut().synced = self.state;
         }
-        if inner.failed.is_none() {
-            inner.synced = self.state;
-        }
-        drop(inner);
-        self.names = false;
         self.state
     }
 }
 
 impl Drop for Unsynced<'_> {
     fn drop(&mut self) {
-        self.log.inner.borrow_mut().dir_dirty |= self.names;
+        self.log.dir.update_dirty(|dirty| dirty.mark_names(self.files.has_new_names()));
     }
 }

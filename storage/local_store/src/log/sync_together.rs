@@ -24,7 +24,6 @@ use std::rc::Rc;
 
 use futures_util::future::{LocalBoxFuture, join_all};
 use runtime::Mutant;
-use runtime::fs;
 
 use super::error::LogError;
 use super::partition_log::Log;
@@ -67,8 +66,7 @@ impl LogStore {
     ) -> LocalBoxFuture<'a, Result<Vec<Result<LogState, LogError>>, LogError>> {
         Box::pin(async move {
             let closes = leave == Leave::Closed;
-            let needs_work =
-                |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_shutdown_files());
+            let needs_work = |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_closing());
             let mut results = Vec::with_capacity(logs.len());
             for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
                 let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
@@ -82,7 +80,7 @@ impl LogStore {
                     Err(error) if self.has_several_drives.get() => {
                         let result = |log: &Rc<Log>| match log.needs_sync() {
                             true => Err(error.clone()),
-                            false => log.check().map(|()| log.synced_state()),
+                            false => log.dir.check().map(|()| log.synced_state()),
                         };
                         logs.iter().map(result).collect()
                     }
@@ -122,7 +120,7 @@ impl LogStore {
         let mut states = Vec::with_capacity(logs.len());
         for (log, unsynced) in logs.iter().zip(written) {
             if closes {
-                log.forget_files();
+                log.dir.close_files();
             }
             states.push(unsynced.map(Unsynced::made_durable));
             runtime::task::yield_if_needed().await;
@@ -134,7 +132,7 @@ impl LogStore {
     /// several syncs for each. Existing directories are left unchanged. A directory that cannot be
     /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
-        let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
+        let new: Vec<Rc<Log>> = logs.iter().filter(|log| is_new(log)).cloned().collect();
         for VolumeLogs { volume, logs, .. } in self.by_volume(&new) {
             if let Some(volume) = volume.filter(|_| logs.len() >= self.syncfs_logs_min)
                 && let Err(error) = Self::make_dirs_on(&volume, logs).await
@@ -149,63 +147,35 @@ impl LogStore {
 
     async fn make_dirs_on(volume: &Volume, new: Vec<Rc<Log>>) -> Result<(), LogError> {
         volume.check()?;
-        let begun = run_concurrently(&new, |log| log.begin_dir()).await;
+        let begun = run_concurrently(&new, |log| {
+            Box::pin(async move {
+                let _permit = log.lock().await?;
+                log.dir.begin_creation().await
+            })
+        });
+        let begun = begun.await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
         volume.sync().await?;
-        let finished = run_concurrently(&made, |log| log.finish_dir()).await;
+        let finished = run_concurrently(&made, |log| async move {
+            let _permit = log.lock().await?;
+            log.dir.place_owner_file().await
+        });
+        let finished = finished.await;
         volume.sync().await?;
         for (log, finished) in made.iter().zip(finished) {
-            log.inner.borrow_mut().made_dir = finished.is_ok();
+            log.dir.finish_creation(finished.is_ok());
         }
         Ok(())
     }
 }
 
-impl Log {
-    /// Whether the log has unsynced writes.
-    fn needs_sync(&self) -> bool {
-        self.is_dirty() || self.inner.borrow().dir_dirty
-    }
-
-    /// Whether the log is empty and its directory has not been listed.
-    fn is_new(&self) -> bool {
-        let inner = self.inner.borrow();
-        inner.closed.is_none() && inner.state.active.log_bytes == 0 && inner.state.closed_bytes == 0
-    }
-
-    /// Creates the directory and a temporary `partition.metadata`. Returns false if the directory
-    /// exists.
-    fn begin_dir(&self) -> LocalBoxFuture<'_, Result<bool, LogError>> {
-        Box::pin(async move {
-            let _permit = self.lock().await?;
-            let dir = self.dir();
-            if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
-                return Ok(false);
-            }
-            self.inner.borrow_mut().began_dir = true;
-            self.store.create_log_dir(&dir).await?;
-            let (path, text) = self.owner_file();
-            let written = fs::write_temp_file(&path, text.as_bytes()).await;
-            written.map_err(LogError::io("write", &path))?;
-            Ok(true)
-        })
-    }
-
-    /// Renames the temporary `partition.metadata` into place.
-    async fn finish_dir(&self) -> Result<(), LogError> {
-        let _permit = self.lock().await?;
-        let (path, _) = self.owner_file();
-        // Retention or the cleaner may have prepared the directory since `begin_dir`.
-        if fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
-            return Ok(());
-        }
-        let temp_path = fs::temp_path(&path);
-        fs::rename(&temp_path, &path).await.map_err(LogError::io("rename", &temp_path))
-    }
+/// Whether the log is empty and its directory has not been listed.
+fn is_new(log: &Log) -> bool {
+    log.bytes() == 0 && !log.inner.borrow().segments.is_listed()
 }
 
 /// Runs `work` on all logs, with bounded concurrency.

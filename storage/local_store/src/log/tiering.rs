@@ -21,21 +21,16 @@ pub struct Backlog {
 impl Log {
     /// Describes the segments from `offset` on. Needs no I/O if that is in the active segment.
     pub async fn backlog(&self, offset: i64) -> Result<Backlog, LogError> {
-        let needs_listing = {
-            let inner = self.inner.borrow();
-            inner.closed.is_none() && offset < inner.state.active.base_offset
-        };
-        if needs_listing {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+        if !self.inner.borrow().segments.can_locate(offset) {
+            self.lock_prepared().await?;
         }
         let inner = self.inner.borrow();
-        let active = inner.state.active;
+        let active = inner.segments.state().active;
         let later_bytes = if active.base_offset >= offset { active.log_bytes.into() } else { 0 };
         let mut backlog =
             Backlog { segment_end: None, closed_segments: 0, closed_bytes: 0, later_bytes, active };
         let mut end = active.base_offset;
-        for segment in inner.closed.iter().flatten().rev() {
+        for segment in inner.segments.closed().iter().rev() {
             if end <= offset {
                 break;
             }
@@ -50,11 +45,8 @@ impl Log {
 
     /// Closes the active segment unless it is empty.
     pub async fn roll(&self) -> Result<(), LogError> {
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        if self.inner.borrow().state.active.log_bytes == 0 {
-            return Ok(());
-        }
-        self.roll_segment(runtime::time::wall_clock_ms()).await
+        let _permit = self.lock_prepared().await?;
+        let is_empty = self.state().active.log_bytes == 0;
+        if is_empty { Ok(()) } else { self.roll_segment(runtime::time::wall_clock_ms()).await }
     }
 }

@@ -7,8 +7,9 @@ use record::{BatchError, BatchHeader, BatchView, Decompressor};
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_rebuild::{rebuild_if_unindexed, verified_largest_timestamp};
-use super::index_search::time_entry_for;
+use super::index_search::IndexFile;
 use super::partition_log::Log;
+use super::read::SEARCH_BYTES;
 use super::time_index::{self, TimestampOffset};
 
 /// The largest batch, before and after decompression, that a shard searches itself.
@@ -57,8 +58,14 @@ impl Log {
         loop {
             let generation = self.generation().await?;
             let found = search().await;
-            if self.inner.borrow().generation == generation {
-                return self.fail_if_incomplete().and(found);
+            if self.inner.borrow().segments.generation() == generation {
+                // The search might have matched a missing record.
+                let Some(base) = self.inner.borrow().segments.first_placeholder() else {
+                    return found;
+                };
+                let (file, reason) =
+                    (self.dir.file(base, FileKind::Log), "its batches are missing");
+                return Err(LogError::Corrupt { file, position: 0, reason: reason.to_owned() });
             }
         }
     }
@@ -83,13 +90,12 @@ impl Log {
         &self,
     ) -> LocalBoxFuture<'_, Result<Vec<(i64, TimestampOffset)>, LogError>> {
         Box::pin(async move {
-            if self.inner.borrow().closed.is_none() {
-                let _permit = self.lock().await?;
-                self.prepare().await?;
+            if !self.inner.borrow().segments.is_listed() {
+                self.lock_prepared().await?;
             }
             let unknown: Vec<i64> = {
                 let inner = self.inner.borrow();
-                let closed = inner.closed.iter().flatten();
+                let closed = inner.segments.closed().iter();
                 closed
                     .filter(|segment| segment.max_timestamp.is_none())
                     .map(|segment| segment.base_offset)
@@ -97,38 +103,23 @@ impl Log {
             };
             for base in unknown {
                 rebuild_if_unindexed(self, base).await?;
-                let Some(last) = self.last_time_entry(base).await? else { continue };
+                let last = match IndexFile::open(&self.dir, base, FileKind::TimeIndex, None).await?
+                {
+                    Some(index) => index.time_entry(i64::MAX).await?,
+                    None if self.inner.borrow().segments.contains(base) => None,
+                    None => continue,
+                };
+                let last = last.unwrap_or(TimestampOffset { timestamp: -1, offset: base });
                 let last = verified_largest_timestamp(self, base, last).await?;
-                if let Some(segment) = self.inner.borrow_mut().closed_segment_mut(base) {
-                    segment.max_timestamp = Some(last);
-                }
+                self.inner.borrow_mut().segments.set_max_timestamp(base, Some(last));
             }
             let inner = self.inner.borrow();
-            let closed = inner.closed.iter().flatten();
+            let closed = inner.segments.closed().iter();
             let closed =
                 closed.filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?)));
-            let active = (inner.state.active.base_offset, inner.active_max_timestamp());
-            Ok(closed.chain([active]).collect())
+            let active = inner.segments.state().active;
+            Ok(closed.chain([(active.base_offset, active.max_timestamp)]).collect())
         })
-    }
-
-    /// The last entry of a closed segment's time index; `None` if the segment is gone.
-    async fn last_time_entry(&self, base: i64) -> Result<Option<TimestampOffset>, LogError> {
-        let none = TimestampOffset { timestamp: -1, offset: base };
-        let path = self.path(base, FileKind::TimeIndex);
-        let key = (self.id, base, FileKind::TimeIndex);
-        let file = match self.store.files.open(key, &path, false).await {
-            Err(error) if error.is_not_found() => {
-                return Ok(self.inner.borrow().has_segment(base).then_some(none));
-            }
-            file => file?,
-        };
-        let bytes = file.len().await.map_err(LogError::io("stat", &path))?;
-        let last = time_entry_for(&file, &path, bytes, i64::MAX).await?;
-        Ok(Some(last.map_or(none, |(timestamp, relative)| TimestampOffset {
-            timestamp,
-            offset: base + i64::from(relative),
-        })))
     }
 
     async fn search_segment(
@@ -137,9 +128,12 @@ impl Log {
         timestamp: i64,
     ) -> Result<Option<TimestampHit>, LogError> {
         let indexed = self.time_index_offset(base, timestamp).await?;
-        if indexed == base {
+        if indexed == base && base > self.log_start_offset() {
             // The first matching record may have been in a missing segment.
-            self.check_predecessor(base).await?;
+            let place = self.find_segment(base - 1).await?;
+            if self.scan_from(&place, base - 1, SEARCH_BYTES).await?.is_none() {
+                return Err(place.ends_before(&self.dir, base - 1));
+            }
         }
         let log_start_offset = self.log_start_offset();
         let from = indexed.max(log_start_offset).max(base);
@@ -154,9 +148,9 @@ impl Log {
     async fn time_index_offset(&self, base: i64, timestamp: i64) -> Result<i64, LogError> {
         let index_bytes = {
             let inner = self.inner.borrow();
-            let active = &inner.state.active;
+            let active = &inner.segments.state().active;
             if active.base_offset == base {
-                let pending = &inner.pending.time_index;
+                let pending = &inner.segments.pending().time_index;
                 if let Some((_, relative)) = time_index::lookup(pending, timestamp) {
                     return Ok(base + i64::from(relative));
                 }
@@ -165,18 +159,9 @@ impl Log {
                 None
             }
         };
-        let path = self.path(base, FileKind::TimeIndex);
-        let key = (self.id, base, FileKind::TimeIndex);
-        let file = match self.store.files.open(key, &path, false).await {
-            Err(error) if error.is_not_found() => return Ok(base),
-            file => file?,
-        };
-        let index_bytes = match index_bytes {
-            Some(bytes) => bytes,
-            None => file.len().await.map_err(LogError::io("stat", &path))?,
-        };
-        let entry = time_entry_for(&file, &path, index_bytes, timestamp).await?;
-        Ok(entry.map_or(base, |(_, relative)| base + i64::from(relative)))
+        let index = IndexFile::open(&self.dir, base, FileKind::TimeIndex, index_bytes).await?;
+        let Some(index) = index else { return Ok(base) };
+        Ok(index.time_entry(timestamp).await?.map_or(base, |entry| entry.offset))
     }
 
     /// The first record, from `offset` to the end of its segment, whose batch passes `batch_fits`

@@ -39,7 +39,7 @@ pub(super) async fn rebuild_txn_index(
 ) -> Result<bool, LogError> {
     let _rebuilding = log.rebuilding.acquire(1).await;
     let Some(end) = close_segment(log, base, generation).await? else { return Ok(false) };
-    let path = log.path(base, FileKind::TxnIndex);
+    let path = log.dir.file(base, FileKind::TxnIndex);
     let stored = read_small(&path).await?.unwrap_or_default();
     let mut listed: Vec<_> =
         stored.chunks(ENTRY_BYTES).filter_map(AbortedTransaction::parse).collect();
@@ -51,22 +51,21 @@ pub(super) async fn rebuild_txn_index(
     replay.run(log, end, &listed).await?.iter().for_each(|entry| entry.push_to(&mut rebuilt));
 
     let _permit = log.lock().await?;
-    let known_bytes = log.inner.borrow().closed_segment(base).map(|it| it.txn_index_bytes);
-    let is_current = log.inner.borrow().generation == generation && known_bytes.is_some();
+    let known_bytes = log.inner.borrow().segments.get(base).map(|it| it.txn_index_bytes);
+    let is_current =
+        log.inner.borrow().segments.generation() == generation && known_bytes.is_some();
     if !is_current || (stored == rebuilt && known_bytes == Some(rebuilt.len() as u64)) {
         return Ok(false);
     }
     {
         // The state changes first: whichever file an interrupted write leaves is then verified.
         let inner = &mut *log.inner.borrow_mut();
-        if let Some(segment) = inner.closed_segment_mut(base) {
-            segment.txn_index_bytes = rebuilt.len() as u64;
-        }
+        inner.segments.set_txn_index_bytes(base, rebuilt.len() as u64);
         inner.indexes.trust.distrust_before(end);
     }
     let replacement = Replacement::of_one_file(log);
     let written = fs::write_atomic(&path, &rebuilt).await;
-    log.store.files.close_segment(log.id, base);
+    log.dir.close_segment(base);
     drop(replacement);
     written.map_err(LogError::io("write", &path))?;
     let indexes = &mut log.inner.borrow_mut().indexes;
@@ -78,17 +77,16 @@ pub(super) async fn rebuild_txn_index(
 
 /// Returns the offset at which segment `base` ends, once it is closed.
 async fn close_segment(log: &Log, base: i64, generation: u64) -> Result<Option<i64>, LogError> {
-    let _permit = log.lock().await?;
-    log.prepare().await?;
-    if log.inner.borrow().generation != generation {
+    let _permit = log.lock_prepared().await?;
+    if log.inner.borrow().segments.generation() != generation {
         return Ok(None);
     }
-    let active = log.inner.borrow().state.active;
+    let active = log.state().active;
     if active.base_offset == base && active.log_bytes > 0 {
         log.roll_now().await?;
     }
     let inner = log.inner.borrow();
-    Ok(inner.closed_segment(base).map(|segment| inner.end_of(segment)))
+    Ok(inner.segments.get(base).map(|segment| inner.segments.end_of(segment.base_offset)))
 }
 
 impl Replay {
@@ -104,9 +102,9 @@ impl Replay {
         };
         let nearer = nearest.offsets.end + 1..=base.min(evidence_from);
         let bases: Vec<i64> =
-            log.inner.borrow().closed.iter().flatten().map(|it| it.base_offset).collect();
+            log.inner.borrow().segments.closed().iter().map(|it| it.base_offset).collect();
         for offset in bases.into_iter().rev().filter(|offset| nearer.contains(offset)) {
-            let snapshot = read_small(&log.path(offset, FileKind::Snapshot)).await?;
+            let snapshot = read_small(&log.dir.file(offset, FileKind::Snapshot)).await?;
             if let Some(producers) = snapshot.and_then(|bytes| ProducerEntries::decode(&bytes)) {
                 let mut open = OpenTransactions::default();
                 for producer in producers.iter().filter(|it| it.current_txn_first_offset >= 0) {

@@ -14,8 +14,10 @@ use std::ops::Range;
 
 use runtime::Mutant;
 
+use super::aborted::Order;
 use super::error::LogError;
-use super::partition_log::{HINTS, Log};
+use super::partition_log::Log;
+use super::segments::HINTS;
 use super::stretch::{Content, Stretch, batches_of};
 use super::txn_index_check::{Mismatch, TxnIndexCheck};
 
@@ -138,13 +140,9 @@ impl Window {
         offsets: Range<i64>,
         bytes: &[u8],
     ) -> Result<Option<Mismatch>, LogError> {
-        let listed = async {
-            if self.ordered_segment != Some(base) {
-                log.check_abort_order(base).await?;
-            }
-            log.txn_entries(base, offsets.clone()).await
-        };
-        let listed = match listed.await {
+        let order =
+            if self.ordered_segment == Some(base) { Order::Checked } else { Order::Unchecked };
+        let listed = match log.txn_entries(base, offsets.clone(), order).await {
             Err(error) if error.is_corruption() => return Ok(Some(Mismatch::at(offsets.start))),
             listed => listed?,
         };
@@ -171,8 +169,8 @@ impl Drop for Lease<'_> {
     fn drop(&mut self) {
         let window = std::mem::replace(&mut self.window, Window::at(0, 0));
         let mut inner = self.log.inner.borrow_mut();
-        if window.generation == inner.generation && window.next > window.start {
-            let end_offset = inner.state.end_offset;
+        if window.generation == inner.segments.generation() && window.next > window.start {
+            let end_offset = inner.segments.state().end_offset;
             inner.indexes.trust.put(window, end_offset);
         }
     }
@@ -184,7 +182,7 @@ impl Drop for Lease<'_> {
 /// # Errors
 /// Corruption if a batch of the range, or possibly one of those markers, cannot be read.
 pub(super) async fn verify(log: &Log, range: &Range<i64>) -> Result<Verdict, LogError> {
-    let generation = log.inner.borrow().generation;
+    let generation = log.inner.borrow().segments.generation();
     let window = log.inner.borrow_mut().indexes.trust.take(range, generation);
     let mut lease = Lease { log, window };
     let window = &mut lease.window;

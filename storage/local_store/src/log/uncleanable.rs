@@ -13,9 +13,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::aborted::invalid_txn_index;
 use super::error::LogError;
-use super::partition_log::{ClosedSegment, Inner, Log};
+use super::partition_log::{Inner, Log};
 use super::segment_check::OffsetCheck;
+use super::segments::ClosedSegment;
 use super::txn_index::AbortedTransaction;
 use super::txn_index_check::TxnIndexCheck;
 
@@ -23,15 +25,15 @@ impl Log {
     /// The base offset of an existing closed segment that compaction or recovery found corrupt.
     pub fn corrupt_segment(&self) -> Option<i64> {
         let inner = self.inner.borrow();
-        inner.first_placeholder().or(inner.corrupted.filter(|base| inner.is_closed(*base)))
+        inner.segments.first_placeholder().or(inner.corruption.uncleanable(&inner.segments))
     }
 
     /// Lists the directory if necessary: [`Log::corrupt_segment`] knows no placeholder of a log
     /// that hibernates or has not been used since the start.
     pub async fn list_segments(&self) -> Result<(), LogError> {
-        if self.inner.borrow().closed.is_none() && self.end_offset() > self.log_start_offset() {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+        if !self.inner.borrow().segments.is_listed() && self.end_offset() > self.log_start_offset()
+        {
+            self.lock_prepared().await?;
         }
         Ok(())
     }
@@ -73,8 +75,8 @@ impl Log {
         let log_start = self.log_start_offset();
         index.list(&aborted[aborted.partition_point(|it| it.last_offset < log_start)..]);
         for segment in segments {
-            let mut scan = self.scan_closed(segment).await?;
-            let end_offset = self.inner.borrow().end_of(segment);
+            let mut scan = segment.scan(&self.dir).await?;
+            let end_offset = self.inner.borrow().segments.end_of(segment.base_offset);
             let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
             while let Some(header) = scan.header().await? {
                 offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
@@ -84,7 +86,7 @@ impl Log {
                 };
                 if header.last_offset() >= log_start {
                     index.accept(&header, &marker).map_err(|mismatch| {
-                        self.invalid_txn_index(segment.base_offset, mismatch.reason())
+                        invalid_txn_index(&self.dir, segment.base_offset, mismatch.reason())
                     })?;
                 }
                 if header.has_producer_id() && header.max_timestamp >= active_since_ms {
@@ -101,21 +103,6 @@ impl Log {
         }
         Ok(last.into_iter().map(|(producer_id, (_, offset))| (producer_id, offset)).collect())
     }
-
-    /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
-    /// closed segment, or if compaction already skips that segment.
-    pub(super) fn mark_uncleanable(&self, error: &LogError) -> bool {
-        let mut inner = self.inner.borrow_mut();
-        let Some(base) = error.corrupt_segment().filter(|base| inner.is_closed(*base)) else {
-            return false;
-        };
-        let is_new = inner.corrupted.is_none_or(|known| known < base);
-        if is_new {
-            tracing::error!(%error, "compaction skips corrupt segment and all earlier segments");
-            inner.corrupted = Some(base);
-        }
-        is_new
-    }
 }
 
 impl Inner {
@@ -125,17 +112,24 @@ impl Inner {
         &self,
         segments: Vec<ClosedSegment>,
     ) -> (Vec<ClosedSegment>, bool) {
-        match self.corrupted.filter(|base| self.is_closed(*base)) {
+        match self.corruption.uncleanable(&self.segments) {
             None => (segments, false),
             Some(base) => {
                 let later = segments.into_iter().filter(|segment| segment.base_offset > base);
-                let next = self.segment_after(base);
-                (later.collect(), next.is_none_or(|next| next > self.state.log_start_offset))
+                let start = self.segments.state().log_start_offset;
+                (later.collect(), self.segments.end_of(base) > start)
             }
         }
     }
 
-    fn is_closed(&self, base: i64) -> bool {
-        self.closed_segment(base).is_some()
+    /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
+    /// closed segment, or if compaction already skips that segment.
+    pub(super) fn mark_uncleanable(&mut self, error: &LogError) -> bool {
+        let base = error.corrupt_segment().filter(|base| self.segments.get(*base).is_some());
+        let is_new = base.is_some_and(|base| self.corruption.mark_uncleanable(base));
+        if is_new {
+            tracing::error!(%error, "compaction skips corrupt segment and all earlier segments");
+        }
+        is_new
     }
 }

@@ -22,17 +22,16 @@ impl Log {
     /// # Errors
     /// The file cannot be written.
     pub async fn mark_unrepairable(&self, base_offset: i64) -> Result<(), LogError> {
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        let known = self.inner.borrow().known_corruption.get(&base_offset).copied();
+        let _permit = self.lock_prepared().await?;
+        let known = self.inner.borrow().corruption.of(base_offset);
         if known != Some(Corruption::Everywhere) {
             return Ok(());
         }
-        let path = self.path(base_offset, FileKind::Unrepairable);
+        let path = self.dir.file(base_offset, FileKind::Unrepairable);
         let file = File::open(&path, &OpenOptions::READ_WRITE_CREATE).await;
         let file = file.map_err(LogError::io("create", &path))?;
         file.sync_data().await.map_err(LogError::io("sync", &path))?;
-        self.sync_own_dir().await
+        self.dir.sync_renames().await
     }
 
     /// The offsets of the closed segments that are marked, and of all segments that are known as
@@ -42,13 +41,12 @@ impl Log {
     /// The directory cannot be listed.
     pub async fn unrepairable_segments(&self) -> Result<Vec<Range<i64>>, LogError> {
         let mut segments = self.segments_with(Corruption::Everywhere);
-        if self.inner.borrow().state.closed_bytes > 0 {
-            let _permit = self.lock().await?;
-            self.prepare().await?;
+        if self.state().closed_bytes > 0 {
+            let _permit = self.lock_prepared().await?;
             let dir = self.dir();
             let marked = marked_segments_in(&dir).await.map_err(LogError::io("list", &dir))?;
             let inner = self.inner.borrow();
-            let closed = inner.closed_and_ends().map(|(it, end)| it.base_offset..end);
+            let closed = inner.segments.closed_and_ends().map(|(it, end)| it.base_offset..end);
             segments.extend(closed.filter(|it| marked.contains(&it.start)));
         }
         Ok(segments)

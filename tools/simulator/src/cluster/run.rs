@@ -18,8 +18,7 @@ use super::{
 use crate::last_copy::LastCopies;
 use crate::shared::{RunState, TopicPartition, Verdict};
 use client::Client;
-use config::NodeConfig;
-use millrace::node::{NodeContext, ShardMetrics, shard_main};
+use millrace::node::{NodeContext, ShardMetrics};
 use raft_group::ReplicaId;
 use runtime::sim::{Crash, NodeHandle, World};
 use runtime::sync::Notify;
@@ -345,22 +344,20 @@ impl Cluster {
     ) {
         let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
         let text = edit(self.plan.properties(index, &ips, shards));
-        let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
         self.check_last_exit(index);
         super::lost_indexes::before_start(self, index);
-        let context = NodeContext::new(config, shards, |_| ());
-        if self.has(Feature::RelayedLeaders) {
-            context.relay_nodes_min.store(0, std::sync::atomic::Ordering::Relaxed);
-        }
-        if let Some(ms) = super::tombstones::absence_ms_max(&self.plan) {
-            context.replica_absence_ms_max.store(ms, std::sync::atomic::Ordering::Relaxed);
-        }
-        if self.has(Feature::Tiered) {
-            tiering::attach_store(&context, Arc::new(self.store.clone()));
-        }
-        self.incarnations.borrow_mut()[index] = Some(context.clone());
+        let store = self.has(Feature::Tiered).then(|| Arc::new(self.store.clone()) as _);
+        let context =
+            crate::incarnation::start_with(&self.nodes[index], &text, shards, store, |setup| {
+                if self.has(Feature::RelayedLeaders) {
+                    setup.relay_nodes_min = 0;
+                }
+                if let Some(ms) = super::tombstones::absence_ms_max(&self.plan) {
+                    setup.replica_absence_ms_max = ms;
+                }
+            });
+        self.incarnations.borrow_mut()[index] = Some(context);
         self.starts.borrow_mut()[index] += 1;
-        self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
     }
 
     /// Reports a violation if the node's last incarnation exited with an error.

@@ -37,13 +37,13 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
 }
 
 /// Starts the store's threads, if tiered storage is on.
-pub(super) fn start(node: &NodeContext) -> Result<(), String> {
+pub(super) fn start(node: &NodeContext) -> Result<Option<tiering::StoreClient>, String> {
     match (node.config.remote.is_enabled, options(&node.config)) {
         (true, Some(options)) => {
             let threads = node.metrics.shards.len().div_ceil(SHARDS_PER_THREAD);
             let store = SideStore::start(options, threads).map_err(|e| e.to_string())?;
             tracing::info!(url = ?store, "tiered storage is on");
-            tiering::attach_store(node, Arc::new(store));
+            return Ok(Some(Arc::new(store)));
         }
         (false, None) => {}
         (true, None) | (false, Some(_)) => tracing::warn!(
@@ -51,7 +51,7 @@ pub(super) fn start(node: &NodeContext) -> Result<(), String> {
              millrace.remote.url"
         ),
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The settings with which `millrace dev` tiers into a directory below `data`, except those that

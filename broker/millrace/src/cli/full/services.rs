@@ -19,8 +19,8 @@ pub fn check_data(_: &NodeConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts the threads of the configured services, before the shards start.
-pub fn start(node: &Arc<NodeContext>) -> Result<(), String> {
-    object_store::start(node)?;
-    web::start(node)
+/// Starts the threads of the configured services, before the shards start. Returns the object store.
+pub fn start(node: &Arc<NodeContext>) -> Result<Option<tiering::StoreClient>, String> {
+    let store = object_store::start(node)?;
+    web::start(node).map(|()| store)
 }

@@ -14,6 +14,7 @@ use crate::node::{stream_count, takeover};
 /// The drives of a node that has several.
 pub(in crate::node) struct DriveSet {
     pub(super) node: Arc<NodeContext>,
+    pub(super) identity: Identity,
     pub(super) manifest: Manifest,
 }
 
@@ -61,8 +62,7 @@ impl DriveSet {
         is_new: bool,
         is_current: impl Fn(u16) -> bool,
     ) -> Result<(), Box<dyn std::error::Error>> {
-        let node = &self.node;
-        let identity = node.identity.get().expect("the identity is known before the drives");
+        let (node, identity) = (&self.node, &self.identity);
         let cluster_id = node.cluster_id.get().unwrap_or(&identity.cluster_id).clone();
         let identity = Identity { cluster_id, node_id: identity.node_id, directory };
         let stored = data_dir::read_identity(dir, identity.node_id, Formation::Agreed).await?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use context::drives::{Drive, DriveState, Manifest, ManifestEntry};
-use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
+use context::{DataDirError, Formation, Identity, NodeContext, OpenedData, data_dir, stream_dir};
 use metadata::TopicId;
 use replica::StreamError;
 use runtime::fs;
@@ -21,10 +21,10 @@ use super::survey::{StreamCopies, Survey};
 use crate::node::boot::BootError;
 use crate::node::{data_dir_checks, lost_majority, takeover};
 
-/// Sets the node's identity and drives. Returns its WAL streams, and its drives if it has several.
+/// Sets the node's drives. Returns its identity, its WAL streams, and its drives if it has several.
 pub(in crate::node) async fn open(
     node: &Arc<NodeContext>,
-) -> Result<(Streams, Option<DriveSet>), BootError> {
+) -> Result<(Arc<OpenedData>, Streams, Option<DriveSet>), BootError> {
     let config = &node.config;
     let survey = match Survey::take(config).await? {
         Some(survey) => survey,
@@ -33,16 +33,14 @@ pub(in crate::node) async fn open(
             match convert(node, &identity, &streams).await? {
                 Some(survey) => survey,
                 None => {
-                    let _ = node.identity.set(identity);
-                    finish(node).await?;
-                    return Ok((Streams::single(streams), None));
+                    return Ok((finish(node, identity).await?, Streams::single(streams), None));
                 }
             }
         }
     };
     let (set, copies) = open_several(node, survey).await?;
-    finish(node).await?;
-    Ok((Streams::mirrored(copies, set.manifest.sequence), Some(set)))
+    let data = finish(node, set.identity.clone()).await?;
+    Ok((data, Streams::mirrored(copies, set.manifest.sequence), Some(set)))
 }
 
 async fn open_single(node: &NodeContext) -> Result<(Identity, Vec<u16>), BootError> {
@@ -61,7 +59,7 @@ async fn open_single(node: &NodeContext) -> Result<(Identity, Vec<u16>), BootErr
 }
 
 /// Reads the marker of `millrace recover`, and sizes the WAL for the smallest drive.
-async fn finish(node: &NodeContext) -> Result<(), BootError> {
+async fn finish(node: &NodeContext, identity: Identity) -> Result<Arc<OpenedData>, BootError> {
     let (online, mut smallest) = (node.drives.online(), None);
     if online.iter().any(|drive| drive.path == node.config.data_dir) {
         let alone = lost_majority::is_requested(&node.config.data_dir).await?;
@@ -71,8 +69,7 @@ async fn finish(node: &NodeContext) -> Result<(), BootError> {
         let total = fs::disk_space(&drive.path).await.ok().map(|volume| volume.total);
         smallest = smallest.into_iter().chain(total.filter(|total| *total > 0)).min();
     }
-    node.plan_space(smallest.unwrap_or(0));
-    Ok(())
+    Ok(OpenedData::new(node, identity, smallest.unwrap_or(0)))
 }
 
 /// Gives the node's only directory a manifest, if further directories are to be used.
@@ -152,8 +149,8 @@ async fn open_several(
         let path = node.config.data_dir.join(data_dir::META_PROPERTIES);
         return Err(DataDirError::Corrupt { path, reason: "no cluster.id".to_owned() }.into());
     }
-    let _ = node.identity.set(Identity { cluster_id, node_id, directory });
-    let mut set = DriveSet { node: node.clone(), manifest };
+    let identity = Identity { cluster_id, node_id, directory };
+    let mut set = DriveSet { node: node.clone(), identity, manifest };
     let before = set.manifest.clone();
     let mut listed = Vec::new();
     for (dir, candidate) in &dirs {

@@ -207,7 +207,13 @@ fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
         let verification = async {
             let writer = &bench.shard.transactions;
             writer.write_markers(vec![(ID, marker(1, false))], TIME_LIMIT).await.remove(0).unwrap();
-            assert_eq!(partition.state.borrow_mut().producers_mut().drop_fences(i64::MAX), 1);
+            assert_eq!(
+                partition
+                    .state
+                    .borrow_mut()
+                    .evict_producers(partition::Eviction::FencesBefore(i64::MAX)),
+                1
+            );
             Ok(())
         };
         let late = send(&bench, (1, 0), verification).await;

@@ -79,8 +79,7 @@ fn a_stray_waits_while_the_replica_has_a_hole_among_its_offsets() {
         for timestamp in [11, 12, 13] {
             bench.write(0, timestamp).await;
         }
-        let own =
-            bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap().log.dir();
+        let own = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap().dir();
         let placeholder = own.join("00000000000000000002.log");
         fs::write_atomic(&placeholder, &[0]).await.unwrap();
         assert!(!is_resolved(&upkeep, &dir).await);
@@ -98,7 +97,7 @@ fn a_stray_waits_while_the_replica_is_known_to_be_corrupt_among_its_offsets() {
         bench.write(0, 11).await;
         bench.shard.flusher.flush_throttled().await.unwrap();
         let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        partition.log.note_corruption(0, Corruption::Found);
+        OnlineLog::of(&partition).unwrap().note_corruption(0);
         assert!(!is_resolved(&upkeep, &dir).await);
     });
 }

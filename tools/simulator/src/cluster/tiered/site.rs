@@ -7,8 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::NodeConfig;
-use millrace::node::{NodeContext, shard_main};
+use millrace::node::NodeContext;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::incremental_alter_configs_request::{
@@ -59,13 +58,8 @@ impl Site {
     pub fn start(&self) {
         let start = |(index, node): (usize, &NodeHandle)| {
             let shards = 1 + self.world.random_below(2) as usize;
-            let (config, _) = NodeConfig::from_properties(&self.properties(index, shards))
-                .expect("the site's configuration");
-            let context = NodeContext::new(config, shards, |_| ());
-            tiering::attach_store(&context, Arc::new(self.store.clone()));
-            let shared = context.clone();
-            node.start(shards, move |shard| shard_main(shard, shared.clone()));
-            context
+            let (text, store) = (self.properties(index, shards), Arc::new(self.store.clone()));
+            crate::incarnation::start_with(node, &text, shards, Some(store), |_| ())
         };
         self.contexts.replace(self.nodes.iter().enumerate().map(start).collect());
     }

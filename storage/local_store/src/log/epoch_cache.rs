@@ -1,0 +1,83 @@
+//! The leader epochs of one log in memory, and whether their file is behind.
+//!
+//! Owned by the log's shard. The file is read on first use, and written by the next sync.
+
+use super::corruption::read_small;
+use super::error::LogError;
+use super::file_names::LEADER_EPOCH_CHECKPOINT;
+use super::leader_epochs::LeaderEpochs;
+use super::partition_log::Log;
+
+/// The state of `leader-epoch-checkpoint`.
+#[derive(Default)]
+pub(super) struct EpochCache(Option<Loaded>);
+
+struct Loaded {
+    epochs: LeaderEpochs,
+    is_dirty: bool,
+}
+
+impl EpochCache {
+    pub fn is_dirty(&self) -> bool {
+        self.0.as_ref().is_some_and(|loaded| loaded.is_dirty)
+    }
+
+    /// Applies `change`, which returns whether it changed anything. Returns false if the epochs are
+    /// not loaded.
+    pub fn update(&mut self, change: impl FnOnce(&mut LeaderEpochs) -> bool) -> bool {
+        self.0.as_mut().map(|loaded| loaded.is_dirty |= change(&mut loaded.epochs)).is_some()
+    }
+
+    /// The content that the file should have, if it lacks it.
+    pub fn unsaved(&self) -> Option<String> {
+        self.0.as_ref().filter(|loaded| loaded.is_dirty).map(|loaded| loaded.epochs.to_file())
+    }
+
+    pub fn mark_saved(&mut self) {
+        self.0.iter_mut().for_each(|loaded| loaded.is_dirty = false);
+    }
+}
+
+impl Log {
+    /// The log's leader epochs.
+    pub async fn leader_epochs(&self) -> Result<LeaderEpochs, LogError> {
+        self.load_epochs().await?;
+        Ok(self.inner.borrow().epochs.0.as_ref().map(|it| it.epochs.clone()).unwrap_or_default())
+    }
+
+    /// Loads the leader epochs, once. Epochs that start after the end of the log are dropped.
+    pub(super) async fn load_epochs(&self) -> Result<(), LogError> {
+        if self.inner.borrow().epochs.0.is_some() {
+            return Ok(());
+        }
+        let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
+        let (mut epochs, mut is_corrupt) = (LeaderEpochs::default(), false);
+        if let Some(bytes) = read_small(&path).await? {
+            let read = LeaderEpochs::from_file(&String::from_utf8_lossy(&bytes));
+            is_corrupt = read.is_none();
+            epochs = read.unwrap_or_default();
+        }
+        if is_corrupt {
+            tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
+        }
+        let is_dirty = is_corrupt
+            | epochs.truncate_from_end(self.end_offset())
+            | epochs.truncate_from_start(self.log_start_offset());
+        self.inner.borrow_mut().epochs.0.get_or_insert(Loaded { epochs, is_dirty });
+        Ok(())
+    }
+}
+
+/// Replaces the leader epochs with `known`, those of the partition, if their file was lost.
+/// Returns whether it did; the next sync writes the file.
+pub async fn restore_epochs(log: &Log, mut known: LeaderEpochs) -> Result<bool, LogError> {
+    let (stored, start) = (log.leader_epochs().await?, log.log_start_offset());
+    known.truncate_from_end(log.end_offset());
+    known.truncate_from_start(start);
+    if stored.epoch_of(start).is_some() || known.epoch_of(start).is_none() {
+        return Ok(false);
+    }
+    stored.entries().iter().for_each(|it| _ = known.assign(it.epoch, it.start_offset));
+    log.inner.borrow_mut().epochs.0 = Some(Loaded { epochs: known, is_dirty: true });
+    Ok(true)
+}

@@ -1,0 +1,349 @@
+//! The offsets and segments of one log. Every move of an offset is a method here.
+//!
+//! Owned by the log's shard. A change is published after the bytes that it describes are written.
+//! Invariants:
+//! - The log start offset and the end offset never fall. The start may pass the end.
+//! - Closed segments ascend, and each ends where the next one or the active segment begins.
+//! - Batches are appended at the end of the active segment, which is empty after a roll.
+//! - A segment is removed only once it lies before the log start offset, or is replaced.
+//! - The generation is odd exactly while the files of a replacement are being swapped.
+
+use std::ops::Range;
+
+use super::active_segment::PendingIndexes;
+use super::error::LogError;
+use super::log_dir::LogDir;
+use super::prepare::REBUILD_READ_BYTES;
+use super::segment_scan::SegmentScan;
+use super::state::{ActiveState, LogState};
+use super::time_index::TimestampOffset;
+
+/// The number of sequential readers per partition that can skip the index lookup.
+pub(super) const HINTS: usize = 4;
+
+/// A segment that is no longer appended to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClosedSegment {
+    pub base_offset: i64,
+    pub bytes: u64,
+    /// Last entry of its time index; `None` until it was read.
+    pub max_timestamp: Option<TimestampOffset>,
+    /// The modification time, used in place of a timestamp if the segment has none.
+    pub written_ms: i64,
+    pub txn_index_bytes: u64,
+}
+
+impl ClosedSegment {
+    /// The largest timestamp, for time-based retention and compaction lag.
+    pub fn largest_ms(&self, now_ms: i64) -> i64 {
+        match self.max_timestamp {
+            Some(last) if last.timestamp >= 0 => last.timestamp,
+            Some(_) => self.written_ms,
+            None => now_ms,
+        }
+    }
+
+    /// A cursor over all its batches.
+    pub async fn scan(&self, dir: &LogDir) -> Result<SegmentScan, LogError> {
+        dir.scan(self.base_offset, 0..self.bytes, REBUILD_READ_BYTES).await
+    }
+
+    /// Whether the segment is too short for a batch. Also true if it has lost all its batches.
+    pub fn is_placeholder(&self) -> bool {
+        self.bytes < record::layout::BATCH_OVERHEAD as u64
+    }
+}
+
+/// The file position at which a sequential reader continues.
+#[derive(Clone, Copy)]
+pub(super) struct Hint {
+    pub offset: i64,
+    pub base_offset: i64,
+    pub position: u64,
+}
+
+/// The segments of one log.
+pub(super) struct Segments {
+    /// Counts pending index bytes as if they were in the files.
+    state: LogState,
+    pending: PendingIndexes,
+    /// Oldest first; `None` until the directory was listed.
+    closed: Option<Vec<ClosedSegment>>,
+    /// Log start offset requested by retention. Takes effect once the next checkpoint records it.
+    wanted_start: i64,
+    /// The active segment must be rolled before the first append after its extents.
+    needs_roll: bool,
+    /// Changes when a segment is replaced, which invalidates reads in progress.
+    generation: u64,
+    /// Empty until the first read of a segment, then [`HINTS`] long.
+    hints: Box<[Option<Hint>]>,
+    next_hint: usize,
+}
+
+impl Segments {
+    pub fn new(state: LogState) -> Segments {
+        Segments {
+            state,
+            pending: PendingIndexes::default(),
+            closed: None,
+            wanted_start: state.log_start_offset,
+            needs_roll: false,
+            generation: 0,
+            hints: Box::default(),
+            next_hint: 0,
+        }
+    }
+
+    /// The segments of the same log at an earlier `state`. Reads in flight retry.
+    pub fn reopened_at(&self, state: LogState) -> Segments {
+        Segments { generation: (self.generation | 1) + 1, ..Segments::new(state) }
+    }
+
+    pub fn state(&self) -> &LogState {
+        &self.state
+    }
+
+    /// The state that the next checkpoint will record.
+    pub fn state_to_checkpoint(&self) -> LogState {
+        let log_start_offset = self.state.log_start_offset.max(self.wanted_start);
+        LogState { log_start_offset, ..self.state }
+    }
+
+    pub fn pending(&self) -> &PendingIndexes {
+        &self.pending
+    }
+
+    pub fn needs_roll(&self) -> bool {
+        self.needs_roll
+    }
+
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    pub fn is_listed(&self) -> bool {
+        self.closed.is_some()
+    }
+
+    /// Whether the segment that holds `offset` is known.
+    pub fn can_locate(&self, offset: i64) -> bool {
+        self.is_listed() || offset >= self.state.active.base_offset
+    }
+
+    /// The closed segments; none until the directory is listed.
+    pub fn closed(&self) -> &[ClosedSegment] {
+        self.closed.as_deref().unwrap_or_default()
+    }
+
+    /// The closed segments, each with the offset where the next one begins.
+    pub fn closed_and_ends(&self) -> impl Iterator<Item = (&ClosedSegment, i64)> {
+        let next = self.closed().iter().skip(1).map(|segment| segment.base_offset);
+        self.closed().iter().zip(next.chain([self.state.active.base_offset]))
+    }
+
+    /// The closed segment with this base offset.
+    pub fn get(&self, base: i64) -> Option<&ClosedSegment> {
+        let closed = self.closed();
+        closed.binary_search_by_key(&base, |it| it.base_offset).ok().map(|at| &closed[at])
+    }
+
+    pub fn contains(&self, base: i64) -> bool {
+        base == self.state.active.base_offset || self.get(base).is_some()
+    }
+
+    /// The offset where the segment after segment `base` begins, or the log ends.
+    pub fn end_of(&self, base: i64) -> i64 {
+        let after = self.closed().partition_point(|segment| segment.base_offset <= base);
+        let active = self.state.active.base_offset;
+        let next = self.closed().get(after).map_or(active, |it| it.base_offset);
+        if next > base { next } else { self.state.end_offset }
+    }
+
+    /// The base offset of the first placeholder that ends after the log start offset.
+    pub fn first_placeholder(&self) -> Option<i64> {
+        let mut readable = self.closed_and_ends().filter(|it| it.1 > self.state.log_start_offset);
+        readable.find(|(it, _)| it.is_placeholder()).map(|(it, _)| it.base_offset)
+    }
+
+    pub fn check_range(&self, offset: i64) -> Result<(), LogError> {
+        let LogState { log_start_offset, end_offset, .. } = self.state;
+        if offset < log_start_offset || offset > end_offset {
+            return Err(LogError::OutOfRange { offset, log_start_offset, end_offset });
+        }
+        Ok(())
+    }
+
+    pub fn hint(&self, offset: i64) -> Option<Hint> {
+        self.hints.iter().flatten().find(|hint| hint.offset == offset).copied()
+    }
+
+    /// Remembers a reader's position, unless its segment is gone.
+    pub fn add_hint(&mut self, hint: Hint) {
+        if !self.contains(hint.base_offset) {
+            return;
+        }
+        if let Some(old) = self.hints.iter_mut().flatten().find(|old| old.offset == hint.offset) {
+            *old = hint;
+            return;
+        }
+        if self.hints.is_empty() {
+            self.hints = Box::new([None; HINTS]);
+        }
+        self.hints[self.next_hint] = Some(hint);
+        self.next_hint = (self.next_hint + 1) % HINTS;
+    }
+
+    /// Returns whether the log start offset has risen.
+    pub fn advance_start(&mut self, offset: i64) -> bool {
+        let has_risen = offset > self.state.log_start_offset;
+        self.state.log_start_offset = self.state.log_start_offset.max(offset);
+        has_risen
+    }
+
+    pub fn request_start(&mut self, offset: i64) {
+        self.wanted_start = self.wanted_start.max(offset.min(self.state.end_offset));
+    }
+
+    pub fn request_roll(&mut self) {
+        self.needs_roll = true;
+    }
+
+    pub fn set_cleaned_offset(&mut self, offset: i64) {
+        self.state.cleaned_offset = offset;
+    }
+
+    pub fn note_epoch(&mut self, epoch: i32) {
+        self.state.latest_epoch = self.state.latest_epoch.max(epoch);
+    }
+
+    /// Publishes `bytes` of batches with these offsets, after which the segment is `active`.
+    pub fn append(
+        &mut self,
+        offsets: Range<i64>,
+        bytes: u64,
+        active: ActiveState,
+        indexes: &PendingIndexes,
+    ) {
+        let LogState { end_offset, active: before, .. } = self.state;
+        assert_eq!(
+            (offsets.start, active.base_offset, u64::from(active.log_bytes) - bytes),
+            (end_offset, before.base_offset, u64::from(before.log_bytes)),
+            "the batches were not written at the end of the log"
+        );
+        (self.state.active, self.state.end_offset) = (active, offsets.end);
+        self.pending.extend(indexes);
+    }
+
+    /// Adds the entry that ends the active segment's time index.
+    pub fn finish_time_index(&mut self) {
+        self.state.active.add_time_entry(&mut self.pending);
+    }
+
+    /// Forgets the pending index bytes, which are written or will be rebuilt.
+    pub fn clear_pending(&mut self) {
+        self.pending = PendingIndexes::default();
+    }
+
+    /// Takes over the active segment's state after a rebuild of its indexes.
+    pub fn reindex_active(&mut self, rebuilt: ActiveState) {
+        assert_eq!(rebuilt.base_offset, self.state.active.base_offset, "reindexed another segment");
+        self.state.active = rebuilt;
+    }
+
+    /// Closes the active segment, whose indexes are written, and begins one at the end offset.
+    pub fn roll(&mut self, now_ms: i64) {
+        let LogState { end_offset, active, .. } = self.state;
+        let base_offset = active.base_offset;
+        assert!(self.pending.is_empty(), "segment {base_offset} has unwritten index entries");
+        self.closed.as_mut().expect("the log is prepared").push(ClosedSegment {
+            base_offset,
+            bytes: active.log_bytes.into(),
+            max_timestamp: Some(active.last_time_entry),
+            written_ms: now_ms,
+            txn_index_bytes: active.txn_index_bytes.into(),
+        });
+        self.state.closed_bytes += u64::from(active.log_bytes);
+        self.state.active = ActiveState::new(end_offset, now_ms);
+        self.needs_roll = false;
+    }
+
+    /// Puts a placeholder in the place of the empty active segment, and continues at `end_offset`.
+    pub fn skip_to(&mut self, end_offset: i64, placeholder: ClosedSegment, now_ms: i64) {
+        let (from, end) = (placeholder.base_offset, self.state.end_offset);
+        assert!(from == end && end < end_offset, "{from}..{end_offset} does not follow {end}");
+        self.state.closed_bytes += placeholder.bytes;
+        self.state.end_offset = end_offset;
+        self.state.active = ActiveState::new(end_offset, now_ms);
+        self.closed.iter_mut().for_each(|closed| closed.push(placeholder));
+    }
+
+    /// Takes over the closed segments of a listing. Offsets before the first one count as deleted.
+    pub fn adopt(&mut self, closed: Vec<ClosedSegment>) {
+        self.advance_start(
+            closed.first().map_or(self.state.active.base_offset, |it| it.base_offset),
+        );
+        self.state.closed_bytes = closed.iter().map(|segment| segment.bytes).sum();
+        self.closed = Some(closed);
+    }
+
+    /// Frees the pending index bytes and the hints.
+    pub fn drop_caches(&mut self) {
+        (self.pending, self.hints) = Default::default();
+    }
+
+    /// Forgets the closed segments. Lookups that are using them retry.
+    pub fn forget_listing(&mut self) {
+        self.closed = None;
+        self.generation += 2;
+    }
+
+    /// Removes a deleted segment with these offsets and this size.
+    pub fn remove(&mut self, offsets: Range<i64>, bytes: u64) {
+        let start = self.state.log_start_offset;
+        assert!(offsets.end <= start, "deleted {offsets:?}, but the log starts at {start}");
+        if let Some(closed) = &mut self.closed {
+            closed.retain(|other| other.base_offset != offsets.start);
+        }
+        self.state.closed_bytes -= bytes;
+        for hint in &mut self.hints {
+            hint.take_if(|hint| hint.base_offset < offsets.end);
+        }
+    }
+
+    /// Replaces the closed segments of `group`, which may be empty, with `new`.
+    pub fn replace(&mut self, group: &[ClosedSegment], new: ClosedSegment) {
+        let closed = self.closed.as_mut().expect("the log is prepared");
+        for ClosedSegment { base_offset, bytes, .. } in group {
+            let found = closed.binary_search_by_key(base_offset, |it| it.base_offset);
+            closed.remove(found.unwrap_or_else(|_| panic!("segment {base_offset} is not closed")));
+            self.state.closed_bytes -= bytes;
+        }
+        closed.insert(closed.partition_point(|it| it.base_offset < new.base_offset), new);
+        self.state.closed_bytes += new.bytes;
+        self.hints = Box::default();
+    }
+
+    /// Makes readers wait until [`Segments::end_swap`], and then retry.
+    pub fn begin_swap(&mut self) {
+        assert!(self.generation.is_multiple_of(2), "two replacements overlap");
+        self.generation += 1;
+    }
+
+    /// If only some files were swapped, the next listing completes the swap.
+    pub fn end_swap(&mut self, is_complete: bool) {
+        self.generation += 1;
+        self.closed.take_if(|_| !is_complete);
+    }
+
+    pub fn set_max_timestamp(&mut self, base: i64, timestamp: Option<TimestampOffset>) {
+        self.get_mut(base).into_iter().for_each(|segment| segment.max_timestamp = timestamp);
+    }
+
+    pub fn set_txn_index_bytes(&mut self, base: i64, bytes: u64) {
+        self.get_mut(base).into_iter().for_each(|segment| segment.txn_index_bytes = bytes);
+    }
+
+    fn get_mut(&mut self, base: i64) -> Option<&mut ClosedSegment> {
+        self.closed.iter_mut().flatten().find(|segment| segment.base_offset == base)
+    }
+}
