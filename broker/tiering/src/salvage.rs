@@ -11,7 +11,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use local_store::log::{ReadBatches, ReadRequest};
 use remote_log::Outcomes;
-use replica::{OnlineLog, OtherSources, Partition, PartitionReader, ReadError};
+use replica::{
+    OnlineLog, OtherSources, Partition, PartitionReader, ReadError, check_outcomes_known,
+};
 use runtime::task;
 
 use crate::limits::BLOCK_BYTES;
@@ -67,7 +69,8 @@ impl Salvage {
     ) -> Result<ReadBatches, ReadError> {
         let read = match self.reader.read_segments(partition, request).await {
             Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                self.read_fallback.read(partition.id, request, failed).await?
+                let read = self.read_fallback.read(partition.id, request, failed).await?;
+                check_outcomes_known(partition, &read.bytes).map(|()| read)?
             }
             read => read?,
         };

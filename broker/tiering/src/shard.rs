@@ -79,8 +79,7 @@ fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) -> Rc<Schedul
         part_bytes: part_bytes, rebuilding: Semaphore::new(1)));
     let loader = Rc::new(part!(Loader: shard, images, partitions, store, reindexer, read_throttle;
         downloads: Window::new(timeout), caches: Caches::new(cache_bytes)));
-    let uploader =
-        Rc::new(part!(Uploader: shard, images, aborts, read_fallback, store, changes, salvage;
+    let uploader = Rc::new(part!(Uploader: shard, images, aborts, store, changes, salvage;
         window: Window::new(timeout), throttle: Throttle::default(), parts: Semaphore::new(parts),
         part_bytes: part_bytes, failure_log: LogRateLimiter::default()));
     let releaser =

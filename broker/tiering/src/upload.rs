@@ -20,7 +20,7 @@ use remote_log::{
     Aborted, BackupNote, Block, GenerationName, Outcomes, RemoteChange, RemoteSegment,
     SegmentIndex, SegmentName, StoreError, encode_object,
 };
-use replica::{AbortLookup, AbortQuery, OtherSources, Partition, ReadError};
+use replica::{AbortLookup, AbortQuery, Partition, ReadError};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class, Task};
@@ -83,7 +83,6 @@ pub(crate) struct Uploader {
     pub shard: ShardContext,
     pub images: Images,
     pub aborts: Rc<AbortLookup>,
-    pub read_fallback: OtherSources,
     pub store: Rc<Store>,
     pub changes: Rc<Changes>,
     pub salvage: Rc<Salvage>,
@@ -363,14 +362,12 @@ impl Upload<'_> {
     }
 
     async fn indexed_aborts(&self) -> Result<Vec<Aborted>, ReadError> {
-        let (uploader, id, name) = (self.uploader, self.partition.id, self.index.name);
+        let name = self.index.name;
         let query = AbortQuery { offsets: name.base_offset..name.end_offset, must_be_stable: true };
-        let found = match uploader.aborts.for_peer(id, &query).await {
-            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                uploader.read_fallback.aborted(id, query, failed).await?
-            }
-            found => found?,
-        };
+        if !self.partition.leads_in(name.leader_epoch) {
+            return Err(ReadError::NotLeader);
+        }
+        let found = self.uploader.aborts.on_any_replica(self.partition, query).await?;
         let convert = |it: AbortedTransaction| Aborted {
             producer_id: it.producer_id,
             first_offset: it.first_offset,

@@ -4,6 +4,10 @@
 //! transaction indexes of the segments or of the spill log. If those cannot be read, another
 //! replica is asked. A read without transactional batches needs no lookup, and one that reaches a
 //! transaction whose outcome is lost ends before it.
+//!
+//! Invariant: in a compacted partition, batches and their outcomes come from the same replica. One
+//! that has removed an aborted batch need not list its transaction, and another may still have the
+//! batch. Such a read gets a retriable error until the local segment is repaired.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -41,12 +45,7 @@ impl AbortLookup {
         let batches = read.records.iter().flat_map(headers);
         let mut batches: Vec<_> = batches.filter(BatchHeader::is_transactional).collect();
         let Some(query) = AbortQuery::for_batches(offset, &batches) else { return Ok(()) };
-        let mut found = match self.in_replica(partition, &query).await {
-            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
-                self.read_fallback.aborted(partition.id, query, failed).await
-            }
-            found => found,
-        };
+        let mut found = self.on_any_replica(partition, query).await;
         let mut aborted = loop {
             let failed = match found {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => failed,
@@ -70,6 +69,24 @@ impl AbortLookup {
         });
         read.aborted = aborted;
         Ok(())
+    }
+
+    /// Serves a query about this replica's batches, from another replica if necessary.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn on_any_replica(
+        &self,
+        partition: &Partition,
+        query: AbortQuery,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        match self.in_replica(partition, &query).await {
+            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+                let found = self.read_fallback.aborted(partition.id, query, failed).await?;
+                check_not_compacted(partition).map(|()| found)
+            }
+            found => found,
+        }
     }
 
     /// Serves another replica's query from this replica alone.
@@ -129,6 +146,27 @@ impl AbortLookup {
         found.retain(|aborted| aborted.last_offset < listed_from);
         found.extend(listed);
         Ok(found)
+    }
+}
+
+/// Checks that this replica's lookups cover `batches`, which another replica has supplied.
+///
+/// # Errors
+/// [`ReadError::Storage`] if they may not.
+pub fn check_outcomes_known(partition: &Partition, batches: &Bytes) -> Result<(), ReadError> {
+    match headers(batches).any(|batch| batch.is_transactional()) {
+        true => check_not_compacted(partition),
+        false => Ok(()),
+    }
+}
+
+fn check_not_compacted(partition: &Partition) -> Result<(), ReadError> {
+    let log = partition.log_summary();
+    // The topic may have been compacted before its policy changed.
+    let purge_offset = partition.state().purge().offset();
+    match log.is_compacted || log.compacted_offset().max(purge_offset) > log.start_offset {
+        true => Err(ReadError::Storage),
+        false => Ok(()),
     }
 }
 

@@ -11,5 +11,7 @@ pub(crate) mod reader;
 pub(crate) mod segment_errors;
 pub(crate) mod stored_read;
 pub(crate) mod subscriptions;
+#[cfg(test)]
+mod tests;
 mod timestamps;
 pub(crate) mod watcher;

@@ -28,7 +28,7 @@ use crate::handles::raft::{Raft, is_leaderless};
 use crate::hooks::hook::Hook;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::read::aborted::AbortLookup;
+use crate::read::aborted::{AbortLookup, check_outcomes_known};
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
 use crate::read::fallback::OtherSources;
@@ -170,7 +170,7 @@ impl PartitionReader {
                 (read.bytes, read.has_more) = (found.range.len(), found.next_offset < limit);
                 read.in_file = Some(Box::new(found));
             } else {
-                let stored = self.read_stored(&partition, request).await?;
+                let stored = self.read_stored(&partition, request, limits).await?;
                 read.has_more = stored.has_more();
                 read.records = stored.finish();
                 read.bytes = read.records.iter().map(Bytes::len).sum();
@@ -228,6 +228,7 @@ impl PartitionReader {
         &self,
         partition: &Rc<Partition>,
         request: ReadRequest,
+        limits: &ReadLimits,
     ) -> Result<StoredRead, ReadError> {
         let mut stored = StoredRead::new(request);
         while let Some(next) = stored.next_request() {
@@ -239,7 +240,11 @@ impl PartitionReader {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !Mutant::OtherReplicasNotRead.is_on() =>
                 {
-                    self.read_fallback.read(partition.id, next, failed).await?
+                    let read = self.read_fallback.read(partition.id, next, failed).await?;
+                    if limits.read_committed {
+                        check_outcomes_known(partition, &read.bytes)?;
+                    }
+                    read
                 }
                 read => read?,
             });

@@ -1,0 +1,128 @@
+//! Tests of `read_committed` fetches that need another replica.
+
+use std::rc::{Rc, Weak};
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
+use metadata::{ConfigChange, ConfigResource, LeaderEpoch, MetadataRecord, Offset, PartitionId};
+use record::{BatchBuilder, BatchHeader, EndTxnMarker, ProducerFields};
+use runtime::time::Instant;
+
+use crate::fixture::{Bench, MIB, TOPIC, log_of, on_a_shard};
+use crate::read::fallback::ReadFallback;
+use crate::read::part::{AbortQuery, ReadError, ReadLimits, ReadPart};
+use crate::without_records;
+
+const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+
+/// Has the batch of [`data`], and lists no abort, as a replica may once it has compacted it away.
+struct OtherReplica;
+
+impl ReadFallback for OtherReplica {
+    fn read(
+        &self,
+        _: PartitionId,
+        _: ReadRequest,
+        _: ReadError,
+    ) -> LocalBoxFuture<'_, Result<ReadBatches, ReadError>> {
+        Box::pin(async { Ok(ReadBatches { bytes: data(), next_offset: 1 }) })
+    }
+
+    fn aborted(
+        &self,
+        _: PartitionId,
+        _: AbortQuery,
+        _: ReadError,
+    ) -> LocalBoxFuture<'_, Result<Vec<AbortedTransaction>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn resume_points(
+        &self,
+        _: PartitionId,
+        _: i64,
+    ) -> LocalBoxFuture<'_, Result<Vec<ResumePoint>, ReadError>> {
+        Box::pin(async { Err(ReadError::Storage) })
+    }
+}
+
+/// A transactional batch at offset 0.
+fn data() -> Bytes {
+    let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: 0 };
+    let mut batch = BatchBuilder::new().leader_epoch(0).producer(producer).transactional(true);
+    batch.push(0, Some(b"k"), Some(b"v"), &[]).unwrap();
+    Bytes::copy_from_slice(batch.finish().unwrap())
+}
+
+/// Stores `first` at offset 0, and an abort marker at 5. The offsets between may be lost.
+async fn store(bench: &Bench, first: Bytes, has_loss: bool) {
+    let partition = bench.shard.partitions.get(ID).unwrap();
+    let parsed = |batch: Bytes| (BatchHeader::parse(&batch).unwrap(), batch);
+    let mut marker = EndTxnMarker { commit: false, coordinator_epoch: 0 }.batch(7, 0, 0).unwrap();
+    record::stamp(&mut marker, 5, 0);
+    let log = bench.shard.log_locks.lock(&partition).await.unwrap();
+    log.append(vec![parsed(first)], &[]).await.unwrap();
+    let gap = parsed(without_records(1, 4, 0));
+    match has_loss {
+        true => assert!(log.append_missing(&gap.0).await.unwrap()),
+        false => drop(log.append(vec![gap], &[]).await.unwrap()),
+    }
+    log.append(vec![parsed(marker.into())], &[]).await.unwrap();
+}
+
+/// The bytes that a fetch from offset 0 returns, with this cleanup policy.
+async fn fetch(bench: &Bench, policy: &str, read_committed: bool) -> Result<usize, ReadError> {
+    let changes = vec![ConfigChange { key: "cleanup.policy".into(), value: Some(policy.into()) }];
+    let resource = ConfigResource::Topic(TOPIC);
+    bench.change(&[MetadataRecord::AlterConfig { resource, changes }]).await;
+    let part = ReadPart {
+        slot: 0,
+        partition: ID,
+        offset: Offset(0),
+        bytes_max: Some(MIB),
+        current_leader_epoch: LeaderEpoch(-1),
+        last_fetched_epoch: LeaderEpoch(-1),
+        preferred: None,
+    };
+    let limits = ReadLimits {
+        bytes_max: MIB,
+        bytes_min: 0,
+        read_committed,
+        from_any_replica: false,
+        in_files: false,
+        deadline: Instant::now(),
+    };
+    bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.map(|read| read.bytes)
+}
+
+fn add_other_replica(bench: &Bench) -> Rc<OtherReplica> {
+    let other = Rc::new(OtherReplica);
+    bench.shard.read_fallback.set(Rc::downgrade(&other) as Weak<dyn ReadFallback>);
+    other
+}
+
+#[test]
+fn a_compacted_replica_takes_no_outcomes_from_another_one() {
+    on_a_shard(|bench| async move {
+        let _other = add_other_replica(&bench);
+        store(&bench, data(), true).await;
+        assert_eq!(fetch(&bench, "delete", true).await, Ok(data().len()));
+        assert_eq!(fetch(&bench, "compact", true).await, Err(ReadError::Storage));
+    });
+}
+
+#[test]
+fn a_compacted_replica_does_not_apply_its_index_to_the_batches_of_another_one() {
+    on_a_shard(|bench| async move {
+        let _other = add_other_replica(&bench);
+        store(&bench, without_records(0, 1, 0), false).await;
+        let log = log_of(&bench.shard.partitions.get(ID).unwrap());
+        assert_eq!(log.aborted_transactions(0, 6).await.unwrap(), []);
+        let segment = log.dir().join("00000000000000000000.log");
+        runtime::fs::write_atomic(&segment, &vec![1; log.bytes() as usize]).await.unwrap();
+        log.recheck_files();
+        assert_eq!(fetch(&bench, "compact", true).await, Err(ReadError::Storage));
+        assert_eq!(fetch(&bench, "compact", false).await, Ok(data().len()));
+    });
+}
