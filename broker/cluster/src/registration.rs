@@ -368,7 +368,6 @@ impl Registration {
                     return Ok(Some(known));
                 }
                 Ok(None) => {}
-                Err(JoinRejection::Expelled(message)) => return Err(StartError::Metadata(message)),
                 Err(reason) => rejection = Some(reason),
             }
         }

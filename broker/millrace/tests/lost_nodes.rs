@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::node::place::{
-    Place, brokers, command_json, connect, create, members, places, read, sentence, start_all,
-    unregister, voters, wait_fenced, wait_for_problems, wait_in_sync, write,
+    Place, brokers, command_json, connect, create, members, places, read, sentence, servers,
+    start_all, unregister, voters, wait_fenced, wait_for_problems, wait_in_sync, write,
 };
 use crate::node::{Node, eventually};
 
@@ -264,4 +264,13 @@ fn a_removed_node_that_is_recovered_alone_stops_no_member() {
     create(&site.all[3], "own", 1, 1);
     write(&site.all[0], "t", 10..12);
     assert!(recovered.is_alive() && site.nodes.iter_mut().all(Node::is_alive));
+
+    // Nor does it fail the start of a member that still lists it as a bootstrap server.
+    site.nodes.drain(..).for_each(Node::kill);
+    let stale = site.all[0].command(&servers(&[&site.all[3], &site.all[1]]), &[]);
+    let (first, log) = Node::spawn_listening(stale);
+    log.wait_for("waiting for a majority");
+    let _others = start_all(&site.all[1..3], &site.quorum);
+    let _first = first.ready();
+    assert_eq!(read(&site.all[0], "t"), (0..12).collect());
 }
