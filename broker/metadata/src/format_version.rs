@@ -39,8 +39,10 @@ impl FormatVersion {
     /// Adds the records, configs, objects and peer calls that `docs/operate/upgrades.md` lists
     /// under version 9.
     pub const V9: FormatVersion = FormatVersion(9);
+    /// Adds segments whose deleted records are freed in place.
+    pub const V10: FormatVersion = FormatVersion(10);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V9;
+    pub const LATEST: FormatVersion = FormatVersion::V10;
 }
 
 impl From<KeyFormat> for FormatVersion {

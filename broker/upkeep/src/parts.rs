@@ -43,7 +43,7 @@ impl Upkeep {
         let (peers, router) = (&cluster.peers, &shard.router);
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
         let retention = Rc::new(part!(Retention:
-            shard, images, partitions, wal, maintenance, backlog, disk, observers,
+            shard, images, partitions, wal, log_store, maintenance, backlog, disk, observers,
             checkpointer, log_start, producers, segment_errors, log_start_peers;
             queue: Default::default()));
         let buffer = router.register(part!(CleanerBuffer:

@@ -15,9 +15,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use local_store::log::LogError;
+use local_store::log::{LogError, LogStore};
 use local_store::wal::Wal;
-use metadata::PartitionId;
+use metadata::{FormatVersion, PartitionId};
 use replica::{
     Backlog, Checkpointer, DiskState, LogStartProposer, Maintenance, Observers, Obsolete,
     OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
@@ -48,6 +48,7 @@ pub(crate) struct Retention {
     pub images: Images,
     pub partitions: Partitions,
     pub wal: Rc<Wal>,
+    pub log_store: Rc<LogStore>,
     pub maintenance: Maintenance,
     pub backlog: Rc<Backlog>,
     pub disk: Rc<DiskState>,
@@ -160,6 +161,9 @@ impl Retention {
 
     /// Deletes the segments before the log start offsets, waiting for a checkpoint where needed.
     async fn trim_logs(&self, partitions: Vec<Rc<Partition>>) {
+        if self.images.current().format_version() >= FormatVersion::V10 {
+            self.log_store.allow_holes();
+        }
         let waiting = self.retain_all(partitions).await;
         if waiting.is_empty() {
             return;

@@ -344,3 +344,51 @@ fn the_next_wal_file_is_ready_in_time_for_a_writer_that_is_faster_than_small_ste
         );
     });
 }
+
+#[test]
+fn an_extent_after_a_placeholder_is_in_a_file_whose_name_is_durable() {
+    on_a_disk(|node| async move {
+        let log = open(&store(), Path::new(DIR), LogConfig::default(), LogState::new(0, NOW));
+        let extent = |offset| model::batch(offset, &[NOW], 200, Codec::None);
+        assert!(log.write_extent(&[], extent(0), |_| true).await.unwrap());
+        log.append_missing(0..5).await.unwrap();
+        assert!(log.write_extent(&[], extent(5), |_| true).await.unwrap());
+        let stable = node.with_disk(|disk| disk.stable("/t-0/00000000000000000005.log"));
+        assert_eq!(stable.as_deref(), Some(&extent(5)[..]));
+    });
+}
+
+#[test]
+fn a_recheck_of_the_files_does_not_disturb_a_roll() {
+    on_a_disk(|_| async move {
+        let log = open(&store(), Path::new(DIR), LogConfig::default(), LogState::new(0, NOW));
+        let mut model = Model::default();
+        append(&log, &mut model, 0..3).await;
+        let (rolled, ()) = join(log.roll(), async { log.recheck_files() }).await;
+        rolled.unwrap();
+        append(&log, &mut model, 3..6).await;
+        check(&log, &model).await;
+    });
+}
+
+#[test]
+fn a_segment_is_freed_in_place_only_once_the_format_allows_holes() {
+    on_a_disk(|node| async move {
+        let store = store();
+        store.remove_files_at_once(true);
+        let log = open(&store, Path::new(DIR), LogConfig::default(), LogState::new(0, NOW));
+        for offset in 0..4 {
+            log.append(&[model::batch(offset, &[NOW], 1 << 20, Codec::None)], &[]).await.unwrap();
+        }
+        log.delete_before(4);
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        let has_hole = async || {
+            assert!(log.delete_segments(NOW, &[]).await.unwrap().waits_for_checkpoint);
+            let is_zero = |bytes: &[u8]| bytes[..100] == [0; 100];
+            node.with_disk(|disk| disk.inspect("/t-0/00000000000000000000.log", is_zero)).unwrap()
+        };
+        assert!(!has_hole().await);
+        store.allow_holes();
+        assert!(has_hole().await);
+    });
+}

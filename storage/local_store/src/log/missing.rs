@@ -44,6 +44,7 @@ impl Log {
         }
         let placeholder = write_placeholder(&self.dir, offsets.start).await?;
         let mut inner = self.inner.borrow_mut();
+        inner.extents.begin_segment();
         inner.segments.skip_to(offsets.end, placeholder, now_ms);
         inner.indexes.distrust_before(offsets.end);
         Ok(())

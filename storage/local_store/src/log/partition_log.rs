@@ -216,8 +216,10 @@ impl Log {
 
     /// Makes the next write check the directory as after a restart. Used when a write fails for a
     /// reason other than a full disk: files may have been removed, or a sector may be unreadable.
+    /// Does nothing while an operation relies on the listing; the next failed write repeats it.
     pub fn recheck_files(&self) {
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return };
+        let Some(_permit) = self.mutation.try_acquire(1) else { return };
         self.forget_listing();
     }
 

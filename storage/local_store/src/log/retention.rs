@@ -93,7 +93,7 @@ impl Log {
                 rolled => rolled?,
             }
         }
-        if lacks_space {
+        if lacks_space && self.dir.store.allows_holes.get() {
             self.free_in_place(&to_delete).await;
         }
         let mut retained = Retained::default();

@@ -27,6 +27,8 @@ pub struct LogStore {
     pub(super) is_deleted_topic: OnceCell<TopicPredicate>,
     /// A smaller batch never begins a run of extents; `None` if none are written.
     pub(super) extent_batch_bytes_min: Cell<Option<usize>>,
+    /// Whether the format version allows freeing a segment in place.
+    pub(super) allows_holes: Cell<bool>,
     /// Notified when a directory is set aside or one that was is deleted.
     pub(super) strays_changed: Notify,
     /// Cloned by each log that is moving records to a stray.
@@ -68,9 +70,15 @@ impl LogStore {
             has_several_drives: Cell::new(false),
             is_deleted_topic: OnceCell::new(),
             extent_batch_bytes_min: Cell::new(None),
+            allows_holes: Cell::new(false),
             strays_changed: Notify::new(),
             setting_aside: Rc::new(()),
         })
+    }
+
+    /// Lets retention free a segment in place. Older releases would append after the hole.
+    pub fn allow_holes(&self) {
+        self.allows_holes.set(true);
     }
 
     /// The number of open segment files.
