@@ -10,7 +10,9 @@ use crate::host::{hold_cpu_latency_bound, wait_for_idle_device};
 use crate::limits::Probes;
 use crate::report::number;
 use crate::sample::Sample;
-use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, run_topics, warm_up};
+use crate::scenarios::{
+    OWN, SHARED, Settings, Stage, run_own, run_shared, run_topics, warm_up, warm_up_wal,
+};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 
 /// How long a block waits for earlier I/O on the device to finish.
@@ -151,6 +153,7 @@ fn run_on_nodes(
     let (place, settings) = (&plan.place, &plan.settings);
     cluster.ready()?;
     let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
+    warm_up_wal(&mut stage).context("warming up")?;
     warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
     for &number in scenarios {
         for &durability in &plan.durabilities {
@@ -215,6 +218,10 @@ pub fn print(sample: &Sample) {
         "produce p50, quiet",
         "produce p99, quiet",
         "produce p99 over quiet",
+        "end-to-end p50 over quiet",
+        "end-to-end p99 over quiet",
+        "neighbour's MB/s",
+        "of its rate alone",
         "handshakes/s",
         "CPU over no authorizer",
     ];

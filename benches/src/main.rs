@@ -151,7 +151,11 @@ fn compare_systems(
 ) -> Result<()> {
     let (sides, is_local) = (sides(args, &remotes), remotes.is_empty());
     let known = if is_local { [SHARED, OWN].concat() } else { REMOTE.to_vec() };
-    let scenarios = if args.scenario.is_empty() { known.clone() } else { args.scenario.clone() };
+    let scenarios = match args.scenario.is_empty() {
+        _ if args.busy => vec![scenarios::busy::SCENARIO],
+        true => known.clone(),
+        false => args.scenario.clone(),
+    };
     match scenarios.iter().find(|n| !known.contains(n)) {
         None => {}
         Some(n @ 80..=83) => bail!("scenario {n} needs --trading"),
@@ -167,7 +171,11 @@ fn compare_systems(
         systems: sides.iter().map(describe).collect(),
         seconds: settings.seconds,
         warm_up: settings.warm_up,
-        pairs: args.blocks.unwrap_or(if settings.quick { 1 } else { 8 }),
+        pairs: args.blocks.unwrap_or(match (settings.quick, args.busy) {
+            (true, _) => 1,
+            (false, true) => 2,
+            (false, false) => 8,
+        }),
         broker_cpus: if is_local { place.broker_cpus.clone() } else { "(remote)".to_owned() },
         load_cpus: match args.load_nap {
             0 if settings.wait == load::Wait::Sleep => format!("{}, sleeping", args.load_cpu),

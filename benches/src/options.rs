@@ -7,6 +7,7 @@ use clap::{ArgGroup, Parser, ValueEnum};
 
 use crate::load::Wait;
 use crate::scenarios::Settings;
+use crate::scenarios::busy::Neighbour;
 use crate::systems::{Bootstrap, Departure, Durability, KafkaThreads, System};
 use crate::trading::Stack;
 
@@ -77,7 +78,7 @@ impl Leave {
 #[derive(Parser)]
 #[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
 #[command(group(ArgGroup::new("mode")
-    .args(["headline", "backends", "trading", "redraw", "hot_path", "agreement", "polls"])))]
+    .args(["headline", "backends", "busy", "trading", "redraw", "hot_path", "agreement", "polls"])))]
 pub struct Args {
     /// Measure the published figures within 19 minutes, and draw their plots
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE)]
@@ -85,6 +86,13 @@ pub struct Args {
     /// Compare Millrace's io_uring, epoll and glommio back ends instead
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE, conflicts_with_all = ["only", "bootstrap"])]
     pub backends: bool,
+    /// Measure small records beside each kind of neighbour, as scenario 25 does; see --nodes
+    #[arg(long, conflicts_with_all = ["scenario", "bootstrap", "rate", "total_rate", "partitions"])]
+    #[arg(conflicts_with = "load_wait")]
+    pub busy: bool,
+    /// The neighbours of --busy; all by default
+    #[arg(long, value_delimiter = ',', requires = "busy")]
+    neighbour: Vec<Neighbour>,
     /// Measure millrace-client beside librdkafka and Aeron instead (scenarios 80 to 83)
     #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
     pub trading: bool,
@@ -139,7 +147,7 @@ pub struct Args {
     /// Seconds of load on a fresh JVM before its first point
     #[arg(long, value_parser = seconds)]
     warm_up: Option<f64>,
-    /// Megabytes of the backlog in scenario 23, at least 64; scenario 24 deletes twice as many
+    /// Megabytes of the backlog in scenarios 23 and 25, at least 64; scenario 24 deletes twice as many
     #[arg(long, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
     backlog_mb: Option<u64>,
     /// Do not wait for an idle device before a block, or for dirty pages after a point
@@ -232,12 +240,13 @@ impl Args {
             lead_in,
             warm_up: self.warm_up.unwrap_or(warm_up),
             nap: Duration::from_micros(self.load_nap),
-            wait: self.load_wait.unwrap_or(if self.is_headline() {
+            wait: self.load_wait.unwrap_or(if self.is_headline() || self.busy {
                 Wait::Sleep
             } else {
                 Wait::Spin
             }),
             rates: self.rate.clone(),
+            neighbours: self.neighbour.clone(),
             total_rate: self.total_rate,
             partitions: self.partitions.clone(),
             departures: self.departure.iter().map(|leave| leave.departure()).collect(),

@@ -11,6 +11,7 @@ fn options_that_a_run_would_ignore_are_rejected() {
     for (words, named) in [
         (&["--trading", "--nodes", "3"][..], "--nodes"),
         (&["--trading", "--headline"], "--headline"),
+        (&["--busy"], "--scenario"),
         (&["--polls"], "--scenario"),
         (&["--stack", "unix"], "--trading"),
         (&["--steady-seconds", "1"], "--trading"),

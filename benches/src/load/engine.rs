@@ -1,6 +1,7 @@
 //! Drives agents until the window has passed and all responses have arrived or timed out.
 
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -9,7 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::Errno;
 use rustix::thread::set_current_timer_slack;
 
-use super::Recorder;
+use super::{Recorder, SharedWindow};
 use crate::clock::now_ns;
 use crate::wire::Connection;
 
@@ -42,6 +43,8 @@ pub struct Engine {
     pub wait: Wait,
     /// For a fixed amount of work: the window closes as soon as every agent is done.
     pub closes_when_done: bool,
+    /// Replaces the recorder's window.
+    pub follows: Option<Arc<SharedWindow>>,
     agents: Vec<Box<dyn Agent>>,
     epoll: rustix::fd::OwnedFd,
 }
@@ -55,7 +58,13 @@ const SLEEP_NS_MAX: u64 = 10_000_000;
 impl Engine {
     pub fn new() -> Result<Engine> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        Ok(Engine { wait: Wait::Spin, closes_when_done: false, agents: Vec::new(), epoll })
+        Ok(Engine {
+            wait: Wait::Spin,
+            closes_when_done: false,
+            follows: None,
+            agents: Vec::new(),
+            epoll,
+        })
     }
 
     pub fn add(&mut self, mut agent: Box<dyn Agent>) -> Result<()> {
@@ -84,6 +93,9 @@ impl Engine {
         loop {
             if self.closes_when_done && self.agents.iter().all(|a| a.is_done()) {
                 recorder.window.end_ns = recorder.window.end_ns.min(now_ns());
+            }
+            if let Some(shared) = &self.follows {
+                recorder.window = shared.get();
             }
             // The recorder may close the window early.
             let (now, window) = (now_ns(), recorder.window);

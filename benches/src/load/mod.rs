@@ -18,6 +18,7 @@ mod probe;
 mod recorder;
 mod saturate;
 mod share_consumer;
+mod side_load;
 
 pub use backlog_reader::BacklogReader;
 pub use batch_maker::{BatchTemplate, ProducerIdentity};
@@ -32,3 +33,4 @@ pub use probe::Probe;
 pub use recorder::{Recorder, Window};
 pub use saturate::{Saturate, SaturatingProducer};
 pub use share_consumer::ShareConsumer;
+pub use side_load::{NEVER_NS, SharedWindow, beside};

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 
 use super::{Stage, ingest};
 use crate::clock::now_ns;
-use crate::load::{BacklogReader, Engine, Recorder, Window};
+use crate::load::{BacklogReader, Engine, Recorder, SharedWindow, Window};
 use crate::sample::Sample;
 
 const PARTITIONS_PER_CONNECTION: usize = 4;
@@ -39,11 +39,16 @@ pub fn run_from_cold(stage: &mut Stage<'_>) -> Result<Sample> {
 
 /// The rate of one pass in MB/s.
 fn read_once(stage: &mut Stage<'_>, topic: &str) -> Result<f64> {
+    read_once_within(stage, topic, &SharedWindow::default())
+}
+
+/// Like [`read_once`]. The pass opens and closes `shared`.
+pub fn read_once_within(stage: &mut Stage<'_>, topic: &str, shared: &SharedWindow) -> Result<f64> {
     let mut engine = readers(stage, topic, false)?;
     engine.closes_when_done = true;
     let start_ns = now_ns();
     let mut recorder = Recorder::new(Window { start_ns, end_ns: start_ns + PASS_NS_MAX });
-    engine.run(&mut recorder, stage.settings.nap, || (), || ())?;
+    engine.run(&mut recorder, stage.settings.nap, || shared.open(), || shared.close())?;
     ensure!(recorder.consumed_bytes > 0, "{topic} returned no records");
     Ok(recorder.consumed_bytes as f64 / 1e6 / recorder.window.seconds())
 }

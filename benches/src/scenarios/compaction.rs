@@ -25,7 +25,7 @@ const KEYS: [i32; 2] = [200_000, 2_000_000];
 const VALUE_BYTES: usize = 44;
 const RECORDS_PER_BATCH: i32 = 2_000;
 const ONE_SEGMENT_BYTES: i32 = 1 << 30;
-const SMALL_SEGMENT_BYTES: i32 = 16 << 20;
+pub const SMALL_SEGMENT_BYTES: i32 = 16 << 20;
 const HOUR_MS: i64 = 3_600_000;
 /// Longer than Millrace's checkpoint interval, so that the cost of the writes is not measured.
 const PAUSE_AFTER_SETUP: Duration = Duration::from_secs(12);
@@ -49,7 +49,7 @@ pub fn run(system: System, place: &Place, settings: &Settings) -> Result<Vec<Sam
     let mut admin = cluster.ready()?;
     admin.set_config(None, "log.cleaner.backoff.ms", "100")?;
     for (nth, (keys, segment_bytes)) in points.iter().enumerate() {
-        write_twice(&mut admin, &format!("keys-{nth}"), *keys, *segment_bytes)?;
+        write_twice(&mut admin, &format!("keys-{nth}"), 1, *keys, *segment_bytes)?;
     }
     std::thread::sleep(PAUSE_AFTER_SETUP);
     let mut samples = Vec::new();
@@ -71,15 +71,19 @@ pub fn run(system: System, place: &Place, settings: &Settings) -> Result<Vec<Sam
 }
 
 /// Writes every key twice, and then a record whose timestamp closes the segment.
-fn write_twice(admin: &mut Admin, topic: &str, keys: i32, segment_bytes: i32) -> Result<()> {
+pub fn write_twice(
+    admin: &mut Admin,
+    topic: &str,
+    replicas: u16,
+    keys: i32,
+    segment_bytes: i32,
+) -> Result<()> {
     let (segment_bytes, segment_ms) = (segment_bytes.to_string(), HOUR_MS.to_string());
-    admin.create_topic(
-        topic,
-        1,
-        1,
-        &[("segment.bytes", &segment_bytes), ("segment.ms", &segment_ms)],
-    )?;
+    let configs = [("segment.bytes", &*segment_bytes), ("segment.ms", &segment_ms)];
+    admin.create_topic(topic, 1, replicas, &configs)?;
     admin.wait_for_leaders(topic, 1)?;
+    let leader = admin.leaders(topic)?.into_keys().next().context("no leader")?;
+    let admin = &mut Admin::connect(leader)?;
     let (mut payload, written_ms) = (Payload::new(1), crate::clock::wall_ms() - 2 * HOUR_MS);
     let firsts = (0..keys).step_by(RECORDS_PER_BATCH as usize);
     for (nth, first) in firsts.clone().chain(firsts).enumerate() {

@@ -71,17 +71,28 @@ pub fn fill_through_wal(stage: &mut Stage<'_>, purpose: &str, bytes: u64) -> Res
 
 fn fill_with(stage: &mut Stage<'_>, purpose: &str, bytes: u64, kind: &Ingest) -> Result<String> {
     let topic = stage.topic(purpose, PARTITIONS)?;
+    fill_topic(stage, &topic, bytes, kind).map(|()| topic)
+}
+
+/// Adds `bytes` to an existing topic, and writes them to the device.
+pub fn fill_topic(stage: &mut Stage<'_>, topic: &str, bytes: u64, kind: &Ingest) -> Result<()> {
     let mut recorder = Recorder::new(stage.window(FILL_SECONDS_MAX));
     recorder.bytes_max = bytes;
-    let mut engine = producers(stage, &topic, kind, recorder.window)?;
+    let mut engine = producers(stage, topic, kind, recorder.window)?;
     engine.run(&mut recorder, stage.settings.nap, || (), || ())?;
     let errors = &recorder.errors;
     ensure!(recorder.is_full(), "{topic} did not accept {bytes} bytes; error codes: {errors:?}");
     rustix::fs::sync();
-    Ok(topic)
+    Ok(())
 }
 
-fn producers(stage: &mut Stage<'_>, topic: &str, kind: &Ingest, window: Window) -> Result<Engine> {
+/// Four producers that write as fast as possible until the window ends.
+pub fn producers(
+    stage: &mut Stage<'_>,
+    topic: &str,
+    kind: &Ingest,
+    window: Window,
+) -> Result<Engine> {
     let mut payload = Payload::new(u64::from(kind.scenario));
     let mut engine = Engine::new()?;
     for producer in 0..PRODUCERS {

@@ -16,8 +16,8 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32]
 pub const REMOTE: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 23, 24];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
-    10, 14, 15, 20, 22, 30, 31, 33, 35, 36, 38, 39, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61,
-    62, 65, 66, 70, 71, 72, 75, 77, 78, 79,
+    10, 14, 15, 20, 22, 25, 30, 31, 33, 35, 36, 38, 39, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60,
+    61, 62, 65, 66, 70, 71, 72, 75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -29,7 +29,9 @@ pub fn title(number: u8) -> &'static str {
         4 => "ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
         5 => "ingest: 100 B records in 64 KiB batches, 16 partitions, 4 producers",
         6 => "unbatched: one 100 B record per request, 64 connections x 5 in flight, 16 partitions",
-        9 => "many producers: 50 MB/s, or --total-rate, from 4, 50 and 500 producers",
+        9 => {
+            "many producers: 50 MB/s, or --total-rate, from 4, 50 and 500 producers; 500 send single records"
+        }
         10 => "many partitions: 1 KiB records at 2 000/s over all of them",
         12 => "catch-up: 1 and 4 readers of a backlog while 30 MB/s come in",
         13 => "fan-out: 40 MB/s in, 1 / 3 / 8 consumers of everything",
@@ -44,6 +46,7 @@ pub fn title(number: u8) -> &'static str {
         22 => "shard routing: 1 000 records a second on 1 shard, and on 2 with and without a hop",
         23 => "backlog: 4 consumers read 16 partitions from the page cache; nothing else runs",
         24 => "deletion: 20 000 records a second, or --total-rate, while a large topic is deleted",
+        25 => "busy node: 250 records of 256 B a second, beside each kind of neighbour",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         32 => "large assignment: 1 000 members, 10 000 partitions; the longest hold of the shard",
@@ -115,6 +118,7 @@ pub fn run_own(
         15 => cold_start::run(system, durabilities, place, settings),
         20 => rejoin::run(system, durabilities, place, settings),
         22 if system == System::Millrace => super::shard_routing::run(place, settings),
+        25 => super::busy::run(system, durabilities, place, settings),
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
         33 if system == System::Millrace => super::lost_nodes::run(place, settings),

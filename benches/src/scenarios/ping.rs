@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::Stage;
 use crate::host::Usage;
-use crate::load::{Engine, OpenLoop, Recorder};
+use crate::load::{Engine, OpenLoop, Recorder, Window};
 use crate::sample::Sample;
 
 const RATES: [u32; 3] = [1_000, 5_000, 20_000];
@@ -23,15 +23,22 @@ pub fn run_rate(stage: &mut Stage<'_>, rate: u32) -> Result<Sample> {
 }
 
 /// Runs the producer and the consumer together with the agents that `engine` already has.
-pub fn run_beside(
-    stage: &mut Stage<'_>,
-    rate: u32,
-    mut engine: Engine,
-) -> Result<(Recorder, Usage)> {
+pub fn run_beside(stage: &mut Stage<'_>, rate: u32, engine: Engine) -> Result<(Recorder, Usage)> {
     let topic = stage.topic("ping", 1)?;
     let window = stage.window(stage.settings.seconds);
+    run_on(stage, &topic, rate, engine, window)
+}
+
+/// Like [`run_beside`], on a new topic with one partition.
+pub fn run_on(
+    stage: &mut Stage<'_>,
+    topic: &str,
+    rate: u32,
+    mut engine: Engine,
+    window: Window,
+) -> Result<(Recorder, Usage)> {
     let plan = OpenLoop {
-        topic: topic.clone(),
+        topic: topic.to_owned(),
         partitions: vec![],
         record_bytes: 256,
         per_second: rate.into(),
@@ -42,7 +49,7 @@ pub fn run_beside(
         end_ns: window.end_ns,
     };
     stage.add_open_loop(&mut engine, &plan)?;
-    stage.add_consumer(&mut engine, &topic, true, window.end_ns)?;
+    stage.add_consumer(&mut engine, topic, true, window.end_ns)?;
     let mut recorder = Recorder::new(window);
     let usage = stage.run(&mut engine, &mut recorder)?;
     Ok((recorder, usage))

@@ -4,6 +4,7 @@
 //! it. It then restarts while 2 000 records per second arrive. Latencies count from its start until
 //! all replicas are in sync, and are compared with those of the same load right afterwards.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -72,22 +73,8 @@ impl Rejoin<'_> {
         // Kill the last node: the first one serves the load generator's admin requests.
         let victim = cluster.members().last().context("no nodes")?.clone();
         cluster.take_down(victim.id, Departure::Kill)?;
-        let victim_led = |stage: &mut Stage<'_>| {
-            stage.leaders(&topic).map(|by_leader| by_leader.contains_key(&victim.address))
-        };
-        let (mut stage, gone) = (self.stage(cluster)?, Instant::now());
-        // The lookup fails if a deregistered node is still listed as leader; keep waiting then,
-        // too.
-        while victim_led(&mut stage).unwrap_or(true) {
-            if gone.elapsed() > FAILOVER_TIMEOUT {
-                bail!("the killed node's partitions have no new leader");
-            }
-            std::thread::sleep(POLL);
-        }
-        for partition in 0..ingest::PARTITIONS {
-            const LIMIT: Duration = Duration::from_secs(60);
-            stage.admin.produce_until_acknowledged(&topic, partition, LIMIT)?;
-        }
+        let mut stage = self.stage(cluster)?;
+        wait_for_failover(&mut stage, &topic, victim.address)?;
         let (written, _) = ingest::saturate(&mut stage, &topic, &ingest::SMALL_RECORDS)?;
         drop(stage);
 
@@ -161,13 +148,23 @@ impl Rejoin<'_> {
     }
 }
 
+/// Waits until all partitions of an ingest topic accept records without the node at `victim`.
+pub fn wait_for_failover(stage: &mut Stage<'_>, topic: &str, victim: SocketAddr) -> Result<()> {
+    let gone = Instant::now();
+    // The lookup fails if a deregistered node is still listed as leader; keep waiting then, too.
+    while stage.leaders(topic).map_or(true, |by_leader| by_leader.contains_key(&victim)) {
+        if gone.elapsed() > FAILOVER_TIMEOUT {
+            bail!("the killed node's partitions have no new leader");
+        }
+        std::thread::sleep(POLL);
+    }
+    (0..ingest::PARTITIONS).try_for_each(|index| {
+        stage.admin.produce_until_acknowledged(topic, index, FAILOVER_TIMEOUT)
+    })
+}
+
 /// Returns the first time after `begun` was set at which all replicas were in sync.
-fn watch(
-    address: std::net::SocketAddr,
-    topic: &str,
-    replicas: usize,
-    begun: &AtomicU64,
-) -> Result<u64> {
+fn watch(address: SocketAddr, topic: &str, replicas: usize, begun: &AtomicU64) -> Result<u64> {
     let mut admin = Admin::connect(address)?;
     let begin = Instant::now();
     loop {

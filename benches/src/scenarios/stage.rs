@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tls::rustls::ClientConfig;
 
+use super::busy::Neighbour;
 use super::run_topics;
 use crate::clock::now_ns;
 use crate::host::{Snapshot, Usage, settle};
@@ -32,6 +33,8 @@ pub struct Settings {
     pub wait: Wait,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
+    /// The neighbours of scenario 25; empty for all.
+    pub neighbours: Vec<Neighbour>,
     /// Records per second of scenarios 9 and 24, instead of their defaults.
     pub total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30 and 31; empty for all.
@@ -49,6 +52,17 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// For a load that runs [`beside`](crate::load::beside) another one. Neither polls, because two
+    /// busy CPUs make some hypervisors suspend the machine.
+    pub fn for_side_load(&self) -> Settings {
+        Settings { nap: self.nap.max(Duration::from_micros(50)), ..self.for_measured_load() }
+    }
+
+    /// For the measured one of two loads. It must sleep, or the other one would never run.
+    pub fn for_measured_load(&self) -> Settings {
+        Settings { wait: Wait::Sleep, ..self.clone() }
+    }
+
     /// Seconds of load before a system's first point.
     pub fn warm_up_of(&self, system: System) -> f64 {
         /// Enough for native code.
@@ -81,6 +95,11 @@ impl<'a> Stage<'a> {
     ) -> Result<Stage<'a>> {
         let admin = Admin::connect(cluster.address())?;
         Ok(Stage { cluster, system, durability, settings, place, admin, tls: None })
+    }
+
+    /// Another stage on the same nodes.
+    pub fn with<'b>(&'b self, settings: &'b Settings) -> Result<Stage<'b>> {
+        Stage::new(self.cluster, self.system, self.durability, settings, self.place)
     }
 
     /// A connection for load to the node with this plaintext address.

@@ -1,7 +1,7 @@
 //! Scenarios 70 to 72: tiered storage.
 //!
-//! The store is a directory beside the node's, unless `MILLRACE_SET` names another one with its
-//! endpoint and keys.
+//! The store is a directory, unless `MILLRACE_SET` names another one with its endpoint and keys. In
+//! scenario 70 it is in memory, so that its writes do not compete with the node's.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -52,7 +52,9 @@ pub fn run(number: u8, place: &Place, settings: &Settings) -> Result<Vec<Sample>
     };
     let run_size = |&size: &i32| {
         let dir = tempfile::Builder::new().prefix("tiered-").tempdir_in(&place.dir)?;
-        let mut trial = Trial::start(dir.path(), place, settings)?;
+        let in_memory = (number == 70).then(store_in_memory).transpose()?;
+        let store = in_memory.as_ref().unwrap_or(&dir).path();
+        let mut trial = Trial::start(dir.path(), store, place, settings)?;
         let sample = match number {
             70 => trial.produce_during_uploads(size),
             71 => trial.read_cold(size),
@@ -66,10 +68,15 @@ pub fn run(number: u8, place: &Place, settings: &Settings) -> Result<Vec<Sample>
 }
 
 impl<'a> Trial<'a> {
-    fn start(dir: &'a Path, place: &'a Place, settings: &'a Settings) -> Result<Trial<'a>> {
+    fn start(
+        dir: &'a Path,
+        store: &Path,
+        place: &'a Place,
+        settings: &'a Settings,
+    ) -> Result<Trial<'a>> {
         let mut cluster = Cluster::format(System::Millrace, dir, place)?;
         let file = cluster.members()[0].config_file();
-        let store = store_options(&std::fs::read_to_string(&file)?, dir)?;
+        let store = store_options(&std::fs::read_to_string(&file)?, store)?;
         // At low rates, only a checkpoint moves records from the WAL to segments.
         writeln!(
             OpenOptions::new().append(true).open(file)?,
@@ -170,6 +177,12 @@ impl<'a> Trial<'a> {
         let lines = page.lines().filter(|line| line.starts_with(name));
         lines.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
     }
+}
+
+/// A directory for a `file://` store that is not on the nodes' drive.
+pub fn store_in_memory() -> Result<tempfile::TempDir> {
+    let dir = tempfile::Builder::new().prefix("millrace-bench-store-").tempdir_in("/dev/shm");
+    dir.context("the object store needs a directory in /dev/shm")
 }
 
 fn store_options(properties: &str, dir: &Path) -> Result<StoreOptions> {

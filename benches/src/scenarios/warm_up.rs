@@ -2,10 +2,14 @@
 
 use anyhow::Result;
 
-use super::Stage;
+use super::{Stage, ingest};
 use crate::load::{
     BatchTemplate, Engine, OpenLoop, Payload, Recorder, Saturate, SaturatingProducer, Window,
 };
+use crate::systems::System;
+
+/// More than a new WAL takes until it recycles its files, and no longer zeroes new ones.
+const WAL_BYTES: u64 = 256 << 20;
 
 /// Small requests, a paced stream with a consumer, and large batches, all at once.
 pub fn warm_up(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
@@ -44,5 +48,13 @@ pub fn warm_up(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
     stage.add_open_loop(&mut engine, &plan)?;
     stage.add_consumer(&mut engine, &paced, true, window.end_ns)?;
     stage.run(&mut engine, &mut Recorder::new(window))?;
+    Ok(())
+}
+
+/// Writes through the WAL of a new Millrace node until it has all its files.
+pub fn warm_up_wal(stage: &mut Stage<'_>) -> Result<()> {
+    if stage.system == System::Millrace && !stage.cluster.is_remote() {
+        ingest::fill_through_wal(stage, "warm-up", WAL_BYTES)?;
+    }
     Ok(())
 }

@@ -49,6 +49,14 @@ impl System {
         }
     }
 
+    /// The durability of a topic without configs.
+    pub fn default_durability(self) -> Durability {
+        match self {
+            System::Kafka => Durability::Memory,
+            System::Millrace => Durability::Synced,
+        }
+    }
+
     /// Topic configs that give this durability.
     pub fn topic_configs(self, durability: Durability) -> Vec<(&'static str, &'static str)> {
         match (self, durability) {
