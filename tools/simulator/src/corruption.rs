@@ -13,12 +13,8 @@
 //! not flipped. Afterwards the bit is restored, as if from a backup, and everything must be
 //! readable.
 
-use crate::faults::start;
-use crate::run::Run;
-use runtime::sim::{BitFlip, Crash, NodeHandle};
-use runtime::time::{sleep, timeout};
+use runtime::sim::{BitFlip, NodeHandle};
 use std::path::PathBuf;
-use std::time::Duration;
 
 const BLOCK: usize = 4096;
 /// Only this many of the newest frames are worth corrupting.
@@ -40,28 +36,6 @@ struct Frame {
     write_first: u64,
     /// Raft group and term.
     tag: (u64, u64),
-}
-
-/// Kills the node, flips a bit in its WAL, and checks how it restarts.
-pub async fn flip_in_wal(run: &Run) {
-    run.node.crash(Crash::Kill);
-    run.node.ended().await;
-    let Some((flip, path)) = flip_a_frame(&run.node, &|bound| run.below(bound)) else {
-        return run.mark("no WAL frame to corrupt");
-    };
-    run.crashes.set(run.crashes.get() + 1);
-    start(run);
-    let rejected = timeout(Duration::from_secs(5), run.node.ended()).await.is_ok();
-    if !rejected {
-        return run.mark("a bit flipped in an unread WAL frame");
-    }
-    let reason = run.context.take().and_then(|incarnation| incarnation.failure.get().cloned());
-    let named = format!("WAL {} is corrupt at ", path.display());
-    match reason {
-        Some(reason) if reason.contains(&named) => run.mark("a node rejected a corrupt WAL"),
-        other => run.violation(format!("corruption in {} led to {other:?}", path.display())),
-    }
-    flip.undo();
 }
 
 /// Flips a bit of a durable frame; `None` if there is no such frame.
@@ -144,30 +118,6 @@ fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     frames.retain(|frame| frame.epoch == epoch);
     frames.sort_by_key(|frame| frame.sequence);
     frames
-}
-
-/// Flips bits in segments, lets clients run into them, and restores them.
-pub async fn flip_in_segments(run: &Run) {
-    let flips: Vec<BitFlip> = (0..1 + run.below(3))
-        .filter_map(|_| flip_a_batch(&run.node, &|bound| run.below(bound)))
-        .collect();
-    if flips.is_empty() {
-        return run.mark("no segment to corrupt");
-    }
-    run.set_corrupted(true);
-    run.mark("a bit flipped in a segment");
-    if run.below(2) == 0 {
-        run.node.crash(Crash::Kill);
-        run.node.ended().await;
-        run.crashes.set(run.crashes.get() + 1);
-        start(run);
-    }
-    sleep(Duration::from_millis(run.below(5_000))).await;
-    // Undo in reverse order, because two flips may have hit the same byte.
-    for flip in flips.into_iter().rev() {
-        flip.undo();
-    }
-    run.set_corrupted(false);
 }
 
 /// Flips a detectable bit of a batch in a segment; `None` if there is no batch.

@@ -3,9 +3,9 @@
 //! Three nodes have one partition. Producers offer batches to every node, as a client does that
 //! holds connections to all replicas, so the times contain no timeout of a client.
 
+use crate::batches::{of_size, send_once};
 use crate::shared::topic_name;
 use crate::wire::Connection;
-use crate::workload::{of_size, send_once};
 use millrace::node::NodeContext;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -74,7 +74,7 @@ impl Trio {
              millrace.wal.file.bytes=2097152\nmillrace.memory.bytes=68719476736\n{}",
             self.settings
         );
-        let context = crate::incarnation::start(&self.nodes[index], &text, 2);
+        let context = crate::incarnation::start_with(&self.nodes[index], &text, 2, None, |_| ());
         self.contexts.borrow_mut()[index] = Some(context);
     }
 

@@ -7,12 +7,7 @@ use millrace::node::{Extras, NodeContext, NodeSetup, shard_main};
 use runtime::sim::NodeHandle;
 use tiering::StoreClient;
 
-/// Starts `node` with these properties, and returns its context.
-pub fn start(node: &NodeHandle, properties: &str, shards: usize) -> Arc<NodeContext> {
-    start_with(node, properties, shards, None, |_| ())
-}
-
-/// Like [`start`], with an object store and a changed setup.
+/// Starts `node` with these properties, an object store and a changed setup; returns its context.
 pub fn start_with(
     node: &NodeHandle,
     properties: &str,

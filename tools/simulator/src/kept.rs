@@ -5,30 +5,22 @@
 //! test next to the fix; these seeds are a cheap addition.
 
 use crate::cluster::{self, Feature, Features};
-use crate::scenario;
 use crate::seeds;
 use crate::shared::Verdict;
 
-/// A seed and the bug that it found.
+/// A cluster's seed and the bug that it found.
 pub struct RegressionSeed {
     pub seed: u64,
-    pub cluster: bool,
     /// Fixed here, so that new features do not change the run.
     features: &'static [Feature],
     pub found: &'static str,
 }
 
-const fn node(seed: u64, found: &'static str) -> RegressionSeed {
-    RegressionSeed { seed, cluster: false, features: &[], found }
-}
-
 const fn nodes(seed: u64, found: &'static str) -> RegressionSeed {
-    RegressionSeed { seed, cluster: true, features: &[], found }
+    RegressionSeed { seed, features: &[], found }
 }
 
 /// Seeds that were found together share one description.
-const EARLY: &str = "a partly removed WAL stream; a last write that was read but never durable";
-const SHARDS: &str = "stale group copies and log states after the shard count changed";
 const CLUSTERS: &str = "a window that kept another entry's index; a metadata group started twice; \
     a catch-up that began inside a batch; a checkpointed log start offset beyond the segments";
 
@@ -36,46 +28,6 @@ const GAP: &str = "a batch that followed a rejected one got a sequence gap error
 const JOIN: &str = "the ISR check read a disk whose drive was destroyed after the join";
 
 pub const ALL: &[RegressionSeed] = &[
-    node(3, EARLY),
-    node(4, EARLY),
-    node(17, EARLY),
-    node(23, EARLY),
-    node(37, EARLY),
-    node(42, EARLY),
-    node(44, EARLY),
-    node(80, "a partition did not follow the start offset of its segments"),
-    node(111, SHARDS),
-    node(134, SHARDS),
-    node(345, SHARDS),
-    node(20_073, "a gap that retention left"),
-    node(88_002_555, "two bits of one byte were restored in the wrong order"),
-    node(880_000_508, "simulator bug: the check of a group that no member joined"),
-    node(880_008_401, "a replay that began where a torn write left whole frames"),
-    node(880_008_503, "a replay that began where a torn write left whole frames"),
-    node(880_009_891, "a replay that began where a torn write left whole frames"),
-    node(880_011_171, "a replay that began where a torn write left whole frames"),
-    node(
-        99_003_927,
-        "the older of two checkpoints of a log won after the number of shards changed",
-    ),
-    node(1_795_281_819_401, "the same"),
-    node(1_795_398_498_013, "a log start that retention had moved and no checkpoint knew"),
-    node(210_000_861, "a start with a new shard count and a corrupt segment"),
-    node(210_004_655, "a start with a new shard count and a corrupt segment"),
-    node(210_004_177, "a directory of a killed process whose name was not durable"),
-    node(
-        400_005_316,
-        "a log that a new shard count had moved was in no checkpoint after two crashes",
-    ),
-    node(
-        1_795_291_590_946,
-        "a WAL directory of a removed shard whose new name was not durable came back in part",
-    ),
-    node(600_004_503, "simulator bug: a request on an abandoned connection takes effect later"),
-    node(
-        720_001_113,
-        "simulator bug: a bit restored during a sync was flipped again after a power cut",
-    ),
     nodes(28, CLUSTERS),
     nodes(47, CLUSTERS),
     nodes(1_139, CLUSTERS),
@@ -91,7 +43,6 @@ pub const ALL: &[RegressionSeed] = &[
     nodes(950_001_587, "simulator bug: a restarted leader learns the log start offset late"),
     nodes(990_011_574, "simulator bug: a corrupt WAL on a full disk"),
     nodes(920_000_049, "a copy of a log that begins within a batch"),
-    node(9_200_376, "a topic that was deleted while its directory was created"),
     nodes(9_100_022, "a topic that was deleted while its directory was created"),
     nodes(930_000_034, "batches of a group that a partition had left and was returning to"),
     nodes(
@@ -280,10 +231,7 @@ impl RegressionSeed {
 
     /// Runs the seed.
     pub fn run(&self) -> Result<Verdict, String> {
-        seeds::run(self.seed, false, |seed| match self.cluster {
-            true => cluster::run_with(seed, self.features()),
-            false => scenario::run(seed),
-        })
+        seeds::run(self.seed, false, |seed| cluster::run_with(seed, self.features()))
     }
 
     pub fn features(&self) -> Features {

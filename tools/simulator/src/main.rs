@@ -1,8 +1,8 @@
 //! Runs whole nodes with clients and faults in a simulated world, and checks the history.
 //!
 //! The seed determines the whole run. A failing seed prints what went wrong and how to replay it.
-//! Requires `--cfg simulation`, which `cargo xtask sim` sets. [`scenario`] executes one run, and
-//! [`plan`] derives it from the seed.
+//! Requires `--cfg simulation`, which `cargo xtask sim` sets. [`cluster`] derives a run from its
+//! seed and executes it.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -10,63 +10,39 @@
 )]
 
 #[cfg(simulation)]
-mod cluster;
+mod batches;
 #[cfg(simulation)]
-mod consumer;
+mod cluster;
 #[cfg(simulation)]
 mod corruption;
 #[cfg(all(simulation, test))]
 mod costs;
 #[cfg(all(simulation, test))]
-mod extent_crashes;
-#[cfg(all(simulation, test))]
 mod failover;
 #[cfg(simulation)]
-mod faults;
+mod fetch_session;
 #[cfg(all(simulation, test))]
 mod gate_seeds;
-#[cfg(simulation)]
-mod group;
 #[cfg(simulation)]
 mod incarnation;
 #[cfg(simulation)]
 mod kept;
 #[cfg(simulation)]
-mod last_copy;
-#[cfg(simulation)]
 mod log;
 #[cfg(simulation)]
 mod mutants;
 #[cfg(simulation)]
-mod plan;
-#[cfg(simulation)]
-mod producer;
-#[cfg(simulation)]
 mod requests;
 #[cfg(simulation)]
-mod rollback;
-#[cfg(simulation)]
-mod run;
-#[cfg(simulation)]
 mod scale;
-#[cfg(simulation)]
-mod scenario;
 #[cfg(simulation)]
 mod seeds;
 #[cfg(simulation)]
 mod session_driver;
 #[cfg(simulation)]
-mod shard_moves;
-#[cfg(simulation)]
 mod shared;
-#[cfg(all(simulation, test))]
-mod starts;
-#[cfg(simulation)]
-mod topics;
 #[cfg(simulation)]
 mod wire;
-#[cfg(simulation)]
-mod workload;
 
 #[cfg(simulation)]
 fn main() -> std::process::ExitCode {

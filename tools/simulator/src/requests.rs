@@ -7,6 +7,9 @@ use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::*;
@@ -93,6 +96,14 @@ pub fn commit(
         .with_generation_id_or_member_epoch(generation)
         .with_member_id(member.clone())
         .with_topics(vec![topic])
+}
+
+pub fn delete_offset(group: &str, at: &TopicPartition) -> OffsetDeleteRequest {
+    let partition = OffsetDeleteRequestPartition::default().with_partition_index(at.1);
+    let topic = OffsetDeleteRequestTopic::default()
+        .with_name(topic_name(&at.0))
+        .with_partitions(vec![partition]);
+    OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic])
 }
 
 /// An OffsetFetch request for stable offsets, which no open transaction can change.

@@ -2,7 +2,6 @@
 
 use crate::cluster::{Feature, Features};
 use crate::kept::RegressionSeed;
-use crate::scenario;
 use crate::shared::Verdict;
 use crate::{cluster, kept, log, mutants, scale};
 use clap::Parser;
@@ -100,7 +99,7 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
         args.seed.map_or((args.first, args.seeds.unwrap_or(SEEDS)), |seed| (seed, 1));
     let features = args.features.as_deref().map(Features::of);
     let scenario = |seed| match (args.cluster, &features) {
-        (false, _) => scenario::run(seed),
+        (false, _) => cluster::run_standalone(seed),
         (true, None) => cluster::run(seed),
         (true, Some(features)) => cluster::run_with(seed, features.clone()),
     };
@@ -114,18 +113,16 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 pub fn run_regression_seeds(seeds: impl Iterator<Item = &'static RegressionSeed>) -> ExitCode {
-    let (mut one, mut several) = (Summary::default(), Summary::default());
-    several.cluster = true;
+    let mut summary = Summary { cluster: true, ..Summary::default() };
     for kept in seeds {
-        let summary = if kept.cluster { &mut several } else { &mut one };
         let failed = summary.failed;
-        summary.features = kept.cluster.then(|| kept.features());
+        summary.features = Some(kept.features());
         summary.add(kept.seed, &kept.run());
         if summary.failed > failed {
             println!("  regression seed for: {}", kept.found);
         }
     }
-    let (passed, failed) = (one.passed + several.passed, one.failed + several.failed);
+    let Summary { passed, failed, .. } = summary;
     println!("{passed} passed, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -206,7 +203,8 @@ mod tests {
     #[test]
     fn a_single_node_run_is_deterministic() {
         for seed in 1..4 {
-            let (one, two) = (crate::scenario::run(seed), crate::scenario::run(seed));
+            let (one, two) =
+                (crate::cluster::run_standalone(seed), crate::cluster::run_standalone(seed));
             assert_eq!(one.trace_hash, two.trace_hash, "seed {seed}");
             assert_eq!(one.failure, None, "seed {seed}");
         }

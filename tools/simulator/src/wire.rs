@@ -43,6 +43,11 @@ impl Connection {
         self.received_id == self.correlation_id
     }
 
+    /// Notes that the requests sent so far get no response, as with acks=0.
+    pub fn expect_no_response(&mut self) {
+        self.received_id = self.correlation_id;
+    }
+
     /// Sends a request and waits for its response.
     pub async fn call<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, Lost> {
         self.call_up_to(request, i16::MAX).await

@@ -3,8 +3,8 @@
 use super::client::Client;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition};
+use crate::batches::send_once;
 use crate::shared::RETRY_PAUSE;
-use crate::workload::send_once;
 use bytes::Bytes;
 use record::BatchBuilder;
 use runtime::time::{sleep, timeout, wall_clock_ms};

@@ -6,12 +6,11 @@
 use super::plan::Topic;
 use super::routing::Ports;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition};
-use crate::shared::{RETRY_PAUSE, RunState};
+use super::{Cluster, TopicPartition, topics};
+use crate::shared::RETRY_PAUSE;
 use crate::wire::{Connection, Lost};
-use crate::workload::{Requester, topics};
-use protocol::ApiRequest;
-use protocol::messages::{MetadataRequest, MetadataResponse};
+use protocol::messages::{InitProducerIdRequest, MetadataRequest, MetadataResponse};
+use protocol::{ApiRequest, ErrorCode};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -82,14 +81,85 @@ impl Client {
         node: usize,
         request: &R,
     ) -> Result<R::Response, Lost> {
+        self.call(node, request, REQUEST_TIMEOUT, i16::MAX).await
+    }
+
+    /// Like [`Client::send_request`], with this timeout and in `version_max` at most.
+    pub async fn call<R: ApiRequest>(
+        &mut self,
+        node: usize,
+        request: &R,
+        wait_max: Duration,
+        version_max: i16,
+    ) -> Result<R::Response, Lost> {
+        let cluster = self.cluster.clone();
         let connection = self.connection(node).await?;
-        let response =
-            timeout(REQUEST_TIMEOUT, connection.call(request)).await.unwrap_or(Err(Lost));
+        let incarnation = cluster.incarnation(node);
+        let response = timeout(wait_max, connection.call_up_to(request, version_max)).await;
+        let is_in_flight = response.is_err() && incarnation == cluster.incarnation(node);
+        let response = response.unwrap_or(Err(Lost));
         if response.is_err() {
-            self.unanswered += 1;
+            // A single node has no peer to which it could have forwarded the request.
+            self.unanswered += u64::from(is_in_flight || !cluster.plan.is_standalone());
             self.disconnect(node);
         }
         response
+    }
+
+    /// Tries random nodes until one responds.
+    pub async fn send_to_any<R: ApiRequest>(&mut self, request: &R) -> R::Response {
+        loop {
+            let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
+            match self.send_request(node, request).await {
+                Ok(response) => return response,
+                Err(Lost) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Sends a request once.
+    pub async fn send_to_leader<R: ApiRequest>(
+        &mut self,
+        at: &TopicPartition,
+        request: &R,
+    ) -> Result<R::Response, Lost> {
+        let leader = self.leader(at).await;
+        self.send_request(leader, request).await
+    }
+
+    /// Retries a request on any node until it succeeds or fails with a non-retriable error.
+    pub async fn until<R: ApiRequest>(
+        &mut self,
+        request: &R,
+        code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, Option<ErrorCode>> {
+        loop {
+            let response = self.send_to_any(request).await;
+            match ErrorCode::from_code(code(&response)) {
+                Some(ErrorCode::None) => return Ok(response),
+                Some(error) if error.is_retriable() => {
+                    self.unanswered += u64::from(!self.cluster.plan.is_standalone());
+                    sleep(RETRY_PAUSE).await;
+                }
+                error => return Err(error),
+            }
+        }
+    }
+
+    pub async fn producer_id(&mut self) -> i64 {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_producer_id((-1).into())
+            .with_producer_epoch(-1)
+            .with_transaction_timeout_ms(60_000);
+        loop {
+            let response = self.send_to_any(&request).await;
+            if response.error_code == 0 {
+                return response.producer_id.0;
+            }
+            self.cluster.mark("a producer id request failed");
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
@@ -147,45 +217,5 @@ impl Client {
                 }
             }
         }
-    }
-}
-
-impl Requester for Client {
-    const IS_STANDALONE: bool = false;
-
-    fn state(&self) -> Rc<RunState> {
-        self.cluster.state.clone()
-    }
-
-    fn is_retained(&self, at: &TopicPartition) -> bool {
-        TopicKind::of(&at.0) == TopicKind::Retained
-    }
-
-    /// Tries random nodes until one responds.
-    async fn send_to_any<R: ApiRequest>(&mut self, request: &R) -> R::Response {
-        loop {
-            let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
-            match self.send_request(node, request).await {
-                Ok(response) => return response,
-                Err(Lost) => sleep(RETRY_PAUSE).await,
-            }
-        }
-    }
-
-    async fn send_to_leader<R: ApiRequest>(
-        &mut self,
-        at: &TopicPartition,
-        request: &R,
-    ) -> Result<R::Response, Lost> {
-        let leader = self.leader(at).await;
-        self.send_request(leader, request).await
-    }
-
-    async fn reset(&mut self, _: bool) {
-        self.forget_leaders();
-    }
-
-    fn note_inconclusive(&mut self) {
-        self.unanswered += 1;
     }
 }

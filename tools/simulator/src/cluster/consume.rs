@@ -2,13 +2,14 @@
 
 use super::client::Client;
 use super::features::Feature;
+use super::fetched::{RecordReader, list_log_start, observe_log_start, resume_at};
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, retention};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
-use crate::workload::{RecordReader, list_log_start, resume_at};
-use checker::{Assignment, OpKind, Outcome};
+use checker::{Assignment, Observation, OpId, OpKind, Outcome};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{BrokerId, FetchRequest};
 use runtime::time::{Instant, sleep};
 use std::collections::BTreeMap;
@@ -33,15 +34,15 @@ pub async fn consume(cluster: Rc<Cluster>) {
 
 /// Reads all partitions from their beginning, one at a time.
 pub struct Reader {
-    client: Client,
+    pub client: Client,
     process: u32,
-    next: BTreeMap<TopicPartition, i64>,
+    pub next: BTreeMap<TopicPartition, i64>,
     rack: String,
     /// The preferred read replicas that leaders have returned.
     preferred: BTreeMap<TopicPartition, usize>,
     /// The log start offset last reported, by partition, node and incarnation of the node.
     starts: BTreeMap<(TopicPartition, usize, usize), i64>,
-    fetched: RecordReader,
+    pub fetched: RecordReader,
     /// From when on fetches ask for [`FETCH_BYTES_MAX`] instead of a small random size.
     pub full_fetches_from: Option<Instant>,
 }
@@ -124,13 +125,15 @@ impl Reader {
         self.client.ports.select(at, target);
         let offset = *self.next.entry(at.clone()).or_default();
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
+        // Only a single node is certain to know the epoch that Metadata has reported.
+        let is_stale = cluster.plan.is_standalone() && epoch > 0 && cluster.below(20) == 0;
         let bytes_max = match self.full_fetches_from {
             Some(from) if Instant::now() >= from => FETCH_BYTES_MAX,
             _ => 1 + cluster.below(100_000) as i32,
         };
         let requested = FetchPartition::default()
             .with_partition(at.1)
-            .with_current_leader_epoch(epoch)
+            .with_current_leader_epoch(epoch - i32::from(is_stale))
             .with_fetch_offset(offset)
             .with_log_start_offset(-1)
             .with_partition_max_bytes(bytes_max);
@@ -140,7 +143,7 @@ impl Reader {
         let request = FetchRequest::default()
             .with_isolation_level(read_committed.into())
             .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(100)
+            .with_max_wait_ms(if cluster.plan.long_polls { 100 } else { 0 })
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES_MAX)
             .with_session_epoch(-1)
@@ -148,7 +151,7 @@ impl Reader {
             .with_topics(vec![topic]);
         let op = cluster.begin(self.process, OpKind::Poll);
         cluster.history.borrow_mut().polled_as(op, Assignment::Assigned, false);
-        let incarnation = cluster.incarnation(target);
+        let (incarnation, deleted) = (cluster.incarnation(target), cluster.deletion(at).done);
         let response = self.client.send_request(target, &request).await;
         let Ok(response) = response.as_ref().map(|response| &response.responses[0].partitions[0])
         else {
@@ -158,6 +161,12 @@ impl Reader {
             sleep(RETRY_PAUSE).await;
             return None;
         };
+        let error = ErrorCode::from_code(response.error_code);
+        if is_stale
+            && !error.is_some_and(|it| it == ErrorCode::FencedLeaderEpoch || it.is_retriable())
+        {
+            cluster.violation(format!("a fetch of {at:?} with an old epoch got {error:?}"));
+        }
         if response.error_code != 0 {
             cluster.end(op, Outcome::Fail);
             match self.preferred.remove(at) {
@@ -171,21 +180,46 @@ impl Reader {
         if incarnation == cluster.incarnation(target) {
             self.check_log_start_monotonic(at, target, incarnation, response.log_start_offset);
         }
-        self.check_log_start_allowed(at, response.log_start_offset);
+        self.check_offsets(op, at, response, deleted);
         self.fetched.take(&cluster, op, at, response, self.next.entry(at.clone()).or_default());
         cluster.end(op, Outcome::Ok);
+        if !cluster.plan.long_polls && self.fetched.records.is_empty() {
+            sleep(RETRY_PAUSE).await;
+        }
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
         }
         if let Some(replica) = self.client.ports.learn(at, response.preferred_read_replica.0) {
             self.preferred.insert(at.clone(), replica);
         }
-        let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);
-        cluster.ends.borrow_mut().insert(at.clone(), known.max(response.high_watermark));
         Some(if read_committed { response.last_stable_offset } else { response.high_watermark })
     }
 
-    async fn handle_error(&mut self, at: &TopicPartition, offset: i64, code: i16) {
+    /// Checks the offsets of a fetch that was sent after the deletion up to `deleted` was confirmed.
+    pub fn check_offsets(
+        &self,
+        op: OpId,
+        at: &TopicPartition,
+        response: &PartitionData,
+        deleted: i64,
+    ) {
+        let (cluster, offset) = (&self.client.cluster, response.high_watermark);
+        self.check_log_start_allowed(at, response.log_start_offset);
+        // Among several nodes, a follower or a deposed leader may report older offsets.
+        if cluster.plan.is_standalone() {
+            let partition = cluster.partition_id(at);
+            cluster
+                .history
+                .borrow_mut()
+                .observe(op, Observation::HighWatermark { partition, offset });
+            observe_log_start(cluster, op, at, response.log_start_offset, deleted);
+        }
+        let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);
+        cluster.ends.borrow_mut().insert(at.clone(), known.max(offset));
+    }
+
+    /// Checks the error of a fetch from the leader, and resets a position that is out of range.
+    pub async fn handle_error(&mut self, at: &TopicPartition, offset: i64, code: i16) {
         let cluster = self.client.cluster.clone();
         self.client.forget_leaders();
         match ErrorCode::from_code(code) {

@@ -5,10 +5,12 @@ use super::client::Client;
 use super::{Cluster, TopicPartition};
 use crate::requests;
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::Requester;
-use protocol::messages::{FindCoordinatorRequest, OffsetCommitResponse, OffsetFetchResponse};
+use protocol::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, FindCoordinatorRequest, GroupId,
+    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
+};
 use protocol::{ApiRequest, ErrorCode, StrBytes};
-use runtime::time::{sleep, timeout};
+use runtime::time::sleep;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -23,25 +25,38 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The offsets that a group's clients have committed, by partition.
 pub type Offsets = RefCell<BTreeMap<TopicPartition, Committed>>;
 
-/// The commits of one partition, whose offsets increase from 0; -1 stands for none.
+/// The commits and deletions of one partition, numbered from 0; -1 stands for none. A commit stores
+/// its number as the offset.
 pub struct Committed {
     sent: i64,
     acknowledged: i64,
-    /// Commits without a response, which may be executed after later ones.
+    deletions: Vec<i64>,
+    /// Changes without a response, which may be executed after later ones.
     unanswered: BTreeSet<i64>,
 }
 
 impl Default for Committed {
     fn default() -> Committed {
-        Committed { sent: -1, acknowledged: -1, unanswered: BTreeSet::new() }
+        Committed { sent: -1, acknowledged: -1, deletions: Vec::new(), unanswered: BTreeSet::new() }
     }
 }
 
 impl Committed {
     /// Whether a fetch may return this offset, given the offset acknowledged before it was sent.
     fn may_be(&self, reported: i64, acknowledged: i64) -> bool {
-        (acknowledged..=self.sent).contains(&reported) || self.unanswered.contains(&reported)
+        let may_be_last = |number| {
+            (acknowledged..=self.sent).contains(number) || self.unanswered.contains(number)
+        };
+        may_be_last(&reported) || reported == -1 && self.deletions.iter().any(may_be_last)
     }
+}
+
+/// Numbers a partition's next commit or deletion.
+fn next_change(at: &TopicPartition, offsets: &Offsets) -> i64 {
+    let mut offsets = offsets.borrow_mut();
+    let committed = offsets.entry(at.clone()).or_default();
+    committed.sent += 1;
+    committed.sent
 }
 
 pub struct Coordinated {
@@ -90,7 +105,7 @@ impl Coordinated {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<Option<R::Response>, FatalError> {
         let response = match self.coordinator().await {
-            Some(node) => self.send_to_node(node, request, wait_max).await,
+            Some(node) => self.client.call(node, request, wait_max, self.version_max).await.ok(),
             None => None,
         };
         let error = response.as_ref().map(|response| ErrorCode::from_code(code(response)));
@@ -105,21 +120,6 @@ impl Coordinated {
         }
     }
 
-    async fn send_to_node<R: ApiRequest>(
-        &mut self,
-        node: usize,
-        request: &R,
-        wait_max: Duration,
-    ) -> Option<R::Response> {
-        let connection = self.client.connection(node).await.ok()?;
-        let call = connection.call_up_to(request, self.version_max);
-        let response = timeout(wait_max, call).await.ok().and_then(Result::ok);
-        if response.is_none() {
-            self.client.disconnect(node);
-        }
-        response
-    }
-
     /// Commits a partition's next offset, as a member or standalone (generation -1). Returns
     /// whether the commit was acknowledged.
     pub async fn commit(
@@ -129,20 +129,53 @@ impl Coordinated {
         at: &TopicPartition,
         offsets: &Offsets,
     ) -> Result<bool, FatalError> {
-        let offset = {
-            let mut offsets = offsets.borrow_mut();
-            let committed = offsets.entry(at.clone()).or_default();
-            committed.sent += 1;
-            committed.sent
-        };
+        let offset = next_change(at, offsets);
         let request = requests::commit(&self.group, generation, member, at, offset);
         let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
-        let acknowledged = self.send_request(&request, REQUEST_TIMEOUT, code).await?.is_some();
+        self.change(&request, code, at, offset, offsets).await
+    }
+
+    /// Deletes a partition's offset, or the whole group, which must have no other offset and no
+    /// member. Returns whether the deletion was acknowledged.
+    pub async fn delete(
+        &mut self,
+        whole_group: bool,
+        at: &TopicPartition,
+        offsets: &Offsets,
+    ) -> Result<bool, FatalError> {
+        let number = next_change(at, offsets);
+        offsets.borrow_mut().entry(at.clone()).or_default().deletions.push(number);
+        let unless_gone = |code| if code == ErrorCode::GroupIdNotFound.code() { 0 } else { code };
+        if whole_group {
+            let groups = vec![GroupId(text(&self.group))];
+            let request = DeleteGroupsRequest::default().with_groups_names(groups);
+            let code = |it: &DeleteGroupsResponse| unless_gone(it.results[0].error_code);
+            return self.change(&request, code, at, number, offsets).await;
+        }
+        let code = |response: &OffsetDeleteResponse| {
+            let part = response.topics.first().and_then(|topic| topic.partitions.first());
+            unless_gone(part.map_or(response.error_code, |part| part.error_code))
+        };
+        self.change(&requests::delete_offset(&self.group, at), code, at, number, offsets).await
+    }
+
+    /// Sends the change with this number once, and records its outcome.
+    async fn change<R: ApiRequest>(
+        &mut self,
+        request: &R,
+        code: impl Fn(&R::Response) -> i16,
+        at: &TopicPartition,
+        number: i64,
+        offsets: &Offsets,
+    ) -> Result<bool, FatalError> {
+        let unanswered = self.client.unanswered;
+        let acknowledged = self.send_request(request, REQUEST_TIMEOUT, code).await?.is_some();
         let mut offsets = offsets.borrow_mut();
         let committed = offsets.entry(at.clone()).or_default();
-        match acknowledged {
-            true => committed.acknowledged = committed.acknowledged.max(offset),
-            false => drop(committed.unanswered.insert(offset)),
+        if acknowledged {
+            committed.acknowledged = committed.acknowledged.max(number);
+        } else if self.client.unanswered > unanswered || !self.client.cluster.plan.is_standalone() {
+            committed.unanswered.insert(number);
         }
         Ok(acknowledged)
     }

@@ -4,7 +4,6 @@
 use super::Cluster;
 use super::client::Client;
 use crate::shared::topic_name;
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::ElectLeadersRequest;
 use protocol::messages::elect_leaders_request::TopicPartitions;

@@ -1,9 +1,8 @@
 //! Injects overlapping faults while clients run, and heals them.
 
-use super::plan::{Client as Kind, Fault, RESERVE_BYTES};
+use super::plan::{Client as Kind, Fault};
 use super::progress::{self, Trouble};
-use super::run::SHARDS_MAX;
-use super::run::VoterCrash;
+use super::state::VoterCrash;
 use super::stored::{self, Stored};
 use super::{Cluster, corrupt_batches, drives, lasting};
 use crate::corruption;
@@ -54,20 +53,12 @@ pub async fn inject_faults(cluster: &Rc<Cluster>) {
     cluster.crashes_after_tail_replaced.set(cluster.plan.crashes_after_tail_replaced());
     for _ in 0..cluster.plan.rounds {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
-        let (mut after, mut trouble) = (Vec::new(), Trouble::default());
+        let mut trouble = Trouble::default();
         let outage = drives::begin_outage(cluster, &mut trouble);
-        for _ in 0..1 + cluster.below(2) {
-            let kinds = &cluster.plan.kinds;
-            let kind = kinds[cluster.below(kinds.len() as u64) as usize];
-            let index = cluster.below(cluster.nodes.len() as u64) as usize;
-            // Spare a node that already has a fault, because the way it exits is checked.
-            if after.iter().all(|after: &After| after.node() != Some(index)) {
-                widen(&mut trouble, cluster, kind, index);
-                after.extend(begin(cluster, kind, index).await);
-            }
-            sleep(Duration::from_millis(cluster.below(500))).await;
-        }
-        sleep(Duration::from_millis(cluster.below(6_000))).await;
+        let after = match cluster.plan.is_standalone() {
+            true => Vec::from_iter(hold_one_fault(cluster).await),
+            false => hold_overlapping_faults(cluster, &mut trouble).await,
+        };
         progress::check(cluster, &trouble).await;
         for after in after {
             end(cluster, after).await;
@@ -76,6 +67,44 @@ pub async fn inject_faults(cluster: &Rc<Cluster>) {
         clear_faults(cluster);
         restart_stopped(cluster).await;
     }
+}
+
+fn any_fault(cluster: &Cluster) -> Fault {
+    *cluster.pick(&cluster.plan.kinds).expect("every plan has a kind of fault")
+}
+
+/// Begins one or two faults, and lets them last for a while.
+async fn hold_overlapping_faults(cluster: &Rc<Cluster>, trouble: &mut Trouble) -> Vec<After> {
+    let mut after = Vec::new();
+    for _ in 0..1 + cluster.below(2) {
+        let kind = any_fault(cluster);
+        let index = cluster.below(cluster.nodes.len() as u64) as usize;
+        // Spare a node that already has a fault, because the way it exits is checked.
+        if after.iter().all(|after: &After| after.node() != Some(index)) {
+            widen(trouble, cluster, kind, index);
+            after.extend(begin(cluster, kind, index).await);
+        }
+        sleep(Duration::from_millis(cluster.below(500))).await;
+    }
+    sleep(Duration::from_millis(cluster.below(6_000))).await;
+    after
+}
+
+/// Begins a fault on a single node, and lets it last for a while or until the node is down. Without
+/// a second fault, every exit has one possible reason.
+async fn hold_one_fault(cluster: &Rc<Cluster>) -> Option<After> {
+    let (kind, node) = (any_fault(cluster), &cluster.nodes[0]);
+    let after = begin(cluster, kind, 0).await;
+    // The node then starts on corrupt segments, or never delivers its pending responses.
+    if matches!(kind, Fault::SegmentFlip | Fault::Clients) && cluster.below(2) == 0 {
+        sleep(Duration::from_millis(cluster.below(1_000))).await;
+        node.kill();
+        restart_stopped(cluster).await;
+    }
+    let hold_ms_max =
+        if matches!(kind, Fault::FullDisk | Fault::SyncError) { 15_000 } else { 6_000 };
+    let _ = timeout(Duration::from_millis(cluster.below(hold_ms_max)), node.ended()).await;
+    after
 }
 
 /// Adds the reach of a fault.
@@ -208,11 +237,13 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
         Fault::WalFlip if drives::has_several(cluster) => node.kill(),
         Fault::FullDisk => {
             cluster.mark("a disk was full");
-            let left = [RESERVE_BYTES / 2, 64 << 10][cluster.below(2) as usize];
+            let ample = cluster.plan.reserve_bytes() / 2;
+            let left = [ample, 64 << 10][cluster.below(2) as usize];
             node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + left);
-            // The node needs a WAL file per shard, and may exit without space for them.
-            let wal = SHARDS_MAX * cluster.plan.wal_file_bytes;
-            return (left < RESERVE_BYTES / 2 || left <= wal).then_some(After::Full(index));
+            // A node that a second fault restarts may exit without space for a WAL file per shard.
+            let wal = cluster.plan.shards_max() * cluster.plan.wal_file_bytes;
+            let may_exit = left < ample || left <= wal && !cluster.plan.is_standalone();
+            return may_exit.then_some(After::Full(index));
         }
         Fault::WalFlip => return flip_in_wal(cluster, index).await,
         Fault::SegmentFlip => {
@@ -325,7 +356,7 @@ pub fn isolate(cluster: &Cluster, index: usize) {
 
 fn cut(cluster: &Cluster, index: usize, kind: Fault) {
     let (world, nodes) = (&cluster.world, &cluster.nodes);
-    let others = nodes.len() - 1;
+    let others = (nodes.len() - 1).max(1);
     let other = (index + 1 + cluster.below(others as u64) as usize) % nodes.len();
     match kind {
         Fault::Cut => {
@@ -448,16 +479,15 @@ async fn check_wal_rejected(cluster: &Cluster, index: usize, path: &std::path::P
         return cluster.mark("a bit flipped in an unread WAL frame");
     }
     let reason = cluster.take_exit_error(index);
+    let may_overlap = !cluster.plan.is_standalone();
     let named = format!("WAL {} is corrupt at ", path.display());
     match reason {
         Some(reason) if reason.contains(&named) => cluster.mark("a node rejected a corrupt WAL"),
         // Another fault stopped the node.
-        None => {}
-        Some(reason) if reason.contains("no storage space") => {
+        None if may_overlap => {}
+        Some(reason) if may_overlap && reason.contains("no storage space") => {
             cluster.mark("a full disk stopped a node");
         }
-        Some(reason) => {
-            cluster.violation(format!("corruption in {} led to {reason}", path.display()));
-        }
+        reason => cluster.violation(format!("corruption in {} led to {reason:?}", path.display())),
     }
 }

@@ -4,13 +4,13 @@ use super::client::Client;
 use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use super::features::Feature;
 use super::partition_view::PartitionView;
-use super::plan::{Client as Kind, RESERVE_BYTES, SMALL_VOLUME_BYTES};
+use super::plan::{Client as Kind, SMALL_VOLUME_BYTES};
 use super::progress::{self, Trouble};
 use super::topic_kind::TopicKind;
+use super::topics;
 use super::{Cluster, bulk, faults, isr, liveness};
 use crate::requests;
 use crate::shared::text;
-use crate::workload::topics;
 use protocol::StrBytes;
 use protocol::messages::OffsetCommitResponse;
 use runtime::time::{sleep, timeout};
@@ -38,7 +38,8 @@ pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     commit(cluster).await?;
     isr::wait_until_full(cluster).await?;
-    let free_bytes = [RESERVE_BYTES / 5, RESERVE_BYTES * 3 / 4][cluster.below(2) as usize];
+    let reserve = cluster.plan.reserve_bytes();
+    let free_bytes = [reserve / 5, reserve * 3 / 4][cluster.below(2) as usize];
     for node in &cluster.nodes {
         node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + free_bytes);
     }

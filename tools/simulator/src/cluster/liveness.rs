@@ -134,7 +134,7 @@ pub async fn rolling_restart(cluster: &Rc<Cluster>) -> Result<(), String> {
 
 /// Waits until no reassignment is in progress.
 pub async fn wait_for_reassignments(cluster: &Rc<Cluster>) -> Result<(), String> {
-    if !cluster.with(Kind::Reassigner) {
+    if !cluster.with(Kind::Reassigner) && !cluster.has(Feature::Balancing) {
         return Ok(());
     }
     let mut client = Client::new(cluster);
@@ -180,7 +180,16 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
             // power cut may take records of the `memory` topic from every WAL.
             let may_be_lost = path.to_string_lossy().contains("/memory-")
                 && !cluster.has(Feature::ProcessCrashes);
-            match cluster.has(Feature::Drives) || cluster.has(Feature::Extents) || may_be_lost {
+            // On a single node, only a log that still exists and mixes extents with other
+            // batches does.
+            let may_be_extent = match cluster.plan.is_standalone() {
+                true => {
+                    cluster.plan.extent_bytes_min > Some(1)
+                        && !path.to_string_lossy().contains("/churn")
+                }
+                false => cluster.has(Feature::Extents),
+            };
+            match cluster.has(Feature::Drives) || may_be_extent || may_be_lost {
                 true => cluster.mark("a node kept a stray file"),
                 false => cluster.violation(format!("node {index} kept {}", path.display())),
             }

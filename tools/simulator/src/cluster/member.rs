@@ -7,12 +7,12 @@
 use super::coordinated::{Coordinated, FatalError, Offsets, REQUEST_TIMEOUT};
 use super::{Cluster, TopicPartition};
 use crate::requests;
-use crate::workload::Owners;
 use protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ const PAUSE_MS: u64 = 500;
 struct Group {
     name: String,
     partitions: Vec<TopicPartition>,
-    owners: Owners,
+    /// The owner of each partition in each generation.
+    owners: RefCell<BTreeMap<(i32, TopicPartition), StrBytes>>,
     offsets: Offsets,
     /// The current generation of each member, after healing.
     generations: RefCell<Vec<Option<i32>>>,
@@ -55,7 +56,7 @@ pub async fn members(cluster: Rc<Cluster>) {
     let group = Rc::new(Group {
         name: format!("m{}", cluster.process()),
         partitions: partitions.collect(),
-        owners: Owners::default(),
+        owners: RefCell::default(),
         offsets: Offsets::default(),
         generations: RefCell::new(vec![None; count]),
         settled: Cell::default(),
@@ -139,7 +140,14 @@ impl Member {
         self.cluster.mark("a member joined a group");
         let joined =
             Joined { generation: response.generation_id, owned: requests::assigned(&synced) };
-        self.group.owners.assign(&self.cluster, joined.generation, &self.id, &joined.owned);
+        let (id, generation) = (&self.id, joined.generation);
+        for at in &joined.owned {
+            let other = self.group.owners.borrow_mut().insert((generation, at.clone()), id.clone());
+            if let Some(other) = other.filter(|other| other != id) {
+                let what = format!("owned by {other:?} and {id:?} in generation {generation}");
+                self.cluster.violation(format!("{at:?}: {what}"));
+            }
+        }
         Ok(Some(joined))
     }
 
@@ -199,8 +207,10 @@ impl Member {
     }
 
     fn check_shares(&self, generation: Option<i32>) {
+        let owners = self.group.owners.borrow();
         for at in &self.group.partitions {
-            if generation.is_some_and(|generation| !self.group.owners.has_owner(generation, at)) {
+            if generation.is_some_and(|generation| !owners.contains_key(&(generation, at.clone())))
+            {
                 let name = &self.group.name;
                 self.cluster.violation(format!("{at:?} has no owner in the group {name}"));
             }

@@ -1,6 +1,6 @@
-//! Three to seven nodes under seeded, overlapping faults, with clients that follow leader changes.
-//! After healing, leaders must be elected promptly and every acknowledged record must be read
-//! exactly once.
+//! Three to seven nodes, or a [`standalone`] one, under seeded faults, with clients that follow
+//! leader changes. After healing, leaders must be elected promptly and every acknowledged record
+//! must be read exactly once.
 //!
 //! Safety: the checker validates the history, and Raft's invariants are checked at every step
 //! ([`raft_rules`]). Liveness is checked after healing ([`liveness`]). [`plan`] derives a run from
@@ -13,6 +13,7 @@ mod churn;
 mod client;
 mod committer;
 mod complete;
+mod configs;
 mod consume;
 mod coordinated;
 mod copies;
@@ -23,6 +24,7 @@ mod elect;
 mod extent_faults;
 mod faults;
 mod features;
+mod fetched;
 mod full_disks;
 mod isolation;
 mod isr;
@@ -46,6 +48,7 @@ mod polling;
 mod processor;
 mod produce;
 mod progress;
+mod properties;
 mod raft_rules;
 mod reassign;
 mod recovery;
@@ -56,14 +59,18 @@ mod returning;
 mod rot;
 mod routing;
 mod run;
+mod sender;
 mod session_consumer;
 mod share;
 mod single_records;
+pub mod standalone;
+mod state;
 mod stored;
 mod tiered;
 mod tombstones;
 mod topic_copy;
 mod topic_kind;
+mod topics;
 mod transactional;
 mod transactions;
 mod unregistered;
@@ -75,5 +82,5 @@ mod workloads;
 
 use crate::shared::TopicPartition;
 pub use features::{Feature, Features, choice};
-use run::Cluster;
-pub use run::{run, run_with};
+pub use run::{run, run_standalone, run_standalone_with, run_with};
+use state::Cluster;

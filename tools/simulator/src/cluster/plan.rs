@@ -6,14 +6,11 @@ use super::extent_faults;
 use super::features::{self, Feature, Features};
 use super::topic_kind::TopicKind;
 use runtime::sim::{Crash, DiskFaults, NetworkFaults, World};
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
 pub const CLIENT_PORT: u16 = 9092;
 pub const PEER_PORT: u16 = 9093;
-/// Free space below which produce requests are rejected.
-pub const RESERVE_BYTES: u64 = 16 << 20;
 /// The size of each node's volume with [`Feature::SmallVolume`].
 pub const SMALL_VOLUME_BYTES: u64 = 64 << 20;
 /// `replica.lag.time.max.ms` with [`Feature::Isr`]: shorter than many faults.
@@ -24,12 +21,15 @@ pub const REPLICA_LAG_MAX: Duration = Duration::from_secs(4);
 pub struct Plan {
     pub seed: u64,
     pub features: Features,
+    /// A sole node starts without a quorum configuration.
     pub nodes: usize,
     /// The first this many nodes are metadata voters; the others are observers.
     pub voters: usize,
     pub topics: Vec<Topic>,
     pub producers: u64,
     pub consumers: u64,
+    /// Fetches wait for records on the node; otherwise consumers pause between fetches.
+    pub long_polls: bool,
     pub clients: Vec<Client>,
     /// Producers keep several batches in flight.
     pub pipelining: bool,
@@ -37,6 +37,7 @@ pub struct Plan {
     pub racks: bool,
     /// Some producers have no id and send once.
     pub plain: bool,
+    pub producer_features: Vec<ProducerFeature>,
     /// The number of fault rounds.
     pub rounds: u64,
     pub kinds: Vec<Fault>,
@@ -55,6 +56,8 @@ pub struct Plan {
     pub checkpoint_ms: u64,
     pub tail_cache_bytes: u64,
     pub segment_bytes: u64,
+    /// `millrace.extent.min.bytes`, unless it has its default.
+    pub extent_bytes_min: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +73,10 @@ pub enum Client {
     Churn,
     /// Creates permanent topics during faults; all producers write to them as soon as they exist.
     TopicCreator,
+    /// Adds partitions to topics.
+    Grower,
+    /// Sets topic configs and checks that they persist.
+    Configurer,
     /// DeleteRecords.
     Deleter,
     /// A group without members that commits and fetches offsets.
@@ -82,6 +89,18 @@ pub enum Client {
     Elector,
     /// Adds and removes metadata voters.
     Voters,
+}
+
+/// What producers may do besides sending uncompressed batches for one partition with `acks=all`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProducerFeature {
+    /// Several partitions in one request, which needs a node that leads them all.
+    Spreading,
+    Compression,
+    /// Plain producers also use acks 0 and 1.
+    AnyAcks,
+    /// New producer epochs, and batches of old epochs that must be rejected.
+    Epochs,
 }
 
 /// A kind of fault.
@@ -181,10 +200,12 @@ impl Plan {
             topics,
             producers: 1 + below(3),
             consumers: below(3),
+            long_polls: true,
             clients,
             pipelining: below(2) == 0,
             racks: below(2) == 0,
             plain: below(4) == 0,
+            producer_features: Vec::new(),
             rounds: below(6),
             kinds,
             ends_with_power_cut: below(4) == 0,
@@ -205,6 +226,7 @@ impl Plan {
             tail_cache_bytes: [1, 2, 16][below(3) as usize] << 20,
             // A batch has to fit into a segment.
             segment_bytes: [16_384, 65_536, 1 << 20][below(3) as usize].max(6 * value_bytes),
+            extent_bytes_min: None,
         };
         plan.clients.extend(not_drawn(plan.batches));
         if plan.nodes_are_paused() {
@@ -233,6 +255,11 @@ impl Plan {
         let keeps_replicas = self.topics.len() == 1 && self.choice("replicated extents", 3) > 0;
         if self.has(Feature::Extents) && !self.needs_redundancy() && !keeps_replicas {
             self.topics[0].replication = 1;
+        }
+        if self.has(Feature::Extents) {
+            // All or some of the batches bypass the WAL.
+            self.extent_bytes_min =
+                Some([1, 1, 400, 4_000][self.choice("extent size", 4) as usize]);
         }
         if self.has(Feature::ExtentFaults) {
             (self.nodes, self.voters) = (extent_faults::NODES, extent_faults::NODES);
@@ -265,6 +292,21 @@ impl Plan {
 
     pub fn has(&self, feature: Feature) -> bool {
         self.features.has(feature)
+    }
+
+    /// Whether there is one node, whose responses are therefore never those of a deposed leader.
+    pub fn is_standalone(&self) -> bool {
+        self.nodes == 1
+    }
+
+    /// The maximum number of shards of a node.
+    pub fn shards_max(&self) -> u64 {
+        if self.is_standalone() { 4 } else { 3 }
+    }
+
+    /// Free space below which produce requests are rejected.
+    pub fn reserve_bytes(&self) -> u64 {
+        if self.is_standalone() { 32 << 20 } else { 16 << 20 }
     }
 
     /// A decision that does not consume the world's random stream.
@@ -311,17 +353,17 @@ impl Plan {
 
     /// Whether a second node crashes after the first, at the moment when it votes.
     pub fn voters_crash(&self) -> bool {
-        self.batches.is_multiple_of(4)
+        !self.is_standalone() && self.batches.is_multiple_of(4)
     }
 
     /// Whether all disks are slow during the election that follows a crash.
     pub fn voters_are_slow(&self) -> bool {
-        self.batches % 4 == 2
+        !self.is_standalone() && self.batches % 4 == 2
     }
 
     /// Whether nodes crash soon after the tail of one of their Raft logs was replaced.
     pub fn crashes_after_tail_replaced(&self) -> bool {
-        self.batches % 4 == 1
+        !self.is_standalone() && self.batches % 4 == 1
     }
 
     /// Whether a batch must be on the disks of all replicas before it is acknowledged.
@@ -353,7 +395,7 @@ impl Plan {
 
     /// Whether a node is unregistered after healing and then restarts.
     pub fn unregisters_a_node(&self) -> bool {
-        (self.batches / 3).is_multiple_of(2)
+        !self.is_standalone() && (self.batches / 3).is_multiple_of(2)
     }
 
     /// Whether one replica is permanently corrupted after healing.
@@ -380,109 +422,5 @@ impl Plan {
     /// The network conditions while no fault is active.
     pub fn network(&self) -> NetworkFaults {
         NetworkFaults { latency: self.latency.clone(), loss: self.loss, ..NetworkFaults::default() }
-    }
-
-    /// The server.properties of node number `index`.
-    pub fn properties(&self, index: usize, ips: &[std::net::IpAddr], shards: usize) -> String {
-        let voters: Vec<String> = (1..=self.voters)
-            .zip(ips)
-            .map(|(id, ip)| format!("{id}@{}", SocketAddr::new(*ip, PEER_PORT)))
-            .collect();
-        let (ip, dirs) = (ips[index], super::drives::dirs(self).join(","));
-        let (roles, peers) = match index < self.voters {
-            true => ("broker,controller", format!(",CONTROLLER://{ip}:{PEER_PORT}")),
-            false => ("broker", format!("\nmillrace.peer.listener={ip}:{PEER_PORT}")),
-        };
-        let direct = super::routing::listener(self, ip);
-        let rack = match self.racks {
-            true => format!(
-                "broker.rack=r{}\nreplica.selector.class=\
-                 org.apache.kafka.common.replica.RackAwareReplicaSelector\n",
-                index % 3
-            ),
-            false => String::new(),
-        };
-        let is_tuned =
-            self.has(Feature::LatencyTuning) && self.choice(&format!("tuning {index}"), 5) > 0;
-        let tuning = if is_tuned { "millrace.tuning=latency\n" } else { "" };
-        format!(
-            "{rack}{tuning}process.roles={roles}\nnode.id={}\nlog.dirs={dirs}\ncontroller.quorum.voters={}\n\
-             listeners=PLAINTEXT://{ip}:{CLIENT_PORT}{direct}{peers}\n\
-             advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\n\
-             controller.listener.names=CONTROLLER\nbroker.session.timeout.ms=3000\n\
-             offsets.topic.num.partitions=2\ngroup.initial.rebalance.delay.ms=0\n\
-             auto.create.topics.enable=false\nmillrace.shards={shards}\nmillrace.shards.pin=false\n\
-             log.retention.check.interval.ms=2000\nlog.segment.delete.delay.ms=1000\n\
-             {}millrace.checkpoint.interval.ms={}\n\
-             millrace.tail.cache.bytes={}\n\
-             millrace.checkpoint.syncfs.partitions={}\n",
-            index + 1,
-            voters.join(","),
-            self.feature_properties(),
-            self.checkpoint_ms,
-            self.tail_cache_bytes,
-            if self.syncs_file_system() { 1 } else { 1_000 },
-        )
-    }
-
-    /// The lines of server.properties that depend on features.
-    fn feature_properties(&self) -> String {
-        let mut properties = Vec::new();
-        // On a small volume the node sizes both by itself.
-        if !self.has(Feature::SmallVolume) {
-            properties.push(("millrace.disk.reserve.bytes", RESERVE_BYTES));
-            properties.push(("millrace.wal.file.bytes", self.wal_file_bytes));
-        }
-        if self.has(Feature::ModernGroups) || self.has(Feature::PollingClient) {
-            properties.extend(super::modern::PROPERTIES);
-        }
-        if self.has(Feature::PollingClient) {
-            properties.extend(super::polling::PROPERTIES);
-        }
-        if self.has(Feature::Balancing) {
-            properties.extend(super::balancing::PROPERTIES);
-        }
-        if self.has(Feature::Compaction) || self.has(Feature::Tombstones) {
-            properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));
-        }
-        if self.has(Feature::SmallBudget) {
-            properties.push(("millrace.memory.bytes", 2 << (20 + 2 * self.choice("budget", 2))));
-            properties.push(("millrace.node.partitions.max", 1_000));
-        }
-        if self.has(Feature::Extents) {
-            properties
-                .push(("millrace.extent.min.bytes", crate::plan::extent_bytes_min(self.seed)));
-        }
-        if self.has(Feature::ProducerBound) {
-            properties.push(("millrace.producer.ids.max", 2 + self.choice("producers", 10)));
-        }
-        if self.has(Feature::Transactions) {
-            properties.push(("transaction.state.log.num.partitions", 2));
-        }
-        if self.has(Feature::ShareGroup) {
-            properties.push(("share.coordinator.state.topic.num.partitions", 2));
-            properties.push(("group.share.min.record.lock.duration.ms", 1_000));
-            properties.push(("group.share.record.lock.duration.ms", 2_000));
-            properties.push(("group.share.partition.max.record.locks", 100));
-            properties.push(("group.share.delivery.count.limit", 2 + self.choice("deliveries", 4)));
-        }
-        if self.has(Feature::Scrubber) {
-            properties.push(("millrace.scrub.interval.ms", 2_000 + self.choice("scrubber", 6_000)));
-        }
-        if self.has(Feature::Isr) {
-            // Small enough that producers wait for lagging replicas.
-            let lag_bytes = [1 << 10, 64 << 10, 16 << 20][self.choice("lag", 3) as usize];
-            properties.push(("millrace.replica.lag.max.bytes", lag_bytes));
-            properties.push(("replica.lag.time.max.ms", REPLICA_LAG_MAX.as_millis() as u64));
-        }
-        let tiered = self.has(Feature::Tiered).then(|| super::tiered::PROPERTIES.to_owned());
-        let access = self.has(Feature::Access).then(|| super::access::PROPERTIES.to_owned());
-        properties
-            .iter()
-            .map(|(key, value)| format!("{key}={value}\n"))
-            .chain(access)
-            .chain(tiered)
-            .chain([super::routing::properties(self)])
-            .collect()
     }
 }

@@ -20,7 +20,6 @@ use super::client::Client;
 use super::plan::Client as Kind;
 use super::{Cluster, Feature};
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::Requester;
 
 const BROKER_RESOURCE: i8 = 4;
 pub const LEADER_RACKS: &str = "millrace.leader.racks";

@@ -1,38 +1,27 @@
-//! The producers of a cluster: pipelined batches for one partition at a time, across leader changes.
+//! Producers that write pipelined batches across leader changes.
 
 use super::client::Client;
-use super::features::Feature;
-use super::ledger::Acknowledged;
-use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, copies};
+use super::plan::ProducerFeature;
+use super::sender::Sender;
+use super::{Cluster, TopicPartition};
 use crate::shared::RETRY_PAUSE;
-use crate::wire::Lost;
-use crate::workload::{
-    Batch, Exchange, ProduceClient, Requester, Sender, read_results, send_request,
-};
 use bytes::Bytes;
-use runtime::time::{Instant, sleep, timeout};
-use std::collections::BTreeMap;
+use record::Codec;
+use runtime::time::sleep;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The maximum of batches in flight: as many as a leader remembers for deduplication.
 const BATCHES_MAX: u64 = 5;
-/// The longest pause between pipelined batches.
-const PAUSE_US: u64 = 100_000;
-/// The producer tries another node after this long without a response.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Where producer state is bounded, a partition may reject a new producer for minutes. The producer
-/// continues there without its id after this time.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
-const ACKS_ALL: i16 = -1;
+const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
 /// A producer's process number, and its last batch and base offset for each partition.
 pub type LastBatches = (u32, BTreeMap<TopicPartition, (Bytes, i64)>);
 
 /// An idempotent or plain producer.
 pub struct Producer {
-    sender: Sender<Client>,
+    sender: Sender,
     /// The number of batches sent.
     sent: u64,
 }
@@ -45,9 +34,19 @@ pub async fn produce(cluster: Rc<Cluster>) {
         true => Producer::plain(Client::for_records(&cluster)),
         false => Producer::idempotent(&cluster).await,
     };
+    let uses = |feature| cluster.plan.producer_features.contains(&feature);
+    if is_plain && uses(ProducerFeature::AnyAcks) {
+        producer.sender.acks = cluster.below(3) as i16 - 1;
+    }
+    if uses(ProducerFeature::Compression) {
+        producer.sender.codec = CODECS[cluster.below(5) as usize];
+    }
     while producer.sent < cluster.plan.batches && !cluster.quiet.get() {
         if !producer.write(&cluster.any_partition()).await {
             return;
+        }
+        if !is_plain && uses(ProducerFeature::Epochs) && cluster.below(8) == 0 {
+            producer.sender.change_epoch().await;
         }
         if cluster.below(4) == 0 {
             producer.sender.repeat_any().await;
@@ -95,10 +94,17 @@ impl Producer {
     /// Writes one batch, or several pipelined ones. An idempotent producer waits until they are
     /// appended. Returns false after a violation.
     pub async fn write(&mut self, at: &TopicPartition) -> bool {
-        let cluster = &self.sender.client.cluster;
+        let cluster = self.sender.client.cluster.clone();
         let count = if cluster.plan.pipelining { 1 + cluster.below(BATCHES_MAX) } else { 1 };
-        let requests = (0..count).map(|_| vec![self.sender.next_batch(at.clone())]).collect();
-        self.sent += count;
+        let spreads = cluster.plan.producer_features.contains(&ProducerFeature::Spreading);
+        let request = |_| {
+            let others =
+                (0..if spreads { cluster.below(4) } else { 0 }).map(|_| cluster.any_partition());
+            let partitions: BTreeSet<TopicPartition> = others.chain([at.clone()]).collect();
+            self.sent += partitions.len() as u64;
+            partitions.into_iter().map(|at| self.sender.next_batch(at)).collect()
+        };
+        let requests = (0..count).map(request).collect();
         self.sender.send(requests).await
     }
 
@@ -106,75 +112,5 @@ impl Producer {
     pub fn ends(self) {
         let Sender { client, process, last, .. } = self.sender;
         client.cluster.last_batches.borrow_mut().push((process, last));
-    }
-}
-
-impl ProduceClient for Client {
-    /// All batches must be for one partition.
-    async fn exchange(&mut self, acks: i16, requests: &[Vec<Batch>]) -> Exchange {
-        let cluster = self.cluster.clone();
-        let leader = self.leader(&requests[0][0].at).await;
-        let mut responses = Vec::new();
-        let talked = match self.connection(leader).await {
-            Ok(connection) => {
-                let talk = async {
-                    let mut headers = Vec::new();
-                    for request in requests {
-                        headers.push(send_request(connection, acks, request).await?);
-                        if requests.len() > 1 && cluster.below(3) == 0 {
-                            // The leader may change between two batches.
-                            sleep(Duration::from_micros(cluster.below(PAUSE_US))).await;
-                        }
-                    }
-                    for (header, request) in headers.into_iter().zip(requests) {
-                        let response = connection.receive(&header).await?;
-                        responses.push(read_results(response, &header, request));
-                    }
-                    Ok::<(), Lost>(())
-                };
-                timeout(REQUEST_TIMEOUT, talk).await.unwrap_or(Err(Lost))
-            }
-            Err(Lost) => Err(Lost),
-        };
-        if talked.is_err() {
-            self.disconnect(leader);
-        }
-        cluster.acknowledged_by.set(leader);
-        (responses, talked.is_err())
-    }
-
-    fn on_appended(&self, batch: &Batch, base: i64, acks: i16) {
-        let (cluster, at) = (&self.cluster, &batch.at);
-        if acks == ACKS_ALL {
-            copies::count(cluster, at, batch.op, &batch.values);
-        }
-        super::last_copy::watch(cluster, at, base, &batch.values, &batch.records);
-        cluster.ledger.borrow_mut().entry(at.clone()).or_default().batches.push(Acknowledged {
-            base_offset: base,
-            values: batch.values.clone(),
-            records: batch.records.clone(),
-            created: batch.created,
-            acknowledged: Instant::now(),
-        });
-        if !cluster.has(Feature::Memory) || TopicKind::of(&at.0) == TopicKind::Memory {
-            cluster.acknowledgement.notify_waiters();
-        }
-    }
-
-    fn on_created(&self, batch: &Batch) {
-        let mut ledger = self.cluster.ledger.borrow_mut();
-        ledger.entry(batch.at.clone()).or_default().sent_bytes += batch.records.len() as u64;
-    }
-
-    fn key(&self, at: &TopicPartition, value: u64) -> Option<u64> {
-        TopicKind::of(&at.0).key(value)
-    }
-
-    fn is_volatile(&self, at: &TopicPartition) -> bool {
-        self.cluster.plan.is_volatile(at)
-    }
-
-    fn gives_up_on_admission(&self, first: &Batch) -> bool {
-        self.cluster.has(Feature::ProducerBound) && first.created.elapsed() > ADMISSION_TIMEOUT
     }
 }

@@ -7,7 +7,6 @@
 use super::client::Client;
 use super::{Cluster, TopicPartition};
 use crate::shared::topic_name;
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,

@@ -1,22 +1,15 @@
 //! A client that lowers and restores a topic's retention limit, and the check that retention
 //! deletes only what the limit allows.
 
-use super::Cluster;
 use super::client::Client;
 use super::ledger::Written;
 use super::plan::{Fault, Plan};
 use super::topic_kind::TopicKind;
-use crate::shared::text;
-use crate::workload::Requester;
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use super::{Cluster, configs};
 use runtime::time::sleep;
 use std::rc::Rc;
 use std::time::Duration;
 
-const TOPIC_RESOURCE: i8 = 2;
 /// Timestamps are whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
 
@@ -67,14 +60,8 @@ pub async fn change_limit(cluster: Rc<Cluster>) {
         if cluster.quiet.get() {
             return;
         }
-        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(TopicKind::Retained.name()))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        match client.until(&request, |response| response.responses[0].error_code).await {
-            Ok(_) => cluster.mark("a retention limit was changed"),
+        match configs::set(&mut client, TopicKind::Retained.name(), &[(key, value)]).await {
+            Ok(()) => cluster.mark("a retention limit was changed"),
             Err(error) => return cluster.violation(format!("{key}={value} failed: {error:?}")),
         }
     }

@@ -1,83 +1,28 @@
-//! The run of one seed: its nodes, the state that its tasks share, and its result.
+//! The run of one seed: clients and faults, then healing, the final checks and the endings.
 
-use super::corrupt_batches::CorruptBatches;
-use super::destroyed_drive::DestroyedDrive;
+use super::client::Client;
 use super::extent_faults::Scenario;
 use super::features::{Feature, Features};
-use super::lasting::Lasting;
-use super::ledger::{Commits, Ledger};
 use super::plan::{Client as Kind, Plan};
-use super::topic_kind::TopicKind;
+use super::state::VoterCrash;
 use super::{
-    access, complete, full_disks, lagging, lost_marker, transactions, wal_tail, workloads,
+    Cluster, access, churn, committer, complete, configs, consume, elect, faults, full_disks,
+    lagging, liveness, lost_marker, member, produce, raft_rules, reassign, replicas, rot,
+    standalone, transactions, unregistered, voters, wal_tail, workloads,
 };
-use super::{
-    churn, client, committer, consume, elect, faults, liveness, member, produce, raft_rules,
-    reassign, replicas, rot, unregistered, voters,
-};
-use crate::last_copy::LastCopies;
-use crate::shared::{RunState, TopicPartition, Verdict};
-use client::Client;
-use millrace::node::{NodeContext, ShardMetrics};
+use crate::shared::Verdict;
 use raft_group::ReplicaId;
-use runtime::sim::{Crash, NodeHandle, World};
-use runtime::sync::Notify;
+use runtime::sim::{Crash, World};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
-use std::cell::{Cell, RefCell};
-use std::ops::Deref;
+use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of shards of a node.
-pub(super) const SHARDS_MAX: u64 = 3;
 /// After healing, clients must finish within this much virtual time.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 /// A power cut may take records of `memory` topics only if they are younger than this.
 const MEMORY_SYNCED: Duration = Duration::from_millis(200);
-
-/// Whether the node that votes next loses power at that moment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum VoterCrash {
-    #[default]
-    None,
-    Next,
-    /// A voter has crashed.
-    Crashed,
-}
-
-/// The state that the tasks of one run share.
-pub struct Cluster {
-    pub(super) state: Rc<RunState>,
-    pub plan: Plan,
-    pub nodes: Vec<NodeHandle>,
-    pub(super) incarnations: RefCell<Vec<Option<Arc<NodeContext>>>>,
-    /// How often each node was started.
-    pub(super) starts: RefCell<Vec<usize>>,
-    /// The partitions that producers write to and consumers read.
-    pub partitions: RefCell<Vec<TopicPartition>>,
-    /// The last batches of producers that have finished.
-    pub last_batches: RefCell<Vec<produce::LastBatches>>,
-    pub(super) ledger: RefCell<Ledger>,
-    pub(super) commits: RefCell<Commits>,
-    pub(super) lasting: Lasting,
-    pub(super) corrupt_batches: CorruptBatches,
-    /// The single links that a fault has cut, in one direction or both.
-    pub(super) cut_links: RefCell<Vec<[usize; 2]>>,
-    pub(super) destroyed_drive: RefCell<Option<DestroyedDrive>>,
-    pub(super) store: super::tiered::Store,
-    /// Notified when a batch is acknowledged, with the node that acknowledged it.
-    pub(super) acknowledgement: Notify,
-    pub(super) acknowledged_by: Cell<usize>,
-    pub(super) voter_crash: Rc<Cell<VoterCrash>>,
-    /// Whether a node that replaces a log tail crashes soon afterwards.
-    pub(super) crashes_after_tail_replaced: Rc<Cell<bool>>,
-    /// The node whose last WAL write was corrupted.
-    pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
-    /// The condition that a check after healing last found unmet.
-    pub(super) last_missing: RefCell<String>,
-}
 
 /// Runs a seed with the features that it draws.
 pub fn run(seed: u64) -> Verdict {
@@ -87,7 +32,22 @@ pub fn run(seed: u64) -> Verdict {
 /// Runs a seed with the given features.
 pub fn run_with(seed: u64, features: Features) -> Verdict {
     let world = World::with_seed(seed);
-    let (cluster, elections) = form(&world, features);
+    execute(&world, Plan::draw(&world, features))
+}
+
+/// Runs a seed on a single node.
+pub fn run_standalone(seed: u64) -> Verdict {
+    run_standalone_with(seed, true)
+}
+
+/// Like [`run_standalone`], with or without fetches that wait on the node.
+pub fn run_standalone_with(seed: u64, long_polls: bool) -> Verdict {
+    let world = World::with_seed(seed);
+    execute(&world, Plan { long_polls, ..standalone::draw_plan(&world) })
+}
+
+fn execute(world: &World, plan: Plan) -> Verdict {
+    let (cluster, elections) = form_planned(world, plan);
     let finished = {
         let _print_plan = PrintPlanOnPanic(&cluster);
         cluster.world.run(live(cluster.clone()))
@@ -98,30 +58,28 @@ pub fn run_with(seed: u64, features: Features) -> Verdict {
     cluster.verdict(finished)
 }
 
-/// Builds a seed's cluster without starting it, and installs the Raft observer. Also returns the
-/// counter of elections.
+/// Builds a seed's cluster for a scripted test.
+#[cfg(test)]
 fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
-    let plan = Plan::draw(world, features);
+    form_planned(world, Plan::draw(world, features))
+}
+
+/// Builds a cluster without starting it, and installs the Raft observer. Also returns the counter of
+/// elections.
+fn form_planned(world: &World, plan: Plan) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     world.set_network(plan.network());
-    let nodes = (0..plan.nodes).map(|i| world.add_node(&format!("node{i}"), plan.disk()));
-    let nodes: Vec<NodeHandle> = nodes.collect();
-    let topics = plan.all_topics().into_iter();
-    let partitions = topics
-        .filter(|(name, _)| TopicKind::of(name) != TopicKind::Bulk)
-        .flat_map(|(name, topic)| (0..topic.partitions).map(move |index| (name.clone(), index)));
     let worst_crash = plan.worst_crash();
-    let state = RunState::new(world.clone(), plan.value_bytes, 1);
+    let cluster = Cluster::new(world, plan);
     let elections = Rc::new(RefCell::new(0));
-    let voter_crash = Rc::new(Cell::new(VoterCrash::None));
-    let (pending_crash, voters) = (voter_crash.clone(), nodes.clone());
+    let (pending_crash, voters) = (cluster.voter_crash.clone(), cluster.nodes.clone());
     let vote = move |voter: ReplicaId| {
         if pending_crash.get() == VoterCrash::Next {
             pending_crash.set(VoterCrash::Crashed);
             voters[index_of(voter)].crash(worst_crash);
         }
     };
-    let crashes_after_tail_replaced = Rc::new(Cell::new(false));
-    let (falls, owners, dice) = (crashes_after_tail_replaced.clone(), nodes.clone(), world.clone());
+    let falls = cluster.crashes_after_tail_replaced.clone();
+    let (owners, dice) = (cluster.nodes.clone(), world.clone());
     let replaced = move |replica: ReplicaId| {
         if falls.get() {
             let crash = [Crash::Kill, worst_crash][dice.random_below(2) as usize];
@@ -129,36 +87,12 @@ fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
             owners[index_of(replica)].crash_at_disk_operation(operation, crash);
         }
     };
-    let corrupt_wal_tail = Rc::new(Cell::new(None));
-    let corrupt = corrupt_wal_tail.clone();
+    let corrupt = cluster.corrupt_wal_tail.clone();
     let may_lose_entries = Box::new(move |replica| corrupt.get() == Some(index_of(replica)));
     let hooks =
         raft_rules::Hooks { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
-    let rules = raft_rules::Rules::new(state.violations.clone(), elections.clone(), hooks);
+    let rules = raft_rules::Rules::new(cluster.violations.clone(), elections.clone(), hooks);
     raft_group::observer::observe(Some(Box::new(rules)));
-    let cluster = Rc::new(Cluster {
-        nodes,
-        incarnations: RefCell::new(vec![None; plan.nodes]),
-        starts: RefCell::new(vec![0; plan.nodes]),
-        partitions: RefCell::new(partitions.collect()),
-        last_batches: RefCell::default(),
-        ledger: RefCell::default(),
-        commits: RefCell::default(),
-        lasting: Lasting::default(),
-        corrupt_batches: CorruptBatches::default(),
-        cut_links: RefCell::default(),
-        destroyed_drive: RefCell::default(),
-        store: Default::default(),
-        acknowledgement: Notify::new(),
-        acknowledged_by: Cell::default(),
-        voter_crash,
-        crashes_after_tail_replaced,
-        corrupt_wal_tail,
-        last_missing: RefCell::default(),
-        state,
-        plan,
-    });
-    LastCopies::watch(&cluster);
     (cluster, elections)
 }
 
@@ -244,6 +178,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     }
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
+    standalone::roll_back(&cluster).await?;
     super::wal_rollback::run(&cluster).await?;
     if super::lost_replicas::run(&cluster).await? {
         return Ok(());
@@ -279,6 +214,8 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
         clients.push(match kind {
             Kind::Churn => spawn(Class::Latency, churn::churn(cluster.clone())),
             Kind::TopicCreator => spawn(Class::Latency, churn::create_topics(cluster.clone())),
+            Kind::Grower => spawn(Class::Latency, churn::add_partitions(cluster.clone())),
+            Kind::Configurer => spawn(Class::Latency, configs::configure(cluster.clone())),
             Kind::Deleter => spawn(Class::Latency, churn::delete_records(cluster.clone())),
             Kind::Committer => spawn(Class::Latency, committer::commit(cluster.clone())),
             Kind::Members => spawn(Class::Latency, member::members(cluster.clone())),
@@ -289,123 +226,6 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     }
     clients.extend(workloads::start_clients(cluster));
     clients
-}
-
-impl Deref for Cluster {
-    type Target = RunState;
-
-    fn deref(&self) -> &RunState {
-        &self.state
-    }
-}
-
-impl Cluster {
-    pub fn with(&self, kind: Kind) -> bool {
-        self.plan.clients.contains(&kind)
-    }
-
-    pub fn has(&self, feature: Feature) -> bool {
-        self.plan.has(feature)
-    }
-
-    /// A random element, unless there is none.
-    pub fn pick<'a, T>(&self, all: &'a [T]) -> Option<&'a T> {
-        all.get(self.below(all.len() as u64) as usize)
-    }
-
-    /// Whether DeleteRecords or retention may move the partition's log start offset.
-    pub fn may_be_trimmed(&self, at: &TopicPartition) -> bool {
-        self.with(Kind::Deleter) || TopicKind::of(&at.0) == TopicKind::Retained
-    }
-
-    /// A partition that is written to.
-    pub fn any_partition(&self) -> TopicPartition {
-        let count = self.partitions.borrow().len() as u64;
-        let nth = self.below(count) as usize;
-        self.partitions.borrow()[nth].clone()
-    }
-
-    /// Starts a node with a random number of shards.
-    pub(super) fn start(&self, index: usize) {
-        self.start_with(index, |properties| properties);
-    }
-
-    /// Like [`Cluster::start`], with an edited config file.
-    pub(super) fn start_with(&self, index: usize, edit: impl FnOnce(String) -> String) {
-        self.start_shards(index, 1 + self.below(SHARDS_MAX) as usize, edit);
-    }
-
-    /// Like [`Cluster::start_with`], with this number of shards.
-    pub(super) fn start_shards(
-        &self,
-        index: usize,
-        shards: usize,
-        edit: impl FnOnce(String) -> String,
-    ) {
-        let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
-        let text = edit(self.plan.properties(index, &ips, shards));
-        self.check_last_exit(index);
-        super::lost_indexes::before_start(self, index);
-        let store = self.has(Feature::Tiered).then(|| Arc::new(self.store.clone()) as _);
-        let context =
-            crate::incarnation::start_with(&self.nodes[index], &text, shards, store, |setup| {
-                if self.has(Feature::RelayedLeaders) {
-                    setup.relay_nodes_min = 0;
-                }
-                if let Some(ms) = super::tombstones::absence_ms_max(&self.plan) {
-                    setup.replica_absence_ms_max = ms;
-                }
-            });
-        self.incarnations.borrow_mut()[index] = Some(context);
-        self.starts.borrow_mut()[index] += 1;
-    }
-
-    /// Reports a violation if the node's last incarnation exited with an error.
-    pub(super) fn check_last_exit(&self, index: usize) {
-        if let Some(reason) = self.take_exit_error(index) {
-            self.violation(format!("node {index} exited unexpectedly: {reason}"));
-        }
-    }
-
-    /// The number of the node's current or last incarnation.
-    pub(super) fn incarnation(&self, index: usize) -> usize {
-        self.starts.borrow()[index]
-    }
-
-    /// Takes the error with which the node's last incarnation exited, if any.
-    pub(super) fn take_exit_error(&self, index: usize) -> Option<String> {
-        if self.follower_extent_bytes(index) > 0 {
-            self.mark("batches bypassed the WAL of a follower");
-        }
-        if self.count(index, |shard| shard.segment_reads_in_place.get()) > 0 {
-            self.mark("batches were sent from their file");
-        }
-        let incarnation = self.incarnations.borrow_mut()[index].take();
-        if incarnation.as_deref().is_some_and(crate::faults::has_written_extents) {
-            self.mark("batches bypassed the WAL");
-        }
-        incarnation.and_then(|incarnation| incarnation.failure.get().cloned())
-    }
-
-    /// The bytes that the node's current incarnation has written once as a follower.
-    pub(super) fn follower_extent_bytes(&self, index: usize) -> u64 {
-        self.count(index, |shard| shard.follower_extent_bytes.get())
-    }
-
-    /// The sum of a counter over the shards of the node's current incarnation.
-    fn count(&self, index: usize, counter: impl Fn(&ShardMetrics) -> u64) -> u64 {
-        let node = self.incarnations.borrow()[index].clone();
-        node.map_or(0, |node| node.metrics.shards.iter().map(|shard| counter(shard)).sum())
-    }
-
-    pub(super) fn is_ready(&self, index: usize) -> bool {
-        self.incarnations.borrow()[index].as_ref().is_some_and(|incarnation| incarnation.is_ready())
-    }
-
-    pub(super) fn verdict(&self, finished: Result<(), String>) -> Verdict {
-        let features = self.plan.features.to_argument();
-        self.state.verdict(finished, &format!("features: {features}\n{:?}", self.plan))
-    }
 }
 
 #[cfg(test)]

@@ -2,31 +2,46 @@
 //!
 //! A partition leaves the session after an error, or at random as if its records were still
 //! buffered, and returns later. So sessions live through leader changes and reassignments.
+//!
+//! A single node is always the leader, so its errors and offsets are checked too. Its consumer asks
+//! for random sizes, and in half of the runs without a session.
 
 use super::Cluster;
-use super::client::Client;
+use super::consume::Reader;
 use super::features::Feature;
+use crate::fetch_session::{FetchSession, Positions};
 use crate::shared::RETRY_PAUSE;
-use crate::workload::{FetchSession, Positions, RecordReader};
 use checker::{Assignment, OpKind, Outcome};
 use runtime::time::sleep;
 use std::rc::Rc;
 
 /// Reads from `node` until the run is quiet.
 pub async fn consume(cluster: Rc<Cluster>, node: usize) {
-    let (mut client, process) = (Client::new(&cluster), cluster.process());
-    let (mut session, mut fetched) = (FetchSession::default(), RecordReader::default());
-    let (mut next, mut paused) = (Positions::new(), Positions::new());
+    let (mut reader, is_standalone) = (Reader::new(&cluster), cluster.plan.is_standalone());
+    let (mut session, mut paused) = (FetchSession::default(), Positions::new());
+    let is_sessionless = is_standalone && cluster.below(2) == 0;
     while !cluster.quiet.get() {
         for at in cluster.partitions.borrow().iter().filter(|at| !paused.contains_key(*at)) {
-            next.entry(at.clone()).or_default();
+            reader.next.entry(at.clone()).or_default();
         }
-        next.extend(paused.extract_if(.., |_, _| cluster.below(8) == 0));
+        reader.next.extend(paused.extract_if(.., |_, _| cluster.below(8) == 0));
         let isolation_level = cluster.has(Feature::Transactions).into();
-        let request = session.request(&next).with_isolation_level(isolation_level);
-        let op = cluster.begin(process, OpKind::Poll);
+        let mut request = session.request(&reader.next).with_isolation_level(isolation_level);
+        if !cluster.plan.long_polls {
+            request.max_wait_ms = 0;
+        }
+        if is_sessionless {
+            request.session_epoch = -1;
+        }
+        for requested in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if is_standalone {
+                requested.partition_max_bytes = 1 + cluster.below(100_000) as i32;
+            }
+        }
+        let deletions = cluster.deletions.borrow().clone();
+        let op = cluster.begin(reader.process(), OpKind::Poll);
         cluster.history.borrow_mut().polled_as(op, Assignment::Assigned, false);
-        let Ok(response) = client.send_request(node, &request).await else {
+        let Ok(response) = reader.client.send_request(node, &request).await else {
             cluster.end(op, Outcome::Info);
             // The node may or may not have seen the request.
             session = FetchSession::default();
@@ -38,14 +53,24 @@ pub async fn consume(cluster: Rc<Cluster>, node: usize) {
         for topic in &response.responses {
             for found in &topic.partitions {
                 let at = (topic.topic.to_string(), found.partition_index);
-                let Some(position) = next.get_mut(&at) else {
+                let Some(position) = reader.next.get_mut(&at) else {
                     cluster.violation(format!("a fetch session returned the forgotten {at:?}"));
                     continue;
                 };
-                fetched.take(&cluster, op, &at, found, position);
-                has_records |= !fetched.records.is_empty();
+                reader.fetched.take(&cluster, op, &at, found, position);
+                has_records |= !reader.fetched.records.is_empty();
+                if is_standalone && found.error_code == 0 {
+                    reader.check_offsets(
+                        op,
+                        &at,
+                        found,
+                        deletions.get(&at).map_or(0, |it| it.done),
+                    );
+                } else if is_standalone {
+                    reader.handle_error(&at, reader.next[&at], found.error_code).await;
+                }
                 if found.error_code != 0 || cluster.below(8) == 0 {
-                    paused.extend(next.remove_entry(&at));
+                    paused.extend(reader.next.remove_entry(&at));
                 }
             }
         }

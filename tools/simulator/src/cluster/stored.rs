@@ -3,7 +3,7 @@
 use super::TopicPartition;
 use super::liveness::partition_of;
 use record::layout::BATCH_OVERHEAD;
-use record::{BatchView, Records};
+use record::{BatchView, Codec, Decompressor, Records};
 use runtime::sim::NodeHandle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -38,7 +38,7 @@ impl Stored {
 
     /// Adds the valid batches of a segment, including those after corruption; whether it had none.
     fn add(&mut self, mut rest: &[u8]) -> bool {
-        let mut is_valid = true;
+        let (mut is_valid, mut decompressor) = (true, Decompressor::default());
         while !rest.is_empty() {
             let batch = BatchView::parse(rest).ok().filter(|batch| batch.verify_crc().is_ok());
             let Some(batch) = batch else {
@@ -46,7 +46,13 @@ impl Stored {
                 continue;
             };
             self.batches.insert(batch.header.base_offset);
-            let records = Records::new(&batch.header, batch.records_bytes());
+            let plain = match batch.header.attributes.codec() {
+                Ok(Codec::None) | Err(_) => batch.records_bytes(),
+                Ok(codec) => {
+                    decompressor.decompress(codec, batch.records_bytes()).unwrap_or_default()
+                }
+            };
+            let records = Records::new(&batch.header, plain);
             for record in records.clone().flatten() {
                 let value = record.value.and_then(|value| value.first_chunk().copied());
                 let offset = records.offset_of(&record);

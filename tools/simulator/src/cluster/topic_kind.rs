@@ -52,7 +52,7 @@ impl TopicKind {
 
     fn topic(self, plan: &Plan) -> Option<Topic> {
         let partitions = 1 + plan.choice(self.name(), 2) as i32;
-        let replicated = Topic { partitions, replication: 3 };
+        let replicated = Topic { partitions, replication: plan.nodes.min(3) as i16 };
         match self {
             TopicKind::Plain => None,
             TopicKind::Retained => plan.has(Feature::Retention).then_some(replicated),
@@ -61,7 +61,7 @@ impl TopicKind {
             TopicKind::Memory => {
                 // A sole replica serves records before they are durable, so it must keep its power.
                 let is_alone = plan.has(Feature::ProcessCrashes) && plan.choice("alone", 3) == 0;
-                let replication = if is_alone { 1 } else { 3 };
+                let replication = if is_alone { 1 } else { replicated.replication };
                 plan.has(Feature::Memory).then_some(Topic { partitions, replication })
             }
             TopicKind::Bulk => {

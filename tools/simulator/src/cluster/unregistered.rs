@@ -5,7 +5,6 @@
 use super::client::Client;
 use super::features::Feature;
 use super::{Cluster, liveness, reassign, voters};
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId, UnregisterBrokerRequest};
 use runtime::time::{sleep, timeout};

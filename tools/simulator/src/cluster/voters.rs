@@ -7,7 +7,6 @@ use super::Cluster;
 use super::client::Client;
 use crate::shared::topic_name;
 use crate::wire::Lost;
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::describe_quorum_request::{PartitionData as AskedPartition, TopicData};
 use protocol::messages::describe_quorum_response::PartitionData;

@@ -1,8 +1,8 @@
 //! A fetch session pays only for the partitions that change, and misses none of them.
 
 use super::node::{Node, on_node};
+use crate::fetch_session::{FetchSession, Positions};
 use crate::wire::Connection;
-use crate::workload::{FetchSession, Positions};
 use futures_lite::future::zip;
 use protocol::ErrorCode;
 use runtime::time::{sleep, timeout};
@@ -63,18 +63,18 @@ async fn count_per_record(mut node: Node) -> (f64, f64) {
     const PARTITIONS: i32 = 320;
     const RECORDS: i32 = 640;
     node.create(TOPIC, PARTITIONS).await;
-    let before = node.run.world.mailbox_messages();
+    let before = node.run.cluster.world.mailbox_messages();
     for nth in 0..RECORDS {
         sleep(SETTLE_TIME).await;
         node.produce(TOPIC, nth % PARTITIONS).await;
     }
-    let of_producer = node.run.world.mailbox_messages() - before;
+    let of_producer = node.run.cluster.world.mailbox_messages() - before;
     let mut consumer = Consumer::open(&node, PARTITIONS).await;
-    let (messages, reads) = (node.run.world.mailbox_messages(), node.partition_reads());
+    let (messages, reads) = (node.run.cluster.world.mailbox_messages(), node.partition_reads());
     for index in (0..RECORDS).map(|nth| nth % PARTITIONS) {
         assert_eq!(consumer.poll_during(node.produce(TOPIC, index)).await, [(index, 0)]);
     }
-    let messages = node.run.world.mailbox_messages() - messages - of_producer;
+    let messages = node.run.cluster.world.mailbox_messages() - messages - of_producer;
     let per_record = |count: u64| count as f64 / f64::from(RECORDS);
     (per_record(messages), per_record(node.partition_reads() - reads))
 }
@@ -97,17 +97,17 @@ fn no_record_is_missed_while_partitions_are_forgotten_added_and_rewound() {
             let mut consumer = Consumer::open(&node, PARTITIONS as i32).await;
             let mut ends = [0; PARTITIONS];
             for _ in 0..200 {
-                for _ in 0..node.run.below(4) {
-                    let index = node.run.below(PARTITIONS as u64) as usize;
+                for _ in 0..node.run.cluster.below(4) {
+                    let index = node.run.cluster.below(PARTITIONS as u64) as usize;
                     let at = (TOPIC.to_owned(), index as i32);
-                    match node.run.below(4) {
+                    match node.run.cluster.below(4) {
                         0 if consumer.next.len() > 1 => _ = consumer.next.remove(&at),
                         1 => _ = consumer.next.insert(at, ends[index]),
                         2 => _ = consumer.next.entry(at).and_modify(|next| *next /= 2),
                         _ => ends[index] = node.produce(TOPIC, at.1).await + 1,
                     }
                 }
-                let nth = node.run.below(consumer.next.len() as u64) as usize;
+                let nth = node.run.cluster.below(consumer.next.len() as u64) as usize;
                 let index = consumer.next.keys().nth(nth).unwrap().1;
                 ends[index as usize] += 1;
                 consumer.poll_during(node.produce(TOPIC, index)).await;
@@ -142,7 +142,7 @@ fn deleting_a_topic_ends_the_wait_even_if_an_unknown_one_appears_meanwhile() {
             consumer.poll(1).await;
             let swap = async {
                 node.create("disk", 1).await;
-                crate::topics::delete(&node.run, TOPIC).await;
+                node.run.delete_topic(TOPIC).await;
             };
             let included = consumer.poll_during(swap).await;
             assert!(included.contains(&(0, ErrorCode::UnknownTopicOrPartition.code())));

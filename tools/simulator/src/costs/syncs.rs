@@ -1,8 +1,8 @@
 //! Records that no request waits for share later syncs, and keep their promises.
 
 use super::node::{Node, on_node};
+use crate::batches::{build_keyed, of_size, read_one, send_once};
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::{build_keyed, of_size, read_one, send_once};
 use protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
 };
@@ -99,7 +99,7 @@ async fn init_producer(node: &mut Node) -> ProducerFields {
 /// Sends one transactional request with a record for each partition.
 async fn send(node: &mut Node, producer: ProducerFields, topic: &str, partitions: i32) {
     let batch = BatchBuilder::new().producer(producer).transactional(true);
-    let records = build_keyed(batch, &[node.run.value()], |_| None, 100);
+    let records = build_keyed(batch, &[node.run.cluster.value()], |_| None, 100);
     let part =
         |index| ProducePart { topic, topic_id: Uuid::nil(), index, records: records.clone() };
     let parts: Vec<_> = (0..partitions).map(part).collect();

@@ -2,7 +2,6 @@
 
 use crate::cluster::client::Client;
 use crate::shared::{RETRY_PAUSE, text, topic_name};
-use crate::workload::Requester;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,

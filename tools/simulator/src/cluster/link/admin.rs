@@ -4,7 +4,6 @@ use crate::cluster::Cluster;
 use crate::cluster::client::Client;
 use crate::cluster::plan::CLIENT_PORT;
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::link::{OPERATION, RESOURCE_TYPE, TOPIC};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -3,7 +3,6 @@
 use super::super::client::Client;
 use super::super::{Cluster, TopicPartition, liveness, voters};
 use crate::shared::topic_name;
-use crate::workload::Requester;
 use protocol::ErrorCode;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{

@@ -9,7 +9,6 @@ use crate::cluster::plan::Topic;
 use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition};
 use crate::shared::{RETRY_PAUSE, text};
-use crate::workload::Requester;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

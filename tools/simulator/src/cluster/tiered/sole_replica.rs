@@ -4,7 +4,6 @@
 //! Everything that is readable must leave the drive and stay readable. Afterwards objects are lost,
 //! and neither consumers nor a restore may get an aborted record.
 
-use crate::workload::Requester;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -4,7 +4,6 @@
 //! fenced nor deduplicated; no copied transaction stays open; and every replica serves exactly the
 //! source's committed records at their offsets, unless compaction removed them.
 
-use crate::workload::Requester;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;

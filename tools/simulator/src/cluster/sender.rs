@@ -4,8 +4,12 @@
 //! and resends it later, after a restart or to another leader: the offset must be the same. A plain
 //! producer sends once and, with acks=0, gets no response.
 
-use super::{Requester, build_keyed};
-use crate::shared::{RunState, TopicPartition};
+use super::client::Client;
+use super::ledger::Acknowledged;
+use super::topic_kind::TopicKind;
+use super::{Cluster, Feature, TopicPartition, copies, last_copy};
+use crate::batches::build_keyed;
+use crate::shared::RETRY_PAUSE;
 use crate::wire::{Connection, Lost};
 use bytes::Bytes;
 use checker::{OpId, OpKind, Outcome};
@@ -13,9 +17,19 @@ use protocol::messages::ProduceResponse;
 use protocol::produce::{ProducePart, encode_produce_request};
 use protocol::{ApiKey, ErrorCode, RequestHeader, Uuid};
 use record::{BatchBuilder, Codec, ProducerFields};
-use runtime::time::Instant;
+use runtime::time::{Instant, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
+
+/// The longest pause between pipelined requests.
+const PAUSE_US: u64 = 100_000;
+/// The producer tries another node after this long without a response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Where producer state is bounded, a partition may reject a new producer for minutes. The producer
+/// continues there without its id after this time.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
+const ACKS_ALL: i16 = -1;
 
 /// One batch, from the moment it is sent for the first time.
 pub struct Batch {
@@ -29,44 +43,15 @@ pub struct Batch {
 
 /// The leader's response for one batch.
 #[derive(Clone, Copy)]
-pub enum BatchResult {
+enum BatchResult {
     Appended(i64),
     Error(Option<ErrorCode>),
 }
 
-/// The responses that arrived, and whether the connection broke.
-pub type Exchange = (Vec<Vec<BatchResult>>, bool);
-
-/// How a world carries batches, and what it knows about their partitions.
-pub trait ProduceClient: Requester {
-    /// Sends all requests, then reads the responses.
-    async fn exchange(&mut self, acks: i16, requests: &[Vec<Batch>]) -> Exchange;
-
-    /// Runs the world's checks on an acknowledged batch, whose operation is still open.
-    fn on_appended(&self, batch: &Batch, base: i64, acks: i16);
-
-    fn on_created(&self, _: &Batch) {}
-
-    /// The key of the record with this value.
-    fn key(&self, _: &TopicPartition, _: u64) -> Option<u64> {
-        None
-    }
-
-    /// Whether a partition may forget acknowledged records and sequence numbers.
-    fn is_volatile(&self, _: &TopicPartition) -> bool {
-        false
-    }
-
-    /// Whether to stop waiting for a partition to accept the first batch of a new producer id.
-    fn gives_up_on_admission(&self, _: &Batch) -> bool {
-        false
-    }
-}
-
 /// The state of one producer.
-pub struct Sender<C> {
-    pub client: C,
-    run: Rc<RunState>,
+pub struct Sender {
+    pub client: Client,
+    cluster: Rc<Cluster>,
     pub process: u32,
     /// `None` for a plain producer.
     pub id: Option<i64>,
@@ -80,16 +65,16 @@ pub struct Sender<C> {
     pub last: BTreeMap<TopicPartition, (Bytes, i64)>,
 }
 
-impl<C: ProduceClient> Sender<C> {
-    pub fn new(client: C, id: Option<i64>) -> Sender<C> {
-        let run = client.state();
+impl Sender {
+    pub fn new(client: Client, id: Option<i64>) -> Sender {
+        let cluster = client.cluster.clone();
         Sender {
             client,
-            process: run.process(),
-            run,
+            process: cluster.process(),
+            cluster,
             id,
             epoch: 0,
-            acks: -1,
+            acks: ACKS_ALL,
             codec: Codec::None,
             sequences: BTreeMap::new(),
             unadmitted: BTreeSet::new(),
@@ -98,11 +83,11 @@ impl<C: ProduceClient> Sender<C> {
     }
 
     pub fn next_batch(&mut self, at: TopicPartition) -> Batch {
-        let run = &self.run;
-        let values: Vec<u64> = (0..1 + run.below(5)).map(|_| run.value()).collect();
+        let cluster = &self.cluster;
+        let values: Vec<u64> = (0..1 + cluster.below(5)).map(|_| cluster.value()).collect();
         let mut fields = ProducerFields::default();
         let id =
-            self.id.filter(|_| !self.unadmitted.contains(&at) && !self.client.is_volatile(&at));
+            self.id.filter(|_| !self.unadmitted.contains(&at) && !cluster.plan.is_volatile(&at));
         if let Some(producer_id) = id {
             let sequence = self.sequences.entry(at.clone()).or_default();
             fields = ProducerFields {
@@ -112,11 +97,12 @@ impl<C: ProduceClient> Sender<C> {
             };
             *sequence += values.len() as i32;
         }
-        let key = |value| self.client.key(&at, value);
+        let key = |value| TopicKind::of(&at.0).key(value);
         let builder = BatchBuilder::new().producer(fields).codec(self.codec);
-        let records = build_keyed(builder, &values, key, run.value_bytes);
-        let (op, partition) = (run.begin(self.process, OpKind::Send), run.partition_id(&at));
-        let mut history = run.history.borrow_mut();
+        let records = build_keyed(builder, &values, key, cluster.plan.value_bytes);
+        let (op, partition) =
+            (cluster.begin(self.process, OpKind::Send), cluster.partition_id(&at));
+        let mut history = cluster.history.borrow_mut();
         for value in &values {
             history.send(op, partition, *value);
             if let Some(key) = key(*value) {
@@ -124,9 +110,9 @@ impl<C: ProduceClient> Sender<C> {
             }
         }
         let (created, is_idempotent) = (Instant::now(), id.is_some());
-        let batch = Batch { op, at, values, records, created, is_idempotent };
-        self.client.on_created(&batch);
-        batch
+        cluster.ledger.borrow_mut().entry(at.clone()).or_default().sent_bytes +=
+            records.len() as u64;
+        Batch { op, at, values, records, created, is_idempotent }
     }
 
     /// Sends requests whose batches are all idempotent or all plain. Returns false after a violation.
@@ -142,29 +128,27 @@ impl<C: ProduceClient> Sender<C> {
     async fn send_until_appended(&mut self, mut left: Vec<Vec<Batch>>) -> bool {
         loop {
             let first = &left[0][0];
-            if !self.last.contains_key(&first.at) && self.client.gives_up_on_admission(first) {
+            if !self.last.contains_key(&first.at)
+                && self.cluster.has(Feature::ProducerBound)
+                && first.created.elapsed() > ADMISSION_TIMEOUT
+            {
                 self.give_up_id(left);
                 return true;
             }
-            let (responses, lost) = self.client.exchange(self.acks, &left).await;
-            // After a batch that needs a retry, all later ones of its partition are out of order.
-            let mut follows_retry = BTreeSet::new();
+            let (responses, lost) = self.exchange(&left).await;
             for (nth, request) in left.iter_mut().enumerate() {
                 for (at, batch) in std::mem::take(request).into_iter().enumerate() {
                     let response = responses.get(nth).map(|responses| responses[at]);
                     match response {
                         Some(BatchResult::Appended(base)) => self.record_appended(batch, base),
-                        Some(BatchResult::Error(error))
-                            if !may_retry::<C>(error, follows_retry.contains(&batch.at)) =>
-                        {
+                        Some(BatchResult::Error(error)) if !may_retry(error) => {
                             self.record_rejected(&batch, error);
                             return false;
                         }
                         _ => {
                             if response.is_some() {
-                                self.run.mark("produce failed with a retriable error");
+                                self.cluster.mark("produce failed with a retriable error");
                             }
-                            follows_retry.insert(batch.at.clone());
                             request.push(batch);
                         }
                     }
@@ -175,28 +159,29 @@ impl<C: ProduceClient> Sender<C> {
                 return true;
             }
             if lost {
-                self.run.mark("produce retried on a new connection");
+                self.cluster.mark("produce retried on a new connection");
             }
-            self.client.before_retry(lost).await;
+            self.client.forget_leaders();
+            sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Continues without the producer id in the partition of these batches.
     fn give_up_id(&mut self, requests: Vec<Vec<Batch>>) {
-        self.run.mark("a partition did not admit a new producer");
+        self.cluster.mark("a partition did not admit a new producer");
         for batch in requests.into_iter().flatten() {
-            self.run.end(batch.op, Outcome::Info);
+            self.cluster.end(batch.op, Outcome::Info);
             self.unadmitted.insert(batch.at);
         }
         // The abandoned batches may still arrive after later ones.
-        self.process = self.run.process();
+        self.process = self.cluster.process();
     }
 
     /// Sends once; a batch without a response may or may not be appended. Returns the number of
     /// acknowledged batches, or `None` after a violation.
     pub async fn try_once(&mut self, requests: Vec<Vec<Batch>>) -> Option<usize> {
         let mut acknowledged = 0;
-        let (responses, lost) = self.client.exchange(self.acks, &requests).await;
+        let (responses, lost) = self.exchange(&requests).await;
         for (nth, request) in requests.into_iter().enumerate() {
             for (at, batch) in request.into_iter().enumerate() {
                 match responses.get(nth).map(|responses| responses[at]) {
@@ -205,48 +190,105 @@ impl<C: ProduceClient> Sender<C> {
                         self.record_appended(batch, base);
                     }
                     Some(BatchResult::Error(Some(ErrorCode::KafkaStorageError)))
-                        if C::IS_STANDALONE =>
+                        if self.cluster.plan.is_standalone() =>
                     {
-                        self.run.end(batch.op, Outcome::Fail);
+                        self.cluster.end(batch.op, Outcome::Fail);
                     }
-                    Some(BatchResult::Error(error)) if !may_retry::<C>(error, false) => {
+                    Some(BatchResult::Error(error)) if !may_retry(error) => {
                         self.record_rejected(&batch, error);
                         return None;
                     }
-                    _ => self.run.history.borrow_mut().unacked(batch.op, self.run.now()),
+                    _ => self.cluster.history.borrow_mut().unacked(batch.op, self.cluster.now()),
                 }
             }
         }
-        self.run.mark(match self.acks {
+        self.cluster.mark(match self.acks {
             0 => "a batch was sent without acknowledgement",
             _ => "a batch was sent by a plain producer",
         });
-        self.client.reset(lost).await;
+        self.client.forget_leaders();
         if lost {
             // Requests on the old connection may arrive after new ones, so count as a new client.
-            self.process = self.run.process();
+            self.process = self.cluster.process();
         }
         Some(acknowledged)
     }
 
+    /// Sends all requests, whose partitions must have one leader, and then reads the responses.
+    /// Returns those that arrived, and whether the connection broke.
+    async fn exchange(&mut self, requests: &[Vec<Batch>]) -> (Vec<Vec<BatchResult>>, bool) {
+        let (cluster, acks, mut responses) = (&self.cluster, self.acks, Vec::new());
+        let leader = match cluster.plan.is_standalone() {
+            // A lookup could replace the connection unnoticed, and so reorder batches with acks=0.
+            true => 0,
+            false => self.client.leader(&requests[0][0].at).await,
+        };
+        let talked = match self.client.connection(leader).await {
+            Ok(connection) => {
+                let talk = async {
+                    let mut headers = Vec::new();
+                    for request in requests {
+                        headers.push(send_request(connection, acks, request).await?);
+                        if requests.len() > 1 && cluster.below(3) == 0 {
+                            // The leader may change between two batches.
+                            sleep(Duration::from_micros(cluster.below(PAUSE_US))).await;
+                        }
+                    }
+                    if acks == 0 {
+                        connection.expect_no_response();
+                        return Ok(());
+                    }
+                    for (header, request) in headers.into_iter().zip(requests) {
+                        let response = connection.receive(&header).await?;
+                        responses.push(read_results(response, &header, request));
+                    }
+                    Ok::<(), Lost>(())
+                };
+                timeout(REQUEST_TIMEOUT, talk).await.unwrap_or(Err(Lost))
+            }
+            Err(Lost) => Err(Lost),
+        };
+        if talked.is_err() {
+            self.client.disconnect(leader);
+        }
+        cluster.acknowledged_by.set(leader);
+        (responses, talked.is_err())
+    }
+
     fn record_rejected(&self, batch: &Batch, error: Option<ErrorCode>) {
-        self.run.violation(format!("produce to {:?} failed with {error:?}", batch.at));
-        self.run.end(batch.op, Outcome::Info);
+        self.cluster.violation(format!("produce to {:?} failed with {error:?}", batch.at));
+        self.cluster.end(batch.op, Outcome::Info);
     }
 
     fn record_appended(&mut self, batch: Batch, base: i64) {
-        let run = &self.run;
-        if self.client.is_volatile(&batch.at) {
+        let cluster = &self.cluster;
+        if cluster.plan.is_volatile(&batch.at) {
             // The record may be lost until a consumer has read it, and must stay from then on.
-            return run.end(batch.op, Outcome::Info);
+            return cluster.end(batch.op, Outcome::Info);
         }
-        let partition = run.partition_id(&batch.at);
+        let partition = cluster.partition_id(&batch.at);
         for (offset, value) in (base..).zip(&batch.values) {
-            run.history.borrow_mut().acknowledged(batch.op, partition, *value, offset);
+            cluster.history.borrow_mut().acknowledged(batch.op, partition, *value, offset);
         }
-        self.client.on_appended(&batch, base, self.acks);
-        run.end(batch.op, Outcome::Ok);
-        run.acknowledged.set(run.acknowledged.get() + batch.values.len() as u64);
+        // The count searches the disks for a record's plain bytes.
+        if self.acks == ACKS_ALL && self.codec == Codec::None {
+            copies::count(cluster, &batch.at, batch.op, &batch.values);
+        }
+        last_copy::watch(cluster, &batch.at, base, &batch.values, &batch.records);
+        cluster.ledger.borrow_mut().entry(batch.at.clone()).or_default().batches.push(
+            Acknowledged {
+                base_offset: base,
+                values: batch.values.clone(),
+                records: batch.records.clone(),
+                created: batch.created,
+                acknowledged: Instant::now(),
+            },
+        );
+        if !cluster.has(Feature::Memory) || TopicKind::of(&batch.at.0) == TopicKind::Memory {
+            cluster.acknowledgement.notify_waiters();
+        }
+        cluster.end(batch.op, Outcome::Ok);
+        cluster.acknowledged.set(cluster.acknowledged.get() + batch.values.len() as u64);
         if batch.is_idempotent {
             self.last.insert(batch.at, (batch.records, base));
         }
@@ -254,7 +296,7 @@ impl<C: ProduceClient> Sender<C> {
 
     /// Repeats the last batch of a random partition.
     pub async fn repeat_any(&mut self) {
-        let nth = self.run.below(self.last.len().max(1) as u64) as usize;
+        let nth = self.cluster.below(self.last.len().max(1) as u64) as usize;
         if let Some(at) = self.last.keys().nth(nth).cloned() {
             self.repeat(&at).await;
         }
@@ -264,24 +306,24 @@ impl<C: ProduceClient> Sender<C> {
     /// the original offset. Returns false if no leader did.
     pub async fn repeat(&mut self, at: &TopicPartition) -> bool {
         let (records, base) = self.last[at].clone();
-        let op = self.run.begin(self.process, OpKind::Observe);
+        let op = self.cluster.begin(self.process, OpKind::Observe);
         let (values, created) = (Vec::new(), Instant::now());
         let batch = Batch { op, at: at.clone(), values, records, created, is_idempotent: true };
-        let (responses, lost) = self.client.exchange(self.acks, &[vec![batch]]).await;
-        self.run.end(op, Outcome::Info);
+        let (responses, _) = self.exchange(&[vec![batch]]).await;
+        self.cluster.end(op, Outcome::Info);
         match responses.first().map(|responses| responses[0]) {
             Some(BatchResult::Appended(found)) => {
-                self.run.mark("a batch was resent");
+                self.cluster.mark("a batch was resent");
                 if found != base {
                     let what = format!("a resent batch of {at:?} at {base} got offset {found}");
-                    self.run.violation(what);
+                    self.cluster.violation(what);
                 }
             }
-            Some(BatchResult::Error(error)) if !may_retry::<C>(error, false) => {
-                self.run.violation(format!("a resent batch of {at:?} failed with {error:?}"));
+            Some(BatchResult::Error(error)) if !may_retry(error) => {
+                self.cluster.violation(format!("a resent batch of {at:?} failed with {error:?}"));
             }
             _ => {
-                self.client.reset(lost).await;
+                self.client.forget_leaders();
                 return false;
             }
         }
@@ -294,7 +336,7 @@ impl<C: ProduceClient> Sender<C> {
         self.epoch += 1;
         let before = std::mem::take(&mut self.sequences);
         self.last.clear();
-        let Some(at) = before.keys().nth(self.run.below(before.len() as u64) as usize) else {
+        let Some(at) = before.keys().nth(self.cluster.below(before.len() as u64) as usize) else {
             return;
         };
         let at = at.clone();
@@ -308,35 +350,33 @@ impl<C: ProduceClient> Sender<C> {
         self.epoch += 1;
         self.sequences = sequences;
         let op = zombie.op;
-        let (responses, lost) = self.client.exchange(self.acks, &[vec![zombie]]).await;
+        let (responses, _) = self.exchange(&[vec![zombie]]).await;
         match responses.first().map(|responses| responses[0]) {
             Some(BatchResult::Error(Some(ErrorCode::InvalidProducerEpoch))) => {
-                self.run.mark("a batch of an old producer epoch was rejected");
-                self.run.end(op, Outcome::Fail);
+                self.cluster.mark("a batch of an old producer epoch was rejected");
+                self.cluster.end(op, Outcome::Fail);
             }
             Some(BatchResult::Appended(base)) => {
-                self.run.violation(format!("an old producer epoch could append at {base}"));
-                self.run.end(op, Outcome::Info);
+                self.cluster.violation(format!("an old producer epoch could append at {base}"));
+                self.cluster.end(op, Outcome::Info);
             }
-            _ => self.run.end(op, Outcome::Info),
+            _ => self.cluster.end(op, Outcome::Info),
         }
-        self.client.reset(lost).await;
     }
 }
 
-/// Whether the batch may be retried. In a cluster, a batch that follows a retriable failure must get
-/// a retriable error too: a client that gets OUT_OF_ORDER_SEQUENCE_NUMBER may resend the records
-/// under new sequence numbers and duplicate them.
-fn may_retry<C: Requester>(error: Option<ErrorCode>, follows_retry: bool) -> bool {
-    match error {
-        None | Some(ErrorCode::None) => false,
-        Some(ErrorCode::OutOfOrderSequenceNumber) => C::IS_STANDALONE && follows_retry,
-        Some(error) => error.is_retriable(),
-    }
+/// Whether the batch may be retried. A batch that follows a retriable failure must get a retriable
+/// error too: a client that gets OUT_OF_ORDER_SEQUENCE_NUMBER may resend the records under new
+/// sequence numbers and duplicate them.
+fn may_retry(error: Option<ErrorCode>) -> bool {
+    error.is_some_and(|error| {
+        error.is_retriable()
+            && ![ErrorCode::None, ErrorCode::OutOfOrderSequenceNumber].contains(&error)
+    })
 }
 
 /// Sends one Produce request, and returns its header.
-pub async fn send_request(
+async fn send_request(
     connection: &mut Connection,
     acks: i16,
     request: &[Batch],
@@ -353,11 +393,7 @@ pub async fn send_request(
 }
 
 /// The result of each batch of the request.
-pub fn read_results(
-    response: Bytes,
-    header: &RequestHeader,
-    request: &[Batch],
-) -> Vec<BatchResult> {
+fn read_results(response: Bytes, header: &RequestHeader, request: &[Batch]) -> Vec<BatchResult> {
     let response = protocol::decode_response::<ProduceResponse>(response, header.api_version);
     let (_, response) =
         response.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));

@@ -1,12 +1,9 @@
 //! Tests of a crash at each disk operation of writing extents, and of recovering them.
 
-use crate::faults::{check_last_exit, start_with};
-use crate::plan::Plan;
-use crate::run::Run;
-use crate::topics::create_topic;
-use crate::workload::{build, of_size, send_once};
+use super::SoleNode;
+use crate::batches::{build, of_size, send_once};
 use record::ProducerFields;
-use runtime::sim::{Crash, DiskFaults, World};
+use runtime::sim::{Crash, DiskFaults};
 use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,12 +17,12 @@ const CASES: [(Crash, bool); 4] =
 
 /// Writes batches until one is not acknowledged. Returns how many were. In a `memory` topic, every
 /// second batch is too small for an extent, and is acknowledged before its sync.
-async fn write(run: &Run) -> i64 {
+async fn write(run: &SoleNode, memory: bool) -> i64 {
     let mut connection = run.connect().await;
     for offset in 0..BATCHES {
-        let records = match run.plan.memory {
+        let records = match memory {
             true => of_size([10, 2_000][offset as usize % 2]),
-            false => build(&[run.value()], ProducerFields::default(), 2_000),
+            false => build(&[run.cluster.value()], ProducerFields::default(), 2_000),
         };
         let at = ("once".to_owned(), 0);
         match timeout(SETTLE_TIME, send_once(&mut connection, &at, records)).await {
@@ -39,12 +36,17 @@ async fn write(run: &Run) -> i64 {
 /// Crashes the node at its `first` disk change from the first batch on, or after the last batch,
 /// and again at the `second` change after its restart. Then checks the segment. Returns the number
 /// of acknowledged batches, and whether the second change was reached.
-async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i64, bool) {
-    start_with(&run, 1);
-    let configs = run.plan.memory.then(|| ("millrace.durability", "memory".to_owned()));
-    create_topic(&run, "once", 1, Vec::from_iter(configs)).await.expect("a topic");
+async fn crash_twice(
+    run: Rc<SoleNode>,
+    first: u64,
+    second: u64,
+    (crash, memory): (Crash, bool),
+) -> (i64, bool) {
+    run.start(1);
+    let configs = memory.then(|| ("millrace.durability", "memory".to_owned()));
+    run.create_topic("once", 1, Vec::from_iter(configs)).await;
     run.node.crash_at_disk_operation(first, crash);
-    let acknowledged = write(&run).await;
+    let acknowledged = write(&run, memory).await;
     let mut is_reached = false;
     for operation in [Some(second), None] {
         if run.node.is_running() {
@@ -55,14 +57,14 @@ async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i6
         if let Some(operation) = operation {
             run.node.crash_at_disk_operation(operation, crash);
         }
-        start_with(&run, 1);
+        run.start(1);
         is_reached |= timeout(SETTLE_TIME, run.node.ended()).await.is_ok();
     }
     let mut connection = run.connect().await;
     let sent = send_once(&mut connection, &("once".to_owned(), 0), of_size(2_000)).await;
     let Ok((0, last)) = sent else { panic!("the node accepts no batch") };
     // A power cut may take a small batch of a `memory` topic that no extent has followed.
-    let may_lose = run.plan.memory && matches!(crash, Crash::PowerCut);
+    let may_lose = memory && matches!(crash, Crash::PowerCut);
     let kept = acknowledged - if may_lose { acknowledged % 2 } else { 0 };
     assert!((kept..=acknowledged + 1).contains(&last), "{last} after {acknowledged}");
     sleep(SETTLE_TIME).await;
@@ -75,20 +77,18 @@ async fn crash_twice(run: Rc<Run>, first: u64, second: u64, crash: Crash) -> (i6
         position += header.size;
     }
     assert_eq!(position, segment.len(), "crashes at {first} and {second}");
-    check_last_exit(&run);
-    assert!(run.marks.borrow().contains_key("batches bypassed the WAL"));
-    assert_eq!(run.violations.take(), Vec::<String>::new());
+    run.cluster.check_last_exit(0);
+    assert!(run.cluster.marks.borrow().contains_key("batches bypassed the WAL"));
+    assert_eq!(run.cluster.violations.take(), Vec::<String>::new());
     (acknowledged, is_reached)
 }
 
 fn run(first: u64, second: u64, (crash, memory): (Crash, bool)) -> (i64, bool) {
-    let world = World::with_seed(first * 1_000 + second);
-    let extent_bytes_min = if memory { 2_000 } else { 1 };
-    let plan = Plan { checkpoint_ms: 1_000, extent_bytes_min, memory, ..Plan::draw(&world) };
-    let node = world.add_node("node", DiskFaults::default());
-    let run = Run::new(world, node, plan);
-    run.topics.borrow_mut().clear();
-    run.world.run(crash_twice(run.clone(), first, second, crash))
+    let run = SoleNode::for_test(first * 1_000 + second, DiskFaults::default(), |plan| {
+        plan.checkpoint_ms = 1_000;
+        plan.extent_bytes_min = Some(if memory { 2_000 } else { 1 });
+    });
+    run.cluster.world.run(crash_twice(run.clone(), first, second, (crash, memory)))
 }
 
 #[test]
