@@ -31,7 +31,9 @@ def report(reader: Reader) -> list[int]:
 
 
 def orders_so_far() -> int:
-    return (WORK / "orders.jsonl").read_text().count("\n")
+    # The application is a background job, which may not have created its output yet.
+    output = WORK / "orders.jsonl"
+    return output.read_text().count("\n") if output.exists() else 0
 
 
 def await_new_orders(reader: Reader) -> None:
