@@ -14,6 +14,7 @@ use crate::error::{GatewayError, Result};
 use crate::memory::{Access, Memory};
 use crate::otlp::grpc;
 use crate::produce::Producer;
+use crate::read::{FetchPermits, Watches};
 use crate::rejections::Rejections;
 use crate::user::User;
 
@@ -34,6 +35,8 @@ pub(crate) struct Gateway {
     pub consumers: Instances,
     /// For batches that decompress to megabytes, which must not take the permits of producers.
     pub large_reads: Admission,
+    pub fetch_permits: FetchPermits,
+    pub watches: Watches,
     pub memory: Memory,
     pub rejections: Rejections,
 }

@@ -20,6 +20,7 @@ use crate::error::{GatewayError, Result};
 use crate::gauge::Counted;
 use crate::memory::{Access, Memory};
 use crate::produce::Producer;
+use crate::read::{FetchPermits, Watches};
 use crate::rejections::{Rejection, Rejections};
 use crate::user::User;
 use crate::{response, routes, urls};
@@ -60,6 +61,8 @@ pub fn serve(broker: &Broker, registry: &Registry, port: Port) -> Result<(), Str
         consumers: Instances::new(total_bytes),
         // The fewest permits: two batches at a time, and one of each user.
         large_reads: Admission::new(0, WORKERS_MAX),
+        fetch_permits: FetchPermits::new(total_bytes),
+        watches: Watches::default(),
         memory: Memory::of(node, broker.has_tls()),
         rejections: Rejections::new(metrics),
     });

@@ -1,25 +1,22 @@
-//! One Fetch request to one leader, without a session.
+//! Reads at some positions of one leader, with memory that is reserved before the request is sent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, Isolation};
+use client::ClientError;
 use http_server::{Bytes, Charge};
 use metadata::NodeId;
-use protocol::messages::FetchRequest;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::{ErrorCode, Uuid};
+use protocol::ErrorCode;
 
 use super::offsets::{self, OutOfRange};
+use super::permits::Queue;
+use super::request::{self, Wanted};
+use super::watches;
 use crate::error::{GatewayError, Result};
 use crate::memory::Access;
 use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
 
-/// Names topics by id, so that a recreated topic is not read at the old one's offsets.
-const FETCH_VERSION: i16 = 13;
-const WAIT_MS: i32 = 1_000;
 const BYTES_MAX: i32 = 512 << 10;
 /// A fetch with an error returns at once, so the next one is delayed.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
@@ -41,6 +38,8 @@ pub(super) struct Buffer {
 pub(super) struct Fetched {
     pub buffers: Vec<Buffer>,
     pub out_of_range: Vec<OutOfRange>,
+    /// The offsets from which on the leader has had nothing to return.
+    pub ends: Vec<(TopicPartition, i64)>,
     /// An error that another fetch would not change, or a lack of memory.
     pub failure: Option<GatewayError>,
     /// Whether there was an error that another fetch may change.
@@ -59,87 +58,81 @@ impl Fetched {
     }
 }
 
-/// Reads at these positions, and `may_wait` for records. The earlier partitions get the bytes first.
+/// Reads at these positions. If each `is_at_end` of its log, it first waits for a change.
 pub(super) async fn fetch(
     user: &User,
     leader: NodeId,
-    wanted: &[(TopicPartition, i64)],
-    may_wait: bool,
+    wanted: &Wanted,
+    is_at_end: bool,
 ) -> Fetched {
     let mut fetched = Fetched::default();
-    if let Err(error) = fill(&mut fetched, user, leader, wanted, may_wait).await {
+    if let Err(error) = fill(&mut fetched, user, leader, wanted, is_at_end).await {
         fetched.fail(error);
     }
     fetched
 }
 
-fn request(wanted: &[(TopicPartition, i64)], may_wait: bool) -> FetchRequest {
-    let topics = wanted.chunk_by(|a, b| a.0.id == b.0.id).map(|own| {
-        let partitions = own.iter().map(|(partition, offset)| {
-            FetchPartition::default()
-                .with_partition(partition.index)
-                .with_fetch_offset(*offset)
-                .with_partition_max_bytes(BYTES_MAX)
-        });
-        FetchTopic::default()
-            .with_topic_id(Uuid::from_bytes(own[0].0.id.0))
-            .with_partitions(partitions.collect())
-    });
-    FetchRequest::default()
-        .with_isolation_level(Isolation::ReadCommitted as i8)
-        .with_max_wait_ms(if may_wait { WAIT_MS } else { 0 })
-        .with_min_bytes(1)
-        .with_max_bytes(BYTES_MAX)
-        .with_session_epoch(-1)
-        .with_topics(topics.collect())
+/// The size of a response, unless a batch is larger than a body or than its topic allows by now.
+fn expected_bytes_max(user: &User, wanted: &Wanted) -> Result<usize> {
+    let image = user.image()?;
+    let topics = wanted.iter().filter_map(|it| image.topic_by_id(it.0.id));
+    let batch_bytes = topics.map(|it| it.config.max_message_bytes).max().unwrap_or(0);
+    Ok(batch_bytes.min(user.gateway.memory.body_bytes_max).max(BYTES_MAX as usize))
 }
 
 async fn fill(
     fetched: &mut Fetched,
     user: &User,
     leader: NodeId,
-    wanted: &[(TopicPartition, i64)],
-    may_wait: bool,
+    wanted: &Wanted,
+    is_at_end: bool,
 ) -> Result<()> {
-    let request = request(wanted, may_wait);
-    let reservation = user.reservation(Access::Read(&wanted[0].0.topic));
-    // A response that finds no memory is dropped, and fetched again when there is room for it.
+    // A watch has no ACLs, so a user who has lost one gets the error from its own fetch.
+    let may_read =
+        || wanted.chunk_by(|a, b| a.0.id == b.0.id).all(|it| user.may_read(&it[0].0.topic));
+    if is_at_end && may_read() && !watches::has_changed(user, leader, wanted).await? {
+        return Ok(());
+    }
+    let (first, permits) = (&wanted[0].0, &user.gateway.fetch_permits);
+    let permit = permits.acquire(Queue { leader, topic: first.id, is_at_end }).await?;
+    let reservation = user.reservation(Access::Read(&first.topic));
+    let mut bytes = expected_bytes_max(user, wanted)?;
+    // A larger response that finds no memory is dropped, and fetched again when there is room.
     let (response, memory) = loop {
-        let (response, throttle) = user.call(leader, FETCH_VERSION, &request).await?;
+        reservation.await_input(bytes).await?;
+        let (response, throttle) = request::send(user, leader, wanted, 0, BYTES_MAX).await?;
         fetched.pause = throttle;
-        ClientError::check(|| format!("fetch from node {}", leader.0), response.error_code, None)?;
         let all = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let bytes: usize = all.filter_map(|found| found.records.as_ref()).map(Bytes::len).sum();
+        bytes = all.filter_map(|found| found.records.as_ref()).map(Bytes::len).sum();
         match reservation.charge_input(bytes) {
             Ok(memory) => break (response, Arc::new(memory)),
             Err(shortage) if !throttle.is_zero() => return Err(shortage.into()),
-            Err(_) => drop(response),
+            Err(_) => {}
         }
-        reservation.await_input(bytes.max(BYTES_MAX as usize)).await?;
     };
     reservation.shrink(0);
-    let by_id: BTreeMap<_, _> = wanted.iter().map(|it| ((it.0.id.0, it.0.index), it)).collect();
+    drop(permit);
     let mut outside = Positions::new();
-    for topic in response.responses {
-        for found in topic.partitions {
-            let key = (*topic.topic_id.as_bytes(), found.partition_index);
-            let Some(&(partition, offset)) = by_id.get(&key) else { continue };
-            let batches = found.records.unwrap_or_default();
-            let aborted = found.aborted_transactions.into_iter().flatten();
-            match ClientError::check(|| format!("read {partition}"), found.error_code, None) {
-                Ok(()) if batches.is_empty() => {}
-                Ok(()) => fetched.buffers.push(Buffer {
+    for ((partition, offset), found) in request::results(response, wanted) {
+        match ClientError::check(|| format!("read {partition}"), found.error_code, None) {
+            // A log may have records that are still being loaded from the object store.
+            Ok(()) if bytes == 0 => fetched.ends.push((partition.clone(), *offset)),
+            Ok(()) => {
+                fetched.ends.push((partition.clone(), found.last_stable_offset));
+                let aborted = found.aborted_transactions.into_iter().flatten();
+                let batches = found.records.filter(|it| !it.is_empty());
+                fetched.buffers.extend(batches.map(|batches| Buffer {
                     partition: partition.clone(),
                     next: *offset,
                     batches,
                     aborted: aborted.map(|it| (it.producer_id.0, it.first_offset)).collect(),
                     memory: memory.clone(),
-                }),
-                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                    outside.insert(partition.clone(), *offset);
-                }
-                Err(error) => fetched.fail(error.into()),
+                }));
             }
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                outside.insert(partition.clone(), *offset);
+            }
+            Err(error) => fetched.fail(error.into()),
         }
     }
     if !outside.is_empty() {

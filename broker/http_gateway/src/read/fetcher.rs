@@ -35,6 +35,8 @@ pub(crate) struct Fetcher {
     /// Numbers the fetches, because an aborted one may have finished already.
     fetches: u64,
     buffers: Vec<Buffer>,
+    /// See [`Fetched::ends`].
+    ends: Positions,
     /// Numbers the steps of all pages, and has the last of each partition.
     steps: u64,
     last_steps: BTreeMap<TopicPartition, u64>,
@@ -196,8 +198,9 @@ impl Fetcher {
                 stale.task.abort();
             }
         }
-        self.last_steps
-            .retain(|partition, _| positions.is_empty() || positions.contains_key(partition));
+        let is_read = |it: &TopicPartition| positions.is_empty() || positions.contains_key(it);
+        self.last_steps.retain(|partition, _| is_read(partition));
+        self.ends.retain(|partition, _| is_read(partition));
         for (node, wanted) in by_leader {
             let leader = self.leaders.entry(node).or_default();
             if leader.pending.is_some() {
@@ -207,11 +210,12 @@ impl Fetcher {
             let (user, number, not_before) = (user.clone(), self.fetches, leader.not_before);
             let (mut ordered, may_wait) = (wanted.clone(), leader.has_responded);
             ordered.sort_by_key(|it| self.last_steps.get(&it.0));
+            let is_at_end = may_wait && wanted.iter().all(|it| self.ends.get(&it.0) == Some(&it.1));
             let task = self.tasks.spawn_local(async move {
                 if let Some(time) = not_before {
                     sleep_until(time).await;
                 }
-                (node, number, fetch(&user, node, &ordered, may_wait).await)
+                (node, number, fetch(&user, node, &ordered, is_at_end).await)
             });
             let awaited_until = (!may_wait).then(|| Instant::now() + GATHER_TIME_MAX);
             leader.pending = Some(Pending { number, wanted, task, awaited_until });
@@ -230,7 +234,9 @@ impl Fetcher {
         if leader.pending.take_if(|it| it.number == number).is_none() {
             return Ok(Vec::new());
         }
-        let Fetched { mut buffers, mut out_of_range, failure, is_unavailable, pause } = fetched;
+        let Fetched { mut buffers, mut out_of_range, ends, failure, is_unavailable, pause } =
+            fetched;
+        self.ends.extend(ends);
         (leader.has_responded, leader.is_unavailable) = (true, is_unavailable);
         leader.not_before = (!pause.is_zero()).then(|| Instant::now() + pause);
         // Positions may have changed since the fetch was sent, and so may a partition's leader.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use serde_json::json;
 
 use super::consumers::fixture::{Instance, V2};
+use super::events::source::Source;
 use super::http::{Http, NDJSON, padded, stored, values};
 use super::upload::Upload;
 use crate::node::cluster::Cluster;
@@ -16,6 +17,12 @@ const WRITERS: u32 = 4;
 
 fn start() -> Cluster {
     Cluster::start_with(|_| "millrace.gateway.listen=127.0.0.1:0\n".to_owned())
+}
+
+fn start_with_1_gib() -> Cluster {
+    Cluster::start_with(|_| {
+        "millrace.gateway.listen=127.0.0.1:0\nmillrace.memory.bytes=1073741824\n".to_owned()
+    })
 }
 
 fn gateway_of(cluster: &Cluster, node: usize) -> Http {
@@ -155,4 +162,59 @@ fn requests_for_a_topic_that_is_down_leave_room_for_a_healthy_one() {
     };
     let _waiting: Vec<_> = (0..60).map(begin).collect();
     assert_eq!([(); 5].map(|()| write()), [200; 5]);
+}
+
+#[test]
+fn a_leader_does_not_send_a_batch_to_each_viewer_before_that_has_memory_for_it() {
+    let cluster = start_with_1_gib();
+    cluster.create_with("t", 1, 1);
+    let leader = cluster.leader("t", 0);
+    let (http, other) = (gateway_of(&cluster, leader), (leader + 1) % 3);
+    let url = cluster.running[other].as_ref().unwrap().http_url("gateway").unwrap();
+    eventually("the topic", || {
+        (Http::at(url).send("GET /topics/t/partitions/0/offsets", "").status == 200).then_some(())
+    });
+    let mut viewers = [(); 60].map(|()| Source::connect(url, "", &[]).started());
+    http.call("POST /topics/t/records", "7");
+    viewers.iter_mut().for_each(|viewer| assert_eq!(viewer.texts(1), ["7"]));
+    // A paused gateway gets only the responses that it has asked for in advance.
+    cluster.pause(other);
+    http.call("POST /topics/t/records", padded("\"", 100_000) + "\"");
+    let sent_bytes = cluster.metric(leader, "fetch_bytes_total");
+    cluster.resume(other);
+    assert!(sent_bytes < 10 * 100_000, "{sent_bytes}");
+}
+
+#[test]
+fn viewers_of_many_partitions_of_another_node_leave_most_of_its_peer_calls_free() {
+    let cluster = start_with_1_gib();
+    cluster.create_with("t", 480, 1);
+    let http = gateway_of(&cluster, 0);
+    let of_peer: Vec<i64> = eventually("the leaders", || {
+        let partitions = http.send("GET /topics/t/partitions", "").json;
+        let of_peer = partitions.as_array()?.iter().filter(|it| it["leader"] == 2);
+        let of_peer: Vec<_> = of_peer.filter_map(|it| it["partition"].as_i64()).collect();
+        (of_peer.len() > 150).then_some(of_peer)
+    });
+    for partition in &of_peer {
+        let request = format!("GET /topics/t/partitions/{partition}/offsets");
+        eventually("the partition", || (http.send(&request, "").status == 200).then_some(()));
+    }
+    // A request counts when it begins, and a fetch also when it ends.
+    let begun = || {
+        let [all, ended] =
+            ["requests_total", "fetch_requests_total"].map(|it| cluster.metric(1, it));
+        all as i64 - ended as i64
+    };
+    let (before, url) =
+        (begun(), cluster.running[0].as_ref().unwrap().http_url("gateway").unwrap());
+    let open = |it: &i64| Source::connect(url, &format!("partition={it}"), &[]).started();
+    let mut viewers: Vec<_> = of_peer.iter().map(open).collect();
+    for (viewer, partition) in viewers.iter_mut().zip(&of_peer).step_by(10) {
+        http.call(&format!("POST /topics/t/records?partition={partition}"), "7");
+        assert_eq!(viewer.texts(1), ["7"]);
+    }
+    // The other requests are each viewer's lookup of its first offset, and the writes.
+    let waiting = begun() - before - (viewers.len() + viewers.len().div_ceil(10)) as i64;
+    assert!(waiting < 128, "{waiting} of {}", viewers.len());
 }
