@@ -17,6 +17,9 @@ struct Table {
     next_id: u64,
     all: HashMap<u64, Arc<Activity>>,
     by_thread: Vec<usize>,
+    /// The idle connections of the last search with their last progress, the oldest last. A search
+    /// for each new connection would make all threads wait for this table.
+    idle: Vec<(Instant, u64)>,
 }
 
 /// Counts a connection until it is dropped.
@@ -30,7 +33,12 @@ pub(crate) struct OpenConnection {
 
 impl OpenConnections {
     pub fn new(limits: Limits, threads: usize) -> Arc<OpenConnections> {
-        let table = Table { next_id: 0, all: HashMap::new(), by_thread: vec![0; threads] };
+        let table = Table {
+            next_id: 0,
+            all: HashMap::new(),
+            by_thread: vec![0; threads],
+            idle: Vec::new(),
+        };
         Arc::new(OpenConnections { limits, table: Mutex::new(table) })
     }
 
@@ -45,7 +53,7 @@ impl OpenConnections {
     ) -> Option<(OpenConnection, T)> {
         let mut table = self.table();
         if table.all.len() >= self.limits.connections_max {
-            let victim = self.closable(&table)?;
+            let victim = table.next_idle().or_else(|| self.closable(&table))?;
             table.all.remove(&victim)?.close.notify_one();
         }
         let threads = 0..table.by_thread.len();
@@ -75,6 +83,21 @@ impl OpenConnections {
     }
 }
 
+impl Table {
+    /// The connection that has been idle longest.
+    fn next_idle(&mut self) -> Option<u64> {
+        let idle_since = |it: &Arc<Activity>| (it.stage() == Stage::Idle).then(|| it.since());
+        while let Some((since, id)) = self.idle.pop() {
+            if self.all.get(&id).and_then(idle_since) == Some(since) {
+                return Some(id);
+            }
+        }
+        self.idle.extend(self.all.iter().filter_map(|(id, it)| Some((idle_since(it)?, *id))));
+        self.idle.sort_unstable_by(|a, b| b.cmp(a));
+        self.idle.pop().map(|it| it.1)
+    }
+}
+
 impl Drop for OpenConnection {
     fn drop(&mut self) {
         let mut table = self.open.table();
@@ -95,5 +118,19 @@ mod tests {
         assert_eq!(all.iter().map(|it| it.thread).collect::<Vec<_>>(), [1, 0, 2, 1, 0, 2]);
         all.pop();
         assert_eq!(add().thread, 2);
+    }
+
+    #[test]
+    fn one_search_serves_many_evictions_and_spares_connections_that_were_used_since() {
+        let open = OpenConnections::new(Limits { connections_max: 5, ..Limits::default() }, 1);
+        let add = || open.add(0, |_| ()).unwrap().0;
+        let mut all: Vec<_> = (0..6).map(|_| add()).collect();
+        all[1].activity.renew();
+        let _handling = all[2].activity.enter(Stage::Handling);
+        all.push(add());
+        assert_eq!(open.table().idle.iter().map(|it| it.1).collect::<Vec<_>>(), [4]);
+        all.extend([add(), add()]);
+        let is_closed = |id: &u64| !open.table().all.contains_key(id);
+        assert_eq!((0..9).filter(is_closed).collect::<Vec<_>>(), [0, 3, 4, 5]);
     }
 }
