@@ -92,7 +92,7 @@ impl Call {
             memory,
             keyless_partition: self.keyless_partition.clone(),
             query: Vec::new(),
-            content: Content { bytes, was_compressed: false }.into(),
+            content: Content { bytes, was_compressed: self.coding()?.is_some() }.into(),
         }))
     }
 

@@ -16,7 +16,7 @@ use crate::error::{GatewayError, Result};
 /// How much is decompressed between two checks of the limits.
 const STEP_BYTES: usize = 64 << 10;
 /// No size bounds the work: a megabyte of empty blocks takes seconds, and has no output.
-const CPU_TIME_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CPU_TIME_MAX: Duration = Duration::from_secs(2);
 const SNAPPY_STREAM_START: &[u8] = b"\xff\x06\0\0sNaPpY";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +42,20 @@ impl Coding {
             "lz4" => Coding::Lz4,
             _ => return Err(GatewayError::Encoding),
         }))
+    }
+
+    pub fn invalid(self, reason: impl std::fmt::Display) -> GatewayError {
+        let name = format!("{self:?}").to_ascii_lowercase();
+        GatewayError::Invalid(format!("the body is not valid {name}: {reason}"))
+    }
+
+    pub fn error_of(self, error: io::Error) -> GatewayError {
+        match error.kind() {
+            ErrorKind::TimedOut => GatewayError::TooLarge(format!(
+                "the body takes more than {CPU_TIME_MAX:?} to decompress; compress it in larger blocks"
+            )),
+            _ => self.invalid(error),
+        }
     }
 }
 
@@ -70,11 +84,11 @@ impl Read for Input<'_> {
     }
 }
 
-fn cpu_time() -> Duration {
+pub(crate) fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn has_zlib_header(body: &[u8]) -> bool {
+pub(crate) fn has_zlib_header(body: &[u8]) -> bool {
     const DEFLATE_METHOD: u8 = 8;
     matches!(*body, [first, second, ..]
         if first & 0x0f == DEFLATE_METHOD && u16::from_be_bytes([first, second]).is_multiple_of(31))
@@ -101,9 +115,9 @@ impl Job<'_> {
             Coding::Zstd => return self.decode_at_once(Codec::Zstd, body),
             Coding::Lz4 => return self.decode_at_once(Codec::Lz4, body),
         }?;
-        match input.fill_buf().map_err(|error| self.describe(error))? {
+        match input.fill_buf().map_err(|error| self.coding.error_of(error))? {
             [] => Ok(plain),
-            _ => Err(self.invalid("more bytes follow its end")),
+            _ => Err(self.coding.invalid("more bytes follow its end")),
         }
     }
 
@@ -111,7 +125,7 @@ impl Job<'_> {
         let mut plain = Vec::new();
         loop {
             let read = decoder.by_ref().take(STEP_BYTES as u64).read_to_end(&mut plain);
-            match read.map_err(|error| self.describe(error))? {
+            match read.map_err(|error| self.coding.error_of(error))? {
                 0 => return Ok(plain),
                 _ if plain.len() > self.bytes_max => return Err(self.too_large()),
                 bytes => self.memory.grow(bytes)?,
@@ -134,14 +148,14 @@ impl Job<'_> {
                     // the whole body only if it cannot do without the last byte.
                     let shorter = &body[..body.len().saturating_sub(1)];
                     if codec == Codec::Lz4 && decoder.decompress_produced(codec, shorter).is_ok() {
-                        return Err(self.invalid("more bytes follow its first frame"));
+                        return Err(self.coding.invalid("more bytes follow its first frame"));
                     }
                     self.memory.shrink(room - plain.len());
                     return Ok(plain);
                 }
                 Err(CodecError::TooLarge { .. }) if room < self.bytes_max => {}
                 Err(CodecError::TooLarge { .. }) => return Err(self.too_large()),
-                Err(error) => return Err(self.invalid(error)),
+                Err(error) => return Err(self.coding.invalid(error)),
             }
         }
     }
@@ -151,20 +165,6 @@ impl Job<'_> {
         GatewayError::TooLarge(format!(
             "the decompressed body exceeds the limit of {bytes_max} bytes"
         ))
-    }
-
-    fn invalid(&self, reason: impl std::fmt::Display) -> GatewayError {
-        let name = format!("{:?}", self.coding).to_ascii_lowercase();
-        GatewayError::Invalid(format!("the body is not valid {name}: {reason}"))
-    }
-
-    fn describe(&self, error: io::Error) -> GatewayError {
-        match error.kind() {
-            ErrorKind::TimedOut => GatewayError::TooLarge(format!(
-                "the body takes more than {CPU_TIME_MAX:?} to decompress; compress it in larger blocks"
-            )),
-            _ => self.invalid(error),
-        }
     }
 }
 

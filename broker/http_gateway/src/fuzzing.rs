@@ -7,17 +7,23 @@ use http_server::{Budget, Bytes, Request};
 
 use crate::content_coding::{self, Coding};
 use crate::otlp::{SIGNALS, grpc};
-use crate::rest::ObjectEnds;
+use crate::rest::{Decoder, ObjectEnds};
 use crate::{bulk, json, text};
 
 const PLAIN_BYTES_MAX: usize = 1 << 20;
 const RECORD_BYTES_MAX: usize = 100;
 
-/// Decompresses `body` in every coding.
+/// Decompresses `body` in every coding, as a whole and as a stream.
 pub fn decompress_arbitrary(body: &[u8]) -> bool {
     let accepts = |coding: &Coding| {
         let memory = Budget::new(0, Duration::ZERO, drop).reservation(Vec::new());
         let plain = content_coding::decompress(*coding, body, PLAIN_BYTES_MAX, &memory);
+        let stream = Decoder::new(*coding, PLAIN_BYTES_MAX);
+        if let (Some(Ok(streamed)), Ok(plain)) =
+            (stream.map(|it| it.decode_all(body.chunks(7))), &plain)
+        {
+            assert!(streamed == *plain);
+        }
         plain
             .inspect(|it| assert!(it.len() == memory.bytes() && it.len() <= PLAIN_BYTES_MAX))
             .is_ok()

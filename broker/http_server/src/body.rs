@@ -192,6 +192,17 @@ impl BodyReader {
     /// Waits for the next piece. With `until` the body is a stream, whose client does not count as
     /// stalled while the reader is empty.
     pub async fn read(&mut self, until: Option<Instant>) -> Result<Arrival, BodyError> {
+        match self.receive(until).await? {
+            Ok(piece) => self.append(&piece).await.map(|()| Arrival::Piece),
+            Err(arrival) => Ok(arrival),
+        }
+    }
+
+    /// The first half of [`BodyReader::read`], for a caller that decodes each piece.
+    pub async fn receive(
+        &mut self,
+        until: Option<Instant>,
+    ) -> Result<Result<Bytes, Arrival>, BodyError> {
         let is_at_rest = until.is_some() && self.bytes.is_empty();
         if !is_at_rest && self.memory.bytes() > 0 {
             self.memory.depend_on_client(self.began, self.bytes.len(), &self.evicted);
@@ -201,15 +212,7 @@ impl BodyReader {
         if is_at_rest {
             self.began = Instant::now();
         }
-        let arrival = match piece {
-            Ok(Ok(piece)) => self.append(&piece).await.map(|()| Arrival::Piece),
-            Ok(Err(arrival)) => Ok(arrival),
-            Err(error) => Err(error),
-        };
-        if !matches!(arrival, Ok(_) | Err(BodyError::NoMemory(_))) {
-            self.body.abandon();
-        }
-        arrival
+        piece.inspect_err(|_| self.body.abandon())
     }
 
     async fn next_piece(
@@ -233,9 +236,11 @@ impl BodyReader {
         }
     }
 
-    async fn append(&mut self, piece: &[u8]) -> Result<(), BodyError> {
+    /// The second half of [`BodyReader::read`]: adds `piece` to the bytes and to their memory.
+    pub async fn append(&mut self, piece: &[u8]) -> Result<(), BodyError> {
         let length = self.bytes.len() + piece.len();
         if length > self.bytes_max {
+            self.body.abandon();
             return Err(BodyError::TooLarge(self.bytes_max));
         }
         let counted = length.saturating_sub(self.bytes.len().max(self.free_bytes));

@@ -5,6 +5,7 @@
 //! `writer_schemas`. A body is never parsed into a tree, so numbers keep their digits.
 
 mod cluster;
+mod decoder;
 mod formats;
 mod object_ends;
 mod produce_v2;
@@ -12,9 +13,11 @@ mod produce_v3;
 mod records_v3;
 mod routes;
 mod sink;
+mod stream_body;
 mod stream_v3;
 mod topics;
 mod writer_schemas;
 
+pub(crate) use decoder::Decoder;
 pub(crate) use object_ends::ObjectEnds;
 pub(crate) use routes::{route_root, route_v2, route_v3};

@@ -6,6 +6,7 @@ use http_server::{Response, StatusCode};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::decoder::Decoder;
 use super::formats::{Encoding, Format};
 use super::records_v3::{Receipt, read_batch, read_stream};
 use super::sink::{self, Produced};
@@ -21,13 +22,16 @@ const SEPARATOR: &[u8] = b"\r\n";
 
 /// A body without a length is in Confluent's streaming mode.
 pub(super) async fn produce(call: &Arc<Call>, cluster: &str, topic: &str) -> Result<Response> {
-    let is_stream = call.upload.length().is_none() && call.coding()?.is_none();
+    let (coding, has_length) = (call.coding()?, call.upload.length().is_some());
+    let bytes_max = call.user.gateway.memory.body_bytes_max;
+    let decoder = coding.filter(|_| !has_length).and_then(|it| Decoder::new(it, bytes_max));
+    let is_stream = !has_length && (coding.is_none() || decoder.is_some());
     if is_stream {
         call.upload.abandon();
     }
     check(call, cluster)?;
     match is_stream {
-        true => stream_v3::produce(call, cluster, topic).await,
+        true => stream_v3::produce(call, cluster, topic, decoder).await,
         false => produce_whole(call, cluster, topic).await,
     }
 }

@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use futures_util::future::{join, select};
 use http_server::header::HeaderValue;
-use http_server::{Arrival, BodyReader, BodySender, Bytes, Response, streamed};
+use http_server::{Arrival, BodySender, Bytes, Response, streamed};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 
+use super::decoder::Decoder;
 use super::object_ends::ObjectEnds;
 use super::produce_v3::{failure_line, produce_whole};
 use super::records_v3::RECORDS_MAX;
+use super::stream_body::StreamBody;
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::gauge::Counted;
@@ -39,8 +41,13 @@ const UNREAD_GROUP_BYTES: usize = 512;
 /// How long a stream that the gateway ends is still read. A reset could destroy unread results.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
 
-pub(super) async fn produce(call: &Arc<Call>, cluster: &str, topic: &str) -> Result<Response> {
-    let reader = call.upload.reader(&call.memory, call.user.gateway.memory.body_bytes_max);
+pub(super) async fn produce(
+    call: &Arc<Call>,
+    cluster: &str,
+    topic: &str,
+    decoder: Option<Decoder>,
+) -> Result<Response> {
+    let reader = StreamBody::new(call, decoder, call.user.reservation(Access::Write(topic)));
     let mut stream = Stream {
         call: call.clone(),
         cluster: cluster.to_owned(),
@@ -74,7 +81,7 @@ struct Stream {
     call: Arc<Call>,
     cluster: String,
     topic: String,
-    reader: BodyReader,
+    reader: StreamBody,
     objects: ObjectEnds,
     /// Nothing more will be read.
     has_ended: bool,
@@ -170,7 +177,7 @@ impl Stream {
                 }
             }
             let until = due.unwrap_or_else(|| Instant::now() + CHECK_INTERVAL);
-            let arrival = self.reader.read(Some(until)).await?;
+            let arrival = self.reader.read(until).await?;
             if arrival == Arrival::Pause && due.is_none() && self.call.user.is_draining() {
                 return Err(GatewayError::stopping());
             }
@@ -234,14 +241,7 @@ impl Stream {
     }
 
     async fn discard_rest(&mut self) {
-        let until = Instant::now() + DISCARD_TIME_MAX;
-        loop {
-            self.reader.take(self.reader.bytes().len());
-            let arrival = self.reader.read(Some(until)).await;
-            if !matches!(arrival, Ok(Arrival::Piece)) || Instant::now() >= until {
-                return;
-            }
-        }
+        self.reader.discard_rest(Instant::now() + DISCARD_TIME_MAX).await;
     }
 }
 

@@ -1,10 +1,14 @@
 //! The streaming mode of version 3.
 
+use std::io::Write;
+
+use record::Codec;
 use serde_json::{Value, json};
 
 use super::proxy::Proxy;
 use crate::gateway::http::values;
 use crate::gateway::upload::Upload;
+use crate::node::segments::{fetch_batches, headers};
 
 fn record(number: usize) -> String {
     json!({ "value": { "type": "JSON", "data": number } }).to_string()
@@ -44,6 +48,28 @@ fn each_record_is_stored_and_acknowledged_before_the_next_is_sent() {
     assert_eq!(stream.result().unwrap()["value"]["schema_version"], 1);
     stream.send("");
     assert_eq!(stream.result(), None);
+}
+
+#[test]
+fn a_compressed_stream_is_acknowledged_on_arrival_and_stored_compressed() {
+    let proxy = Proxy::start(&[]);
+    let route = format!("POST /v3/clusters/{}/topics/t/records", proxy.cluster_id());
+    let mut stream = Upload::begin(&proxy.v3().with("Content-Encoding", "gzip"), &route);
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let value = json!({ "value": { "type": "STRING", "data": "x".repeat(200_000) } });
+    for offset in 0..3 {
+        encoder.write_all(value.to_string().as_bytes()).and_then(|()| encoder.flush()).unwrap();
+        stream.send(std::mem::take(encoder.get_mut()));
+        if offset == 0 {
+            assert_eq!(stream.status(), 200);
+        }
+        assert_eq!(stream.result().unwrap()["offset"], offset);
+    }
+    let batches = headers(&fetch_batches(&mut proxy.node.connect(), 0).unwrap());
+    assert_eq!(batches[2].attributes.codec().unwrap(), Codec::Gzip);
+    stream.send("");
+    assert_eq!(codes(&mut stream), [400], "the end of the gzip member is missing");
+    assert_eq!(proxy.stored("t").len(), 3);
 }
 
 #[test]
