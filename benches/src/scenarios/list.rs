@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::{
-    Settings, Stage, catch_up, cold_start, curve, failover, fan_out, groups, ingest,
+    Settings, Stage, catch_up, cold_start, curve, failover, fan_out, gateway, groups, ingest,
     many_partitions, many_producers, ping, rejoin, share_group, transactions, unbatched,
 };
 use crate::sample::Sample;
@@ -16,8 +16,8 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 23, 24, 32]
 pub const REMOTE: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 23, 24];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
-    10, 14, 15, 20, 22, 25, 30, 31, 33, 35, 36, 38, 39, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60,
-    61, 62, 65, 66, 70, 71, 72, 75, 77, 78, 79,
+    10, 14, 15, 20, 22, 25, 30, 31, 33, 35, 36, 38, 39, 40, 41, 42, 43, 44, 50, 51, 52, 53, 55, 56,
+    57, 60, 61, 62, 65, 66, 70, 71, 72, 75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -58,6 +58,8 @@ pub fn title(number: u8) -> &'static str {
         40 => "TLS ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
         41 => "TLS handshakes: latency of 2 000 records a second beside 200 handshakes a second",
         42 => "ACLs: broker CPU per produce request without an authorizer and with 10 000 ACLs",
+        43 => "HTTP gateway, 1 GiB budget: 10 000 devices that each post 200 B every 10 s",
+        44 => "HTTP gateway, 1 GiB budget: 1 000 viewers of one topic",
         55 => "bursts of small batches to 4 and 40 topics in turn: resident memory afterwards",
         56 => "256 MiB budget: 10 and 100 producers and as many slow consumers",
         57 => "partition limit: 100 000 and 1 000 000 partitions, created in steps",
@@ -125,7 +127,9 @@ pub fn run_own(
         35 if system == System::Millrace => super::scrape::run(place, settings),
         36 if system == System::Millrace => super::registry::run(place, settings),
         38 if system == System::Millrace => super::console_search::run(place, settings),
-        39 if system == System::Millrace => super::gateway::run(durabilities, place, settings),
+        39 if system == System::Millrace => gateway::bulk::run(durabilities, place, settings),
+        43 if system == System::Millrace => gateway::devices::run(durabilities, place, settings),
+        44 if system == System::Millrace => gateway::viewers::run(durabilities, place, settings),
         65 if system == System::Millrace => super::checkpoints::run(place, settings),
         66 => super::compaction::run(system, place, settings),
         40 => super::encryption::ingest(system, durabilities, place, settings),

@@ -4,3 +4,5 @@ pub mod bursts;
 mod nodes;
 pub mod partition_limit;
 pub mod slow_consumers;
+
+pub use nodes::peak_mib;

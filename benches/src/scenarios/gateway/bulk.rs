@@ -10,9 +10,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use record::BatchBuilder;
 
-use super::{Settings, Stage, ping};
+use super::node::for_each_durability;
 use crate::sample::Sample;
-use crate::systems::{Cluster, Durability, Place, System};
+use crate::scenarios::{Settings, Stage, ping};
+use crate::systems::{Durability, Place};
 use crate::wire::Admin;
 
 const KAFKA_RATE: u32 = 5_000;
@@ -24,23 +25,7 @@ const PARTITIONS: i32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(durabilities: &[Durability], place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    let samples = durabilities.iter().map(|durability| run_one(*durability, place, settings));
-    Ok(samples.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
-}
-
-fn run_one(durability: Durability, place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    let place = &Place { nodes: 1, ..place.clone() };
-    let dir = tempfile::Builder::new().prefix("gateway-").tempdir_in(&place.dir)?;
-    let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
-    // A single node leaves its peer port free.
-    let gateway = cluster.members()[0].peer;
-    cluster.add_settings(&format!("millrace.gateway.listen={gateway}\n"))?;
-    cluster.start()?;
-    cluster.ready()?;
-    let stage = Stage::new(&cluster, System::Millrace, durability, settings, place)?;
-    let samples = measure(stage, gateway).with_context(|| cluster.log_tail())?;
-    cluster.kill()?;
-    Ok(samples)
+    for_each_durability(durabilities, place, settings, "", measure)
 }
 
 fn measure(mut stage: Stage<'_>, gateway: SocketAddr) -> Result<Vec<Sample>> {
