@@ -66,9 +66,11 @@ impl Liveness {
         part
     }
 
-    /// Gives every node a full session; called when this node becomes the metadata leader.
-    pub fn restart_sessions(&self) {
-        self.sessions.take();
+    /// Called when this node becomes the metadata leader.
+    pub fn begin_term(&self) {
+        self.sessions
+            .borrow_mut()
+            .begin_term(self.shard.node.config.session_timeout, Instant::now());
     }
 
     fn record_heartbeat(&self, node: NodeId) {

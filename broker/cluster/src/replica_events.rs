@@ -90,7 +90,7 @@ impl ClusterEvents for ReplicaEvents {
         if change.leadership == Leadership::Ready {
             self.shard.metrics.elections.add(1);
             self.quorum.forget_responses();
-            self.liveness.restart_sessions();
+            self.liveness.begin_term();
             task::spawn(Class::Latency, self.formation.clone().begin_cluster()).detach();
         }
     }

@@ -2,9 +2,10 @@
 //!
 //! A node that is silent for `broker.session.timeout.ms` is fenced by a metadata record: it is
 //! hidden from clients and gets no new replicas. Its replicas remain assigned; Raft continues
-//! without them as long as there is a majority. A new leader begins with empty [`Sessions`], which
-//! gives every unfenced node a full session timeout. A fenced node returns only by a heartbeat or by
-//! registering again, which also starts a full session timeout.
+//! without them as long as there is a majority. A new leader gives every unfenced node a full session
+//! timeout. One that was the leader a moment ago continues to count, or frequent elections would keep
+//! a dead node unfenced. A fenced node returns only by a heartbeat or by registering again, which
+//! also starts a full session timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,27 +18,49 @@ use crate::Change;
 /// The heartbeat interval, unless the config sets a shorter one.
 pub const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// The last heartbeat of each node. A fenced node has an entry only while it sends heartbeats.
+/// What the metadata leader knows of the nodes' heartbeats.
 #[derive(Default)]
-pub struct Sessions(BTreeMap<NodeId, Instant>);
+pub struct Sessions {
+    /// The last heartbeat of each node. A fenced node has an entry only while it sends heartbeats.
+    heard: BTreeMap<NodeId, Instant>,
+    checked_at: Option<Instant>,
+    /// How long each node had been silent at the end of this leader's previous term.
+    earlier_silence: BTreeMap<NodeId, Duration>,
+}
 
 impl Sessions {
     /// Records a heartbeat from `node`.
     pub fn record_heartbeat(&mut self, node: NodeId, now: Instant) {
-        self.0.insert(node, now);
+        self.heard.insert(node, now);
+    }
+
+    /// Called when this node becomes the metadata leader. The time between its terms counts as no
+    /// node's silence, because the heartbeats went elsewhere.
+    pub fn begin_term(&mut self, timeout: Duration, now: Instant) {
+        let heard = std::mem::take(&mut self.heard).into_iter();
+        match self.checked_at.filter(|at| now - *at < timeout) {
+            Some(at) => {
+                self.earlier_silence.extend(heard.map(|(id, last)| (id, at - last.min(at))))
+            }
+            None => self.earlier_silence.clear(),
+        }
     }
 
     /// Finds the nodes to fence and to unfence.
     pub fn check(&mut self, image: &Image, timeout: Duration, now: Instant) -> Fencing {
         let is_back = |at: &Instant| now - *at < timeout.min(3 * HEARTBEAT_INTERVAL_MAX);
-        self.0.retain(|id, at| image.nodes.get(id).is_some_and(|node| !node.fenced || is_back(at)));
+        self.heard
+            .retain(|id, at| image.nodes.get(id).is_some_and(|node| !node.fenced || is_back(at)));
+        self.checked_at = Some(now);
+        let earlier_silence = std::mem::take(&mut self.earlier_silence);
         let (mut fence, mut unfence) = (Vec::new(), Vec::new());
         for (id, node) in &image.nodes {
             if node.fenced {
-                unfence.extend(self.0.contains_key(id).then_some(*id));
+                unfence.extend(self.heard.contains_key(id).then_some(*id));
                 continue;
             }
-            let silent = now - *self.0.entry(*id).or_insert(now);
+            let since = now - earlier_silence.get(id).copied().unwrap_or_default();
+            let silent = now - *self.heard.entry(*id).or_insert(since);
             if silent > timeout {
                 fence.push((*id, silent));
             }
@@ -101,6 +124,23 @@ mod tests {
         assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![]));
         sessions.record_heartbeat(TWO, now);
         assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![TWO]));
+    }
+
+    #[test]
+    fn a_leader_that_keeps_losing_and_winning_elections_still_fences_a_silent_node() {
+        for (gap, is_fenced) in [(TIMEOUT / 9, true), (TIMEOUT * 2, false)] {
+            let (mut sessions, mut now) = (Sessions::default(), Instant::from_nanos(0));
+            let mut fenced = Vec::new();
+            for _ in 0..3 {
+                sessions.begin_term(TIMEOUT, now);
+                assert_eq!(check(&mut sessions, &image(false), now).0, []);
+                fenced = check(&mut sessions, &image(false), now + TIMEOUT * 2 / 5).0;
+                now = now + TIMEOUT * 2 / 5 + gap;
+            }
+            assert_eq!(fenced == [TWO], is_fenced);
+            sessions.begin_term(TIMEOUT, now);
+            assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![]));
+        }
     }
 
     #[test]
