@@ -3,6 +3,7 @@
 //! The catalogs give the topics, offsets and groups. The segments come from a listing, because the
 //! catalogs may be older than the last uploads.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -265,6 +266,8 @@ impl Archive {
         let (store, layout) = (&*self.store, Layout(&self.directory));
         let present = list(store, &layout.topic(topic.id))?;
         let has_dir: BTreeSet<i32> = present.iter().filter_map(|name| name.parse().ok()).collect();
+        let policy = self.catalog.setting(topic, "cleanup.policy");
+        let is_compacted = policy.is_some_and(|it| it.contains("compact"));
         let partition = |index| {
             let dir = layout.partition(topic.id, index);
             let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
@@ -286,14 +289,16 @@ impl Archive {
             };
             let tiered = examine(&dir, segments)?;
             // A topic has both for a while after tiering is turned on or off.
-            let backup = Backup::choose(store, &dir, &generations, reported_upload_end)?;
-            let backup = backup.filter(|it| it.end_offset > tiered.chain.end_offset);
+            let mut backups =
+                Backup::candidates(store, &dir, &generations, reported_upload_end, is_compacted)?;
+            backups.retain(|it| it.end_offset > tiered.chain.end_offset);
+            let examined =
+                backups.into_iter().map(|it| Ok((examine(&it.dir, it.segments.clone())?, it)));
+            let examined = examined.collect::<Result<Vec<_>, ArchiveError>>()?;
+            let best = examined.into_iter().min_by_key(|it| Reverse(it.0.chain.offset_count()));
             let (generation, compacted_end) =
-                backup.as_ref().map(|it| (it.name, it.note.compacted_end)).unzip();
-            let (uploads, dir) = match backup {
-                Some(backup) => (examine(&backup.dir, backup.segments)?, backup.dir),
-                None => (tiered, dir),
-            };
+                best.as_ref().map(|(_, it)| (it.name, it.note.compacted_end)).unzip();
+            let (uploads, dir) = best.map_or((tiered, dir), |(uploads, it)| (uploads, it.dir));
             let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } = uploads;
             let log_start = if self.reads_unknown { start_offset } else { reported.start };
             let missing = [log_start..start_offset, chain.end_offset..reported.end];

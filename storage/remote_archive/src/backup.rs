@@ -20,23 +20,27 @@ pub(crate) struct Backup {
 impl Backup {
     /// The greatest usable one of the generations `names`, which are in order, or else the longest.
     /// `reported_end` is the end of the uploads according to the catalogs.
-    pub fn choose(
+    ///
+    /// Later generations follow it, unless the topic `is_compacted`: one of them may be whole, and
+    /// have lost only the index that says so. With compaction an unfinished one may lack keys.
+    pub fn candidates(
         store: &dyn ObjectStore,
         partition: &str,
         names: &[GenerationName],
         reported_end: i64,
-    ) -> Result<Option<Backup>, ArchiveError> {
-        let mut longest = None::<Backup>;
+        is_compacted: bool,
+    ) -> Result<Vec<Backup>, ArchiveError> {
+        let mut later = Vec::new();
         for &name in names.iter().rev() {
             let backup = Backup::read(store, name.dir(partition), name, reported_end)?;
             if backup.note.is_usable {
-                return Ok(Some(backup));
+                later.retain(|_| !is_compacted && backup.note.compacted_end == 0);
+                later.insert(0, backup);
+                return Ok(later);
             }
-            if backup.end_offset > longest.as_ref().map_or(0, |it| it.end_offset) {
-                longest = Some(backup);
-            }
+            later.push(backup);
         }
-        Ok(longest)
+        Ok(Vec::from_iter(later.into_iter().min_by_key(|it| Reverse(it.end_offset))))
     }
 
     /// An upload after the last index counts only if a catalog shows that it had one: its leader may

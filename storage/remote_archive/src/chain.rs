@@ -70,6 +70,11 @@ impl Chain {
         }
     }
 
+    /// The number of offsets that it holds.
+    pub fn offset_count(&self) -> i64 {
+        self.runs.iter().map(|run| run.offsets.end - run.offsets.start).sum()
+    }
+
     /// Whether any of these offsets is lost, or after the chain's end.
     pub fn lacks_any(&self, offsets: Range<i64>) -> bool {
         let next = self.lost.get(self.lost.partition_point(|it| it.end <= offsets.start));

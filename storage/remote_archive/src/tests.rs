@@ -256,3 +256,18 @@ fn the_greatest_usable_generation_is_restored_up_to_its_last_index() {
     bucket.0.extend(Bucket::of("cC|..").0);
     assert_eq!(bucket.restored(), batches("cC.."), "tiering has overtaken the backup");
 }
+
+#[test]
+fn a_rewrite_whose_last_note_is_lost_replaces_a_generation_that_has_lost_records() {
+    let mut bucket = Bucket::default();
+    bucket.add_generation(1, "..|...", true);
+    let mut bucket = bucket.without(&[0], &[0, 1]);
+    bucket.add_generation(2, "..|...", false);
+    assert_eq!(bucket.restored(), batches("....."));
+
+    let key = Layout("c").topic_catalog();
+    let mut catalog: TopicCatalog = decode_object(&bucket.0[&key]).unwrap();
+    catalog.topics[0].configs.push(("cleanup.policy".to_owned(), "compact".to_owned()));
+    bucket.0.insert(key, encode_object(&catalog));
+    assert_eq!(bucket.restored(), batches(".....")[2..], "that rewrite may lack keys");
+}

@@ -26,6 +26,12 @@ pub struct TopicCatalog {
 }
 
 impl TopicCatalog {
+    /// The value of a topic config, from the topic's overrides or the cluster's defaults.
+    pub fn setting<'a>(&'a self, topic: &'a CatalogTopic, key: &str) -> Option<&'a str> {
+        let found = topic.configs.iter().chain(&self.topic_defaults).find(|it| it.0 == key)?;
+        Some(found.1.trim())
+    }
+
     /// Decodes the object, and whether its cluster also writes a [`ClusterCatalog`]. From format version
     /// 9 on, `true` follows the catalog; earlier readers ignore it.
     pub fn decode(bytes: &[u8]) -> Result<(TopicCatalog, bool), CorruptObject> {

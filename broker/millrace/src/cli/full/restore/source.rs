@@ -261,15 +261,9 @@ fn configs(
     configs
 }
 
-/// A topic's own value of a key, or else the one that it inherited.
-fn setting<'a>(catalog: &'a TopicCatalog, topic: &'a CatalogTopic, key: &str) -> Option<&'a str> {
-    let found = topic.configs.iter().chain(&catalog.topic_defaults).find(|it| it.0 == key)?;
-    Some(found.1.trim())
-}
-
-/// [`setting`] as a number, unless it is negative.
+/// [`TopicCatalog::setting`] as a number, unless it is negative.
 fn limit(catalog: &TopicCatalog, topic: &CatalogTopic, key: &str) -> Option<i64> {
-    setting(catalog, topic, key)?.parse().ok().filter(|value| *value >= 0)
+    catalog.setting(topic, key)?.parse().ok().filter(|value| *value >= 0)
 }
 
 /// Whether the topic was tiered or backed up.
@@ -287,7 +281,7 @@ fn may_have_expired(
     topic: &CatalogTopic,
     partition: &ArchivedPartition,
 ) -> bool {
-    if setting(catalog, topic, "cleanup.policy").is_some_and(|it| !it.contains("delete")) {
+    if catalog.setting(topic, "cleanup.policy").is_some_and(|it| !it.contains("delete")) {
         return false;
     }
     let setting = |key: &str| limit(catalog, topic, key);
