@@ -21,8 +21,9 @@ use crate::systems::{Cluster, Durability, Place, System};
 use crate::wire::{Admin, PartitionBatch, scan};
 
 const KEYS: [i32; 2] = [200_000, 2_000_000];
-/// With the key and the record's framing, 64 bytes.
 const VALUE_BYTES: usize = 44;
+/// With the key and the record's framing.
+pub const RECORD_BYTES: u64 = 64;
 const RECORDS_PER_BATCH: i32 = 2_000;
 const ONE_SEGMENT_BYTES: i32 = 1 << 30;
 pub const SMALL_SEGMENT_BYTES: i32 = 16 << 20;

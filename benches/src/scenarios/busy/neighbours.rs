@@ -108,11 +108,19 @@ impl Neighbour {
                 let topic = ingest::fill(&mut stage, "backlog", bytes)?;
                 site.cluster.evict_from_page_cache(&topic).map(|()| topic)
             }
-            Neighbour::Compaction => run_topics::create("keys", |topic| {
+            Neighbour::Compaction => {
                 let (keys, segment) = (bytes / BYTES_PER_KEY, compaction::SMALL_SEGMENT_BYTES);
-                let nodes = site.place.nodes;
-                compaction::write_twice(&mut stage.admin, topic, nodes, keys.try_into()?, segment)
-            }),
+                let (admin, nodes) = (&mut stage.admin, site.place.nodes);
+                let topic = run_topics::create("keys", |topic| {
+                    compaction::write_twice(admin, topic, nodes, keys.try_into()?, segment)
+                })?;
+                // Millrace's newest records reach the segments with its next checkpoint.
+                let is_flushed = || {
+                    live_bytes(site, &topic) > (2 * keys * compaction::RECORD_BYTES) as f64 * 0.98
+                };
+                testkit::poll(JOB_TIMEOUT, || is_flushed().then_some(())).context("no flush")?;
+                Ok(topic)
+            }
             Neighbour::Uploads => {
                 let topic = stage.topic("tiered", PARTITIONS)?;
                 let segment_bytes = (bytes / 8 / PARTITIONS as u64).clamp(2 << 20, 1 << 30);

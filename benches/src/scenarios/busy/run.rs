@@ -54,6 +54,7 @@ fn run_all(site: &mut Site<'_>, levels: &[Durability], settings: &Settings) -> R
         samples.push(measure(site, Neighbour::Nothing, level, settings)?);
     }
     for neighbour in Neighbour::chosen(&settings.neighbours, site) {
+        eprintln!("    measuring {}", neighbour.name());
         let alone = run_alone(site, neighbour, settings).context(neighbour.name())?;
         for (quiet, &level) in levels.iter().enumerate() {
             let mut sample = measure(site, neighbour, level, settings).context(neighbour.name())?;
