@@ -346,15 +346,19 @@ fn the_next_wal_file_is_ready_in_time_for_a_writer_that_is_faster_than_small_ste
 }
 
 #[test]
-fn an_extent_after_a_placeholder_is_in_a_file_whose_name_is_durable() {
+fn an_extent_after_a_placeholder_waits_for_the_name_of_its_file_to_be_synced() {
     on_a_disk(|node| async move {
         let log = open(&store(), Path::new(DIR), LogConfig::default(), LogState::new(0, NOW));
         let extent = |offset| model::batch(offset, &[NOW], 200, Codec::None);
         assert!(log.write_extent(&[], extent(0), |_| true).await.unwrap());
         log.append_missing(0..5).await.unwrap();
-        assert!(log.write_extent(&[], extent(5), |_| true).await.unwrap());
-        let stable = node.with_disk(|disk| disk.stable("/t-0/00000000000000000005.log"));
-        assert_eq!(stable.as_deref(), Some(&extent(5)[..]));
+        log.mark_checkpointed(&log.sync().await.unwrap());
+        let (path, operation) = (format!("*{DIR}"), DiskOperation::Sync);
+        node.with_disk(|disk| {
+            disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 })
+        });
+        let written = log.write_extent(&[], extent(5), |_| true).await;
+        assert!(written.is_err(), "{written:?}");
     });
 }
 
