@@ -1,4 +1,4 @@
-//! A single node with a gateway, which each scenario starts anew for each durability.
+//! A single node with a gateway. Each scenario starts a new one for each durability.
 
 use std::net::SocketAddr;
 
