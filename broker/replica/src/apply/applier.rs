@@ -213,6 +213,7 @@ impl Applier {
                 if let Some(run) = Run::of(&committed.payload) {
                     self.extent_queues.run_committed(group, &run);
                 }
+                self.extent_queues.entry_committed(&self.wal, committed);
                 self.apply_items(group, &committed.payload, false);
                 if self.is_latency_sensitive(&committed.payload) {
                     self.wal.expect_small_commits();

@@ -2,28 +2,31 @@
 //!
 //! A leader writes a run before it proposes it, so the run waits for the leader's disk. Followers
 //! commit a whole entry without that disk. The leader therefore writes no runs while its disk is
-//! stalled, or is much slower than the majority that commits the same bytes. It compares
-//! the two instead of using a fixed limit, so disks that are equally slow keep their extents.
+//! stalled, or while the followers keep committing entries that its own WAL has yet to sync.
+//!
+//! The time of a run's write is no measure: on a saturated drive it mostly shows the queue, and the
+//! detour would double the load that has caused it.
 
 use std::cell::Cell;
 use std::time::Duration;
 
+use local_store::wal::{Wal, WalPosition};
 use runtime::time::Instant;
 
-/// A write that takes longer is abandoned.
-const WRITE_WAIT_MAX: Duration = Duration::from_millis(500);
-/// A write is slow if it takes this many times as long as the commit, and the margin on top.
-const SLOW_FACTOR: u32 = 2;
-const SLOW_MARGIN: Duration = Duration::from_millis(5);
-/// Consecutive slow writes after which no batch waits for a write.
-const SLOW_WRITES_MAX: u32 = 3;
 /// The time after an abandoned write until the next attempt.
 const BACKOFF: Duration = Duration::from_secs(5);
+/// A shorter wait for the disk is not worth writing every byte twice.
+const SLOW_WRITE_MIN: Duration = Duration::from_millis(5);
+/// A disk is slow once the followers have outrun it with every entry for this long.
+const OUTRUN_MAX: Duration = Duration::from_millis(250);
+/// A WAL with a longer queue lacks bandwidth, of which the detour needs more.
+const QUEUED_BYTES_MAX: u64 = 8 << 20;
 
 /// How a shard's disk compares with those of its followers.
 #[derive(Default)]
 pub(super) struct Detour {
-    slow_writes: Cell<u32>,
+    outrun_since: Cell<Option<Instant>>,
+    is_slow: Cell<bool>,
     abandoned_writes: Cell<usize>,
     backoff_end: Cell<Option<Instant>>,
 }
@@ -31,24 +34,19 @@ pub(super) struct Detour {
 impl Detour {
     /// Whether replicated partitions keep to the WAL now.
     pub fn is_on(&self) -> bool {
-        self.abandoned_writes.get() > 0
+        self.is_slow.get()
+            || self.abandoned_writes.get() > 0
             || self.backoff_end.get().is_some_and(|end| Instant::now() < end)
     }
 
-    /// How long batches wait for their write. On a slow disk the write only measures it.
-    pub fn write_wait_max(&self, has_peers: bool) -> Duration {
-        let is_slow = has_peers && self.slow_writes.get() >= SLOW_WRITES_MAX;
-        if is_slow { Duration::ZERO } else { WRITE_WAIT_MAX }
-    }
-
-    /// A write that took `write_time` is slow if its batches commit faster than this.
-    pub fn fast_commit_time(write_time: Duration) -> Duration {
-        write_time.saturating_sub(SLOW_MARGIN) / SLOW_FACTOR
-    }
-
-    /// Records the comparison of one write with its commit.
-    pub fn note_write(&self, is_slow: bool) {
-        self.slow_writes.update(|count| if is_slow { count.saturating_add(1) } else { 0 });
+    /// Learns from the commit of a large entry that this shard has proposed at `position`.
+    pub fn note_commit(&self, wal: &Wal, position: WalPosition) {
+        let is_outrun = wal.durable_end().sequence <= position.sequence
+            && wal.last_write_time() >= SLOW_WRITE_MIN
+            && wal.queued_bytes() <= QUEUED_BYTES_MAX;
+        let since = is_outrun.then(|| self.outrun_since.get().unwrap_or_else(Instant::now));
+        self.outrun_since.set(since);
+        self.is_slow.set(since.is_some_and(|since| since.elapsed() >= OUTRUN_MAX));
     }
 
     /// Keeps the detour on until `write` ends, and for a while afterwards.

@@ -25,6 +25,7 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
+use crate::extents::stall::unless_stalled;
 use crate::format::entry::Run;
 use crate::format::run_ref::RunRef;
 use crate::handles::raft::Raft;
@@ -33,7 +34,7 @@ use crate::partitions::table::Partitions;
 
 /// The most extents that a shard writes at a time as a follower.
 const WRITES_MAX: usize = 8;
-/// How long a round waits for its writes, so that one partition's files cannot stall its group.
+/// How long a round waits for stalled writes, so that one partition's files cannot stop its group.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long after its arrival a run may wait for the commit of the batches before it.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(200);
@@ -268,7 +269,7 @@ impl Follower {
             };
             task::spawn(Class::Latency, write).detach();
         }
-        let _ = timeout(WRITE_WAIT_MAX, running.acquire(count)).await;
+        unless_stalled(WRITE_WAIT_MAX, running.acquire(count)).await;
         stored.take().unwrap_or_default()
     }
 

@@ -30,6 +30,7 @@
 //! | `queue.rs` | decides which batches are queued |
 //! | `writer.rs` | empties a queue into extents and inline entries |
 //! | `detour.rs` | keeps runs from waiting for a leader's slow disk |
+//! | `stall.rs` | when a write is abandoned |
 //! | `follower.rs` | writes the runs that a leader sends |
 //! | `buffer.rs` | the aligned copy of an extent |
 //! | `uncommitted.rs` | finds the extents of a leader that was replaced |
@@ -42,6 +43,7 @@ mod buffer;
 mod detour;
 pub(crate) mod follower;
 pub(crate) mod queue;
+mod stall;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use config::Durability;
 use context::{Images, ShardContext};
 use local_store::log::SegmentPosition;
+use local_store::wal::Wal;
 use metadata::{FormatVersion, RaftGroupId};
 use partition::PartitionState;
-use raft_group::{Term, WindowFull};
+use raft_group::{Committed, Term, WindowFull};
 use record::{BatchHeader, Validated};
 use runtime::fs::AlignedBuf;
 use runtime::task::{self, Class};
@@ -154,6 +155,17 @@ impl ExtentQueues {
         stages.first_run_in_flush.take_if(|(number, _)| *number != flush);
         stages.first_run_in_flush.get_or_insert((flush, run.base_offset));
         self.state.replayed_bytes.update(|replayed| replayed + run.batches.len() as u64);
+    }
+
+    /// Compares this shard's disk with the majority that has committed an inline entry.
+    pub fn entry_committed(&self, wal: &Wal, committed: &Committed) {
+        let min = self.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX);
+        if committed.payload.len() >= min / STARTING_BATCH_DIVISOR
+            && committed.ticket.is_some()
+            && self.images.borrow().voters(committed.raft_group).len() > 2
+        {
+            self.state.detour.note_commit(wal, committed.position);
+        }
     }
 
     /// The offset from which the current flush must leave a partition's batches to the next one.

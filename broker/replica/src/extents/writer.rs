@@ -12,12 +12,11 @@ use futures_util::future::join;
 use local_store::log::SegmentPosition;
 use raft_group::{Durability, EntryKind, ProposeError, StoredPayload};
 use runtime::fs::AlignedBuf;
-use runtime::task::{self, Class};
-use runtime::time::{Instant, timeout};
+use runtime::time::timeout;
 
 use crate::extents::buffer::ExtentBuffer;
-use crate::extents::detour::Detour;
 use crate::extents::queue::ExtentQueues;
+use crate::extents::stall::unless_stalled;
 use crate::format::entry::{self, ItemKind};
 use crate::format::extent_ref::ExtentRef;
 use crate::format::run_ref::RunRef;
@@ -28,6 +27,8 @@ const EXTENT_BYTES_MAX: usize = 4 << 20;
 const EXTENT_BATCHES_MAX: usize = 1024;
 /// A partition's credit is at most this many times the minimum size of an extent.
 const CREDIT_EXTENTS_MAX: usize = 8;
+/// How long batches wait for a stalled write.
+const WRITE_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A writer that waits for another's write checks this often whether it may still write.
 const PERMIT_RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A waiting writer checks this often whether its partition or Raft group was removed.
@@ -59,12 +60,6 @@ pub(super) async fn run_writer(queues: Rc<ExtentQueues>, partition: Rc<Partition
     }
     queues.state.progress.notify_waiters();
     queues.raft.wake_window_waiters();
-}
-
-async fn wait_committed(queues: &ExtentQueues, partition: &Partition, offset: i64) {
-    while partition.state.borrow().high_watermark() <= offset {
-        queues.state.wait().await;
-    }
 }
 
 impl Writer<'_> {
@@ -174,53 +169,26 @@ impl Writer<'_> {
         self.queues.images.borrow().voters(self.partition.state.borrow().group()).len() > 1
     }
 
-    /// Returns whether the batches have left the queue. If the write takes too long and the group
+    /// Returns whether the batches have left the queue. If the write stalls and the group
     /// has peers, the whole queue goes into inline entries meanwhile.
     async fn write_unless_slow(&self, front: QueueFront) -> bool {
-        let (detour, has_peers) = (&self.queues.state.detour, self.has_peers());
-        let last_offset = self.partition.extents.stages().queued[front.batches - 1].base_offset;
-        let (began, is_abandoned) = (Instant::now(), Cell::new(false));
+        let (detour, is_abandoned) = (&self.queues.state.detour, Cell::new(false));
         let mut write = pin!(self.write_extent(front, &is_abandoned));
-        if let Ok(is_proposed) = timeout(detour.write_wait_max(has_peers), write.as_mut()).await {
-            if is_proposed && has_peers {
-                self.compare_with_commit(began.elapsed(), last_offset);
-            }
+        if let Some(is_proposed) = unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await {
             return is_proposed;
         }
-        if !has_peers {
+        if !self.has_peers() {
             // Replicated partitions may be waiting for this write's permit.
             return detour.during(write).await;
         }
         is_abandoned.set(true);
-        let write_time = async {
-            detour.during(write).await;
-            began.elapsed()
-        };
-        let commit_time = async {
-            let began = Instant::now();
+        let append_all = async {
             while self.next_offset().is_some() {
                 self.append_inline().await;
             }
-            let committed = wait_committed(self.queues, self.partition, last_offset);
-            timeout(RECHECK_INTERVAL, committed).await.map_or(Duration::MAX, |()| began.elapsed())
         };
-        let (write_time, commit_time) = join(write_time, commit_time).await;
-        detour.note_write(commit_time < Detour::fast_commit_time(write_time));
+        join(detour.during(write), append_all).await;
         true
-    }
-
-    /// Finds out in the background whether the write of a run that was just proposed was slow.
-    fn compare_with_commit(&self, write_time: Duration, last_offset: i64) {
-        let fast = Detour::fast_commit_time(write_time);
-        if fast.is_zero() {
-            return self.queues.state.detour.note_write(false);
-        }
-        let (queues, partition) = (self.queues.clone(), self.partition.clone());
-        let compare = async move {
-            let committed = timeout(fast, wait_committed(&queues, &partition, last_offset)).await;
-            queues.state.detour.note_write(committed.is_ok());
-        };
-        task::spawn(Class::Latency, compare).detach();
     }
 
     /// Returns whether the batches are in the Raft log.

@@ -26,7 +26,7 @@ use crate::fs::{
 
 /// From this size on a write is worth three calls instead of one. While small commits flow every
 /// bulk write is direct, because only a direct write keeps its place in the queue until it is done.
-const DIRECT_BYTES_MIN: usize = 256 << 10;
+const DIRECT_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
 
 /// Gather buffers kept for reuse; more exist only while more writes are in flight.
 const GATHERED_MAX: usize = 2;

@@ -45,6 +45,7 @@ pub struct Wal {
     writing: Cell<bool>,
     expects_small_commits: Cell<bool>,
     may_block: Cell<bool>,
+    last_write_time: Cell<Duration>,
     pub(super) supply: FileSupply,
     pub(super) staging: Staging,
     write_observer: OnceCell<Box<dyn Fn(Duration)>>,
@@ -92,6 +93,7 @@ impl Wal {
             writing: Cell::new(false),
             expects_small_commits: Cell::new(false),
             may_block: Cell::new(true),
+            last_write_time: Cell::default(),
             supply: FileSupply::default(),
             write_observer: OnceCell::new(),
             staging,
@@ -244,7 +246,7 @@ impl Wal {
             handle.expect_small_commits();
         }
         let frames = chunk.frames.len() as u64;
-        let observed = self.write_observer.get().map(|observer| (observer, Instant::now()));
+        let began = Instant::now();
         let written = match load {
             _ if Mutant::WalWriteNotAwaited.is_on() => {
                 let write = async move { handle.write_durable(chunk.offset, chunk.frames).await };
@@ -254,8 +256,9 @@ impl Wal {
             ShardLoad::Idle => handle.write_durable_alone(chunk.offset, chunk.frames).await,
             ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
         };
-        if let Some((observer, began)) = observed {
-            observer(began.elapsed());
+        self.last_write_time.set(began.elapsed());
+        if let Some(observer) = self.write_observer.get() {
+            observer(self.last_write_time());
         }
         if let Err(error) = written
             && !Mutant::WalErrorIgnored.is_on()
@@ -302,6 +305,11 @@ impl Wal {
     /// Reports the latency of every durable write to `observer`. Only the first call has an effect.
     pub fn observe_writes(&self, observer: impl Fn(Duration) + 'static) {
         self.write_observer.get_or_init(|| Box::new(observer));
+    }
+
+    /// How long the last durable write took.
+    pub fn last_write_time(&self) -> Duration {
+        self.last_write_time.get()
     }
 
     /// Counters since the stream was started.

@@ -35,6 +35,15 @@ struct State {
     large_commits_ended: u64,
     /// [`Scheduler::saturations`] at the end of the last small commit.
     saturations_seen: u64,
+    last_piece_end: Option<Instant>,
+}
+
+impl State {
+    fn release(&mut self, ticket: Ticket) {
+        if self.scheduler.release(ticket) {
+            self.last_piece_end = Some(Instant::now());
+        }
+    }
 }
 
 /// The state of a drive's queue.
@@ -46,6 +55,8 @@ pub struct DriveStats {
     pub budget_bytes: u64,
     /// The latency of a small commit on the idle drive; `None` before the first.
     pub commit_floor: Option<Duration>,
+    /// When the drive last completed a piece of queued work.
+    pub last_piece_end: Option<Instant>,
     /// The WAL's writes, which never wait.
     pub commits: ClassStats,
     /// The work of each class of [`IoClass::ALL`].
@@ -60,6 +71,7 @@ pub fn drive_stats() -> Vec<DriveStats> {
             device,
             budget_bytes: state.budget.bytes(),
             commit_floor: state.budget.floor(),
+            last_piece_end: state.last_piece_end,
             commits: state.commits,
             classes: IoClass::ALL.map(|class| state.scheduler.stats(class)),
         }
@@ -121,7 +133,7 @@ impl DriveQueue {
     pub(super) fn submit(&self, previous: Option<Ticket>, class: IoClass, bytes: u64) -> Ticket {
         let mut state = self.current();
         if let Some(previous) = previous {
-            state.scheduler.release(previous);
+            state.release(previous);
         }
         let ticket = state.scheduler.submit(class, bytes);
         dispatch(state);
@@ -134,7 +146,7 @@ impl DriveQueue {
 
     pub(super) fn release(&self, ticket: Ticket) {
         let mut state = self.state();
-        state.scheduler.release(ticket);
+        state.release(ticket);
         dispatch(state);
     }
 
