@@ -7,14 +7,17 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::TopicClass;
 use context::{Images, Sharded};
-use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, node_of, replica_of};
+use metadata::{
+    Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, class_of, node_of, replica_of,
+};
 use raft_group::{
     Message, MessageBatch, RaftOptions, ReplicaId, StepError, Transport, decode_messages,
     is_progress,
 };
 use replica::{Follower, LeaderTracker, Raft};
-use rpc::{BadMessage, Body, PeerId};
+use rpc::{BadMessage, Body, Lane, PeerId};
 use runtime::time::{Instant, sleep};
 
 use crate::entry_admission::EntryAdmission;
@@ -24,10 +27,10 @@ use crate::metadata_writer::MetadataWriter;
 use crate::peers::Peers;
 use crate::quorum::QuorumMonitor;
 
-/// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
+/// Sends Raft messages, one frame per connection and iteration of the commit loop.
 pub struct PeerTransport {
     peers: Weak<Peers>,
-    batches: BTreeMap<PeerId, MessageBatch>,
+    batches: BTreeMap<(PeerId, Lane), MessageBatch>,
 }
 
 impl PeerTransport {
@@ -43,27 +46,31 @@ impl Transport for PeerTransport {
         let Some(to) = node_of(ReplicaId(message.to)) else { return };
         let Some(host) = peers.host_on(to, group) else { return };
         let peer = PeerId { node: to.0, shard: host };
-        let batch = self.batches.entry(peer).or_default();
+        let lane = match class_of(group) {
+            TopicClass::Standard => Lane::Standard,
+            TopicClass::Latency => Lane::Latency,
+        };
+        let batch = self.batches.entry((peer, lane)).or_default();
         batch.push(group, &message);
         if batch.is_full() {
-            send_batch(connections, peer, batch);
+            send_batch(connections, peer, lane, batch);
         }
     }
 
     fn flush(&mut self) {
         let Some(peers) = self.peers.upgrade() else { return };
         let Some(connections) = peers.connections() else { return };
-        for (peer, batch) in &mut self.batches {
+        for ((peer, lane), batch) in &mut self.batches {
             if !batch.is_empty() {
-                send_batch(connections, *peer, batch);
+                send_batch(connections, *peer, *lane, batch);
             }
         }
     }
 }
 
-fn send_batch(connections: &rpc::Peers, peer: PeerId, batch: &mut MessageBatch) {
+fn send_batch(connections: &rpc::Peers, peer: PeerId, lane: Lane, batch: &mut MessageBatch) {
     let (pieces, sum) = batch.take_body();
-    if let Err(error) = connections.send(peer, RAFT, Body::with_sum(pieces, sum)) {
+    if let Err(error) = connections.send_on(lane, peer, RAFT, Body::with_sum(pieces, sum)) {
         tracing::trace!(%peer, %error, "failed to send Raft messages");
     }
 }

@@ -14,4 +14,5 @@ pub enum KeyFormat {
     V5,
     V7,
     V9,
+    V11,
 }

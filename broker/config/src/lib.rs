@@ -83,7 +83,9 @@ pub use share_config::{
 pub use socket_listeners::SocketListener;
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiering::{BACKUP_KEY, RemoteConfig, SECRETS_KEY, TIERING_KEY, TopicTiering};
-pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
+pub use topic_config::{
+    CleanupPolicy, CompressionType, Durability, TimestampType, TopicClass, TopicConfig,
+};
 pub use topic_keys::{topic_key, topic_keys};
 pub use topic_list::TopicList;
 pub use topic_overrides::TopicOverrides;

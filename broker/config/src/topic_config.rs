@@ -17,6 +17,13 @@ pub enum Durability {
     Memory,
 }
 
+/// Topics of different classes share neither a Raft group nor a connection between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TopicClass {
+    Standard,
+    Latency,
+}
+
 /// If both are false, all data is kept forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
@@ -46,6 +53,7 @@ pub enum TimestampType {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     pub durability: Durability,
+    pub class: TopicClass,
     pub segment_bytes: u64,
     pub segment_ms: i64,
     pub segment_jitter_ms: i64,
@@ -104,6 +112,10 @@ impl TopicConfig {
             durability: match view.text("millrace.durability").as_str() {
                 "memory" => Durability::Memory,
                 _ => Durability::Disk,
+            },
+            class: match view.text("millrace.class").as_str() {
+                "latency" => TopicClass::Latency,
+                _ => TopicClass::Standard,
             },
             segment_bytes: view.size(match view.value("internal.segment.bytes") {
                 Some(_) => "internal.segment.bytes",

@@ -4,7 +4,7 @@
 
 use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
-use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9};
+use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9, V11};
 use crate::schema_validation::STRATEGIES;
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -98,6 +98,8 @@ const KEYS: &[Key] = &[
     string("millrace.durability", V1).default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
     // Described only where they are set, so that other topics look as they do in Kafka.
+    string("millrace.class", V11).default("standard").valid(OneOf(&["standard", "latency"])).internal()
+        .applied("latency replicates the topic apart from standard topics, so that their large batches do not delay its records."),
     list("millrace.leader.racks", V9).default("").internal()
         .applied("The racks that lead the topic's partitions, in order of preference; empty for no preference."),
     boolean("confluent.key.schema.validation", V4).default("false").internal()

@@ -2,9 +2,9 @@
 //!
 //! The partitions of a Raft group share its leader. A partition therefore changes its leader alone
 //! by a reassignment to a group with the same voters in another order, which copies no data. Every
-//! replica takes part in that, so all must be in sync.
+//! replica takes part in that, so all must be in sync. A topic changes its class in the same way.
 
-use metadata::{Image, MetadataRecord, NodeId, PartitionId, PartitionPlacement, Placer};
+use metadata::{Image, MetadataRecord, NodeId, PartitionId, PartitionPlacement, Placer, class_of};
 
 use crate::Change;
 use crate::maintenance::name_of;
@@ -37,7 +37,7 @@ pub enum LeaderMoveError {
 pub struct PinProgress {
     /// The reassignments that begin.
     pub begun: usize,
-    /// The other partitions whose replicas are not in the order of their pin.
+    /// The other partitions that are not where their pin and their class want them.
     pub waiting: usize,
 }
 
@@ -89,15 +89,18 @@ fn plan_leader_move(
     Ok(records)
 }
 
-/// Reorders the replicas of pinned partitions that are not in the order of their racks. Visits every
-/// pinned partition, so call it off the shard.
+/// Reorders the replicas of pinned partitions that are not in the order of their racks, and moves
+/// partitions to groups of their topic's class. Visits every pinned partition, so call it off the shard.
 pub fn follow_pins(image: &Image) -> Change<PinProgress> {
     let (mut placer, mut begun, mut waiting) = (Placer::new(image), Vec::new(), 0);
-    for topic in image.pinned_topics() {
-        let racks = &topic.config.leader_racks;
+    let unpinned = image.topics_changing_class().filter(|it| it.config.leader_racks.is_empty());
+    for topic in image.pinned_topics().chain(unpinned) {
+        let (racks, class) = (&topic.config.leader_racks, topic.config.class);
         for (index, partition) in (0..).zip(topic.partitions.iter()) {
             let (from, voters) = (partition.group, image.voters(partition.group));
-            if voters.is_sorted_by_key(|node| image.rack_rank(racks, *node)) {
+            if class_of(from) == class
+                && voters.is_sorted_by_key(|node| image.rack_rank(racks, *node))
+            {
                 continue;
             }
             // A replica that is about to stop would hold the reassignment up.
@@ -107,7 +110,7 @@ pub fn follow_pins(image: &Image) -> Change<PinProgress> {
                 && image.placement(topic, index).is_some_and(|it| is_healthy(image, &it));
             let to = may_move.then(|| {
                 placer.begin_topic(Some(topic));
-                placer.place_reassignment(from, &image.in_pinned_order(racks, voters))
+                placer.place_in_class(from, &image.in_pinned_order(racks, voters), class)
             });
             match to.flatten() {
                 Some(to) => {

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use config::TopicClass;
 use controller::{
     Change, LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, PinProgress,
     check_spares_maintenance, disable_maintenance, enable_maintenance, follow_pins, move_leader,
 };
 use metadata::{
     BrokerRecord, ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, NodeId,
-    PartitionId, PartitionRecord, RaftGroupId, TopicId, place_partitions,
+    PartitionId, PartitionRecord, Placer, RaftGroupId, TopicId, class_of, left_over_groups,
+    place_partitions,
 };
 
 const TOPIC: TopicId = TopicId([7; 16]);
@@ -213,6 +215,44 @@ fn a_pin_reorders_the_replicas_of_healthy_partitions_once() {
         [Some(ids(&[3, 2, 1])), None, None, None]
     );
     assert_eq!(commit(&mut image, follow_pins), PinProgress { begun: 0, waiting: 2 });
+}
+
+#[test]
+fn partitions_follow_their_topics_class_and_leave_its_groups_to_be_retired() {
+    let mut image = cluster(&[&[1, 2, 3], &[1, 2, 3]]);
+    let mut change_to = |class: &str| {
+        let changes =
+            vec![ConfigChange { key: "millrace.class".into(), value: Some(class.into()) }];
+        let resource = ConfigResource::Topic(TOPIC);
+        image.apply(&MetadataRecord::AlterConfig { resource, changes }).unwrap();
+        assert_eq!(commit(&mut image, follow_pins), PinProgress { begun: 2, waiting: 0 });
+        let [group, other] = [0, 1].map(|index| {
+            assert_eq!(target(&image, index), Some(ids(&[1, 2, 3])));
+            let group = image.reassignment_of(PartitionId { topic: TOPIC, index }).unwrap().to;
+            let (topic, partition) = (TOPIC, PartitionRecord { group, epoch_base: 0 });
+            let seal = MetadataRecord::SealReassignment { topic, index, at: 0 };
+            let finish = MetadataRecord::FinishReassignment { topic, index, partition };
+            image.apply_all(&[seal, finish]).unwrap();
+            image.groups[&group].leader = Some(NodeId(1));
+            group
+        });
+        assert_eq!((class_of(group), image.topics_changing_class().count()), (class_of(other), 0));
+        let mut placer = Placer::new(&image);
+        let moved = placer.place_reassignment(group, &ids(&[4, 5, 6])).unwrap();
+        let balanced = placer.place_in_slot(group, &ids(&[2, 3, 4]), 0).unwrap();
+        placer.begin_topic(image.topic("t").map(|it| &**it));
+        let added = placer.place(3).unwrap().group;
+        assert_eq!([moved, balanced, added].map(class_of), [class_of(group); 3]);
+        placer.begin_topic(None);
+        assert_eq!(
+            class_of(placer.place_on(&ids(&[1, 2, 3])).unwrap().group),
+            TopicClass::Standard
+        );
+        group
+    };
+    let groups = [change_to("latency"), change_to("standard")];
+    assert_eq!(groups.map(class_of), [TopicClass::Latency, TopicClass::Standard]);
+    assert!(left_over_groups(&image).contains(&groups[0]));
 }
 
 #[test]

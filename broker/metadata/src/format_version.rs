@@ -41,8 +41,10 @@ impl FormatVersion {
     pub const V9: FormatVersion = FormatVersion(9);
     /// Adds segments whose deleted records are freed in place.
     pub const V10: FormatVersion = FormatVersion(10);
+    /// Adds `millrace.class`, with its Raft groups and peer connections.
+    pub const V11: FormatVersion = FormatVersion(11);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V10;
+    pub const LATEST: FormatVersion = FormatVersion::V11;
 }
 
 impl From<KeyFormat> for FormatVersion {
@@ -54,6 +56,7 @@ impl From<KeyFormat> for FormatVersion {
             KeyFormat::V5 => FormatVersion::V5,
             KeyFormat::V7 => FormatVersion::V7,
             KeyFormat::V9 => FormatVersion::V9,
+            KeyFormat::V11 => FormatVersion::V11,
         }
     }
 }

@@ -16,6 +16,7 @@ mod extensions;
 mod format_version;
 #[cfg(test)]
 mod golden_tests;
+mod group_class;
 mod group_leaders;
 mod group_partitions;
 mod ids;
@@ -50,6 +51,7 @@ pub use delta::{ImageDelta, TopicChange};
 pub use drives::DriveRecord;
 pub use extensions::{Extensions, FormatError};
 pub use format_version::FormatVersion;
+pub use group_class::class_of;
 pub use group_leaders::{LeaderAnnouncement, RaftGroupView};
 pub use group_partitions::GroupPartitions;
 pub use ids::{

@@ -16,6 +16,7 @@ use imbl::{GenericHashMap, OrdMap, OrdSet};
 use runtime::collections::BuildHasher;
 
 use crate::delta::{TopicChange, changed_entries};
+use crate::group_class::class_of;
 use crate::group_partitions::GroupPartitions;
 use crate::ids::{PartitionId, TopicId};
 use crate::image::Topic;
@@ -62,6 +63,8 @@ pub(crate) struct Topics {
     compaction_lags: OrdSet<(i64, TopicId)>,
     /// The topics whose leaders are pinned to racks.
     pinned: OrdSet<TopicId>,
+    /// The topics with a partition in a group of another class than theirs.
+    in_other_class: OrdSet<TopicId>,
     pub(crate) defaults: Arc<BrokerValues>,
     /// Shared by all topics without overrides.
     default_config: Arc<TopicConfig>,
@@ -89,6 +92,7 @@ impl Topics {
             by_group: GroupPartitions::default(),
             compaction_lags: OrdSet::new(),
             pinned: OrdSet::new(),
+            in_other_class: OrdSet::new(),
             default_config: Arc::new(TopicConfig::resolve(&TopicOverrides::default(), &defaults)),
             defaults,
         }
@@ -139,9 +143,9 @@ impl Topics {
         self.pinned.iter().filter_map(|id| self.by_id(*id))
     }
 
-    /// The racks of a topic without its own `millrace.leader.racks`.
-    pub(crate) fn default_leader_racks(&self) -> &[String] {
-        &self.default_config.leader_racks
+    /// The topics with a partition in a group of another class than theirs, by id.
+    pub(crate) fn in_other_class(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.in_other_class.iter().filter_map(|id| self.by_id(*id))
     }
 
     /// The config of a topic with these overrides.
@@ -193,6 +197,7 @@ impl Topics {
             }
             self.compaction_lags.remove(&(topic.config.max_compaction_lag_ms, id));
             self.pinned.remove(&id);
+            self.in_other_class.remove(&id);
         }
         if let Some(topic) = &after {
             let version = || Version(topic.clone());
@@ -205,6 +210,9 @@ impl Topics {
             }
             if !topic.config.leader_racks.is_empty() {
                 self.pinned.insert(id);
+            }
+            if topic.partitions.iter().any(|it| class_of(it.group) != topic.config.class) {
+                self.in_other_class.insert(id);
             }
         }
         let change = TopicChange { id, before: before.as_ref(), after: after.as_ref() };

@@ -21,6 +21,16 @@ impl std::fmt::Display for PeerId {
     }
 }
 
+/// One of the connections to a peer shard. A frame waits only for earlier ones of its own lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// For small messages that must not wait for bulk data. A node before format version 11 would
+    /// take this connection for a replacement of the other.
+    Latency,
+    /// For all calls, and all other messages.
+    Standard,
+}
+
 /// A future of a handler; runs on the shard that received the call.
 pub type HandlerFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
@@ -30,7 +40,7 @@ pub type HandlerFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 /// `Peers` owns the handler. A handler that needs the `Peers` must hold a weak reference or break
 /// the cycle with [`crate::Peers::close`].
 pub trait Handler: 'static {
-    /// Handles a one-way message. Messages from one peer shard arrive in order, but some may be
+    /// Handles a one-way message. Messages of one connection arrive in order, but some may be
     /// lost, and one may be duplicated after a reconnect. `body` is a slice of the receive buffer,
     /// so copy anything that is kept for long. `sum` is its CRC-32C.
     ///

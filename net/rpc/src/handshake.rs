@@ -12,7 +12,7 @@ use transport::Stream;
 
 use crate::hello::{GREETING_BYTES, Greeting, HELLO_BYTES, Hello, MAGIC, Reply, VERSIONS};
 use crate::shared::Shared;
-use crate::{CloseReason, Rejection};
+use crate::{CloseReason, Lane, Rejection};
 
 /// A connection whose peer has accepted the hello, with any bytes received after the reply.
 pub(crate) struct Connected {
@@ -48,7 +48,7 @@ pub(crate) async fn initiate_handshake(
     host: &str,
     wanted_node: i32,
     wanted_shard: ShardId,
-    one_call: bool,
+    lane: Option<Lane>,
 ) -> Result<Connected, CloseReason> {
     let (mut stream, mut leftover) = (Stream::plain(stream), BytesMut::new());
     // The start of the upgrade or the hello, whichever comes first; see `guests.rs`.
@@ -63,7 +63,7 @@ pub(crate) async fn initiate_handshake(
         identity: shared.identity(),
         wanted_node,
         wanted_shard,
-        one_call,
+        lane,
     };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode()[sent_bytes..])]).await?;
     let reply = read_block::<HELLO_BYTES>(&stream, &mut leftover).await?;

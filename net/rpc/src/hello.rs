@@ -17,7 +17,7 @@
 
 use runtime::shards::ShardId;
 
-use crate::{Options, PeerId, Rejection};
+use crate::{Lane, Options, PeerId, Rejection};
 
 /// The high bit is set so that a Kafka client that connects here reads a negative frame length and
 /// fails immediately.
@@ -32,6 +32,8 @@ pub(crate) const VERSIONS: (u16, u16) = (1, 1);
 pub(crate) const ANY_NODE: i32 = -1;
 /// The connection is for a single call and does not replace the peer's persistent connection.
 const FLAG_ONE_CALL: u16 = 1;
+/// The connection is that of [`Lane::Latency`].
+const FLAG_LATENCY: u16 = 2;
 
 /// The cluster id of a node that does not know its cluster yet.
 pub(crate) const NO_CLUSTER: [u8; 16] = [0; 16];
@@ -61,7 +63,8 @@ pub(crate) struct Hello {
     pub identity: Identity,
     pub wanted_node: i32,
     pub wanted_shard: ShardId,
-    pub one_call: bool,
+    /// `None` for a single call.
+    pub lane: Option<Lane>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +146,11 @@ impl Hello {
         self.identity.put(&mut block);
         block[56..60].copy_from_slice(&self.wanted_node.to_le_bytes());
         block[60..62].copy_from_slice(&self.wanted_shard.0.to_le_bytes());
-        let flags = if self.one_call { FLAG_ONE_CALL } else { 0 };
+        let flags = match self.lane {
+            None => FLAG_ONE_CALL,
+            Some(Lane::Latency) => FLAG_LATENCY,
+            Some(Lane::Standard) => 0,
+        };
         block[62..64].copy_from_slice(&flags.to_le_bytes());
         sign(&mut block);
         block
@@ -151,13 +158,15 @@ impl Hello {
 
     pub fn decode(block: &[u8; HELLO_BYTES]) -> Result<Hello, Rejection> {
         check(block)?;
+        let flags = u16_at(block, 62);
+        let lane = if flags & FLAG_LATENCY == 0 { Lane::Standard } else { Lane::Latency };
         Ok(Hello {
             versions: (u16_at(block, 4), u16_at(block, 6)),
             nonce: u64::from_le_bytes(array(block, 8)),
             identity: Identity::take(block),
             wanted_node: i32::from_le_bytes(array(block, 56)),
             wanted_shard: ShardId(u16_at(block, 60)),
-            one_call: u16_at(block, 62) & FLAG_ONE_CALL != 0,
+            lane: (flags & FLAG_ONE_CALL == 0).then_some(lane),
         })
     }
 
@@ -264,7 +273,7 @@ mod tests {
             identity: identity(1),
             wanted_node: 2,
             wanted_shard: ShardId(3),
-            one_call: true,
+            lane: None,
         }
     }
 

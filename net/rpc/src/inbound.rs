@@ -120,8 +120,10 @@ fn adopt(
     if verdict.is_ok() && hello.wanted_shard != shared.options.shard {
         verdict = Err(Rejection::NoSuchShard);
     }
-    if verdict.is_ok() && !hello.one_call {
-        shared.replace_inbound(hello.identity.peer);
+    if verdict.is_ok()
+        && let Some(lane) = hello.lane
+    {
+        shared.replace_inbound(hello.identity.peer, lane);
     }
     if verdict.is_ok() && shared.inbound.borrow().len() >= shared.options.inbound_max {
         verdict = Err(Rejection::TooManyConnections);
@@ -141,7 +143,7 @@ fn adopt(
     match verdict {
         Ok(_) => {
             let connection =
-                Inbound { identity: hello.identity, one_call: hello.one_call, task: Some(task) };
+                Inbound { identity: hello.identity, lane: hello.lane, task: Some(task) };
             shared.inbound.borrow_mut().insert(number, connection);
         }
         // The task ends by itself within the reply timeout.

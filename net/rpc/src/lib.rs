@@ -22,7 +22,7 @@
 //! ```
 //!
 //! Guarantees:
-//! - Messages and calls to one peer shard arrive in order while the connection lasts. They are lost
+//! - Messages and calls on one [`Lane`] arrive in order while its connection lasts. They are lost
 //!   only if the connection fails or [`Peers::send`] rejects them.
 //! - Every queue is bounded in bytes, and a slow peer never delays another.
 //! - A connection that receives nothing for [`Options::read_timeout`] is closed, and reopened on
@@ -55,7 +55,7 @@ pub use error::{BadMessage, CallError, CallFailure, CloseReason, FrameError, Sen
 pub use frame::Body;
 pub use fuzzing::decode_arbitrary;
 pub use guests::Guests;
-pub use handler::{Handler, HandlerFuture, PeerId};
+pub use handler::{Handler, HandlerFuture, Lane, PeerId};
 pub use inbound::TransferredConnection;
 pub use options::{
     BACKLOG, CALLS_RUNNING_MAX, FRAME_BYTES_MAX, HANDSHAKES_MAX, INBOUND_MAX, Options,

@@ -21,12 +21,13 @@ use crate::handshake::{Connected, dial, initiate_handshake};
 use crate::hello::Identity;
 use crate::outbox::Outbox;
 use crate::shared::Shared;
-use crate::{CallError, CallFailure, CloseReason, FrameError, Options, PeerId, SendError};
+use crate::{CallError, CallFailure, CloseReason, FrameError, Lane, Options, PeerId, SendError};
 
 pub(crate) type Response = Result<Bytes, CallError>;
 
 pub(crate) struct Outbound {
     pub peer: PeerId,
+    lane: Lane,
     pub outbox: Outbox,
     /// Calls awaiting a response.
     calls: RefCell<BTreeMap<u64, oneshot::Sender<Response>>>,
@@ -43,9 +44,10 @@ pub(crate) struct Outbound {
 }
 
 impl Outbound {
-    pub fn new(peer: PeerId, options: &Options) -> Outbound {
+    pub fn new(peer: PeerId, lane: Lane, options: &Options) -> Outbound {
         Outbound {
             peer,
+            lane,
             outbox: Outbox::new(options.queue_bytes_max),
             calls: RefCell::default(),
             last_call: Cell::new(0),
@@ -164,8 +166,14 @@ impl Outbound {
             // A sandbox may lack an option, and the connection works without it.
             let _ = stream.set_low_latency();
         }
-        let hello =
-            initiate_handshake(shared, stream, host, self.peer.node, self.peer.shard, false);
+        let hello = initiate_handshake(
+            shared,
+            stream,
+            host,
+            self.peer.node,
+            self.peer.shard,
+            Some(self.lane),
+        );
         timeout(shared.handshake_timeout(), hello).await.map_err(|_| CloseReason::ConnectTimeout)?
     }
 

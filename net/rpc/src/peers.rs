@@ -19,7 +19,9 @@ use crate::hello::{ANY_NODE, Identity, NO_CLUSTER};
 use crate::inbound::{TransferredConnection, adopt_transferred, start_handshake};
 use crate::outbound::{Outbound, read_failure};
 use crate::shared::{Node, Shared};
-use crate::{CallError, CloseReason, FrameError, Handler, Options, PeerId, Rejection, SendError};
+use crate::{
+    CallError, CloseReason, FrameError, Handler, Lane, Options, PeerId, Rejection, SendError,
+};
 
 /// The pause after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -51,7 +53,7 @@ pub struct NodeState {
     pub shard_count: Option<u16>,
     /// Why either side rejected the last connection attempt.
     pub rejected: Option<Rejection>,
-    /// The node's shards with an established outbound connection.
+    /// The node's shard of each established outbound connection.
     pub connected: Vec<ShardId>,
     pub queued_bytes: usize,
     /// Messages that were rejected or dropped with a failed connection.
@@ -75,7 +77,7 @@ pub struct Stats {
 }
 
 /// Each connection with its task.
-type Connections = BTreeMap<PeerId, (Rc<Outbound>, Task<()>)>;
+type Connections = BTreeMap<(PeerId, Lane), (Rc<Outbound>, Task<()>)>;
 
 /// A shard's connections to other nodes. Dropping it closes all of them.
 pub struct Peers {
@@ -146,9 +148,13 @@ impl Peers {
     /// Queues a one-way message of at most [`Options::frame_bytes_max`] bytes; never blocks. `Ok`
     /// does not guarantee delivery.
     pub fn send(&self, to: PeerId, kind: u16, body: impl Into<Body>) -> Result<(), SendError> {
-        let body = body.into();
+        self.send_on(Lane::Standard, to, kind, body.into())
+    }
+
+    /// Like [`Peers::send`], on the connection of `lane`.
+    pub fn send_on(&self, lane: Lane, to: PeerId, kind: u16, body: Body) -> Result<(), SendError> {
         let bytes = self.check_size(&body.pieces)?;
-        self.connection(to)?.send(kind, body, bytes)
+        self.connection(to, lane)?.send(kind, body, bytes)
     }
 
     /// Calls a method and waits up to `limit` for the response. Dropping the future abandons the
@@ -161,7 +167,7 @@ impl Peers {
         limit: Duration,
     ) -> Result<Bytes, CallError> {
         let bytes = self.check_size(&body)?;
-        let connection = self.connection(to)?;
+        let connection = self.connection(to, Lane::Standard)?;
         let (call, response) = connection.call(method, body, bytes)?;
         let _forget = Forget { connection, call };
         match timeout(limit, response).await {
@@ -202,7 +208,7 @@ impl Peers {
             ended => CallError::Unreachable(ended.to_string()),
         };
         let stream = dial(host, port, options.connect_timeout).await.map_err(unreachable)?;
-        let hello = initiate_handshake(&self.shared, stream, host, ANY_NODE, ShardId(0), true);
+        let hello = initiate_handshake(&self.shared, stream, host, ANY_NODE, ShardId(0), None);
         let connected = timeout(self.shared.handshake_timeout(), hello).await;
         let connected =
             connected.unwrap_or(Err(CloseReason::ConnectTimeout)).map_err(unreachable)?;
@@ -324,23 +330,23 @@ impl Peers {
     }
 
     /// The connection to a peer shard, created if needed.
-    fn connection(&self, to: PeerId) -> Result<Rc<Outbound>, SendError> {
-        if let Some((connection, _)) = self.connections.borrow().get(&to) {
+    fn connection(&self, to: PeerId, lane: Lane) -> Result<Rc<Outbound>, SendError> {
+        if let Some((connection, _)) = self.connections.borrow().get(&(to, lane)) {
             return Ok(Rc::clone(connection));
         }
         if self.shared.node(to.node).is_none() {
             return Err(SendError::UnknownNode(to.node));
         }
-        let connection = Rc::new(Outbound::new(to, &self.shared.options));
+        let connection = Rc::new(Outbound::new(to, lane, &self.shared.options));
         let task = spawn(Class::Control, Rc::clone(&connection).run(Rc::clone(&self.shared)));
-        self.connections.borrow_mut().insert(to, (Rc::clone(&connection), task));
+        self.connections.borrow_mut().insert((to, lane), (Rc::clone(&connection), task));
         Ok(connection)
     }
 
     fn end_connections(&self, which: impl Fn(&Outbound) -> bool) {
         let mut ended = Vec::new();
         let mut connections = self.connections.borrow_mut();
-        let peers: Vec<PeerId> = connections
+        let peers: Vec<(PeerId, Lane)> = connections
             .iter()
             .filter(|(_, (connection, _))| which(connection))
             .map(|(peer, _)| *peer)

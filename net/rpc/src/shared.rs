@@ -12,7 +12,7 @@ use crate::guests::Doorway;
 use crate::hello::{Identity, NO_CLUSTER};
 use crate::peers::NodeAddress;
 use crate::rejection_log::RejectionLog;
-use crate::{Handler, Options, PeerId, Policy, Rejection, Security};
+use crate::{Handler, Lane, Options, PeerId, Policy, Rejection, Security};
 
 pub(crate) struct Shared {
     pub options: Options,
@@ -46,7 +46,8 @@ pub(crate) struct Node {
 
 pub(crate) struct Inbound {
     pub identity: Identity,
-    pub one_call: bool,
+    /// `None` for a single call.
+    pub lane: Option<Lane>,
     pub task: Option<Task<()>>,
 }
 
@@ -127,10 +128,10 @@ impl Shared {
         drop(ended);
     }
 
-    /// Closes this peer shard's persistent inbound connection.
-    pub fn replace_inbound(&self, peer: PeerId) {
+    /// Closes this peer shard's inbound connection of a lane.
+    pub fn replace_inbound(&self, peer: PeerId, lane: Lane) {
         self.retain_inbound(|_, connection| {
-            connection.one_call || connection.identity.peer != peer
+            connection.lane != Some(lane) || connection.identity.peer != peer
         });
     }
 }

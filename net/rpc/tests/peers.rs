@@ -37,6 +37,21 @@ fn messages_arrive_in_order_and_calls_get_responses() {
 }
 
 #[test]
+fn the_latency_lane_is_a_second_connection_whose_messages_pass_bulk_data() {
+    block_on(async {
+        let (a, b) = (Node::new(1), Node::new(2));
+        a.knows(&b);
+        let bulk = Bytes::from(vec![0; 1 << 20]);
+        (0..48).for_each(|_| a.peers.send(b.id, 5, vec![bulk.clone()]).unwrap());
+        a.peers.send_on(Lane::Latency, b.id, 6, pieces(&["order"]).into()).unwrap();
+        a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
+        let kinds: Vec<u16> = b.recorder.messages.borrow().iter().map(|it| it.1).collect();
+        assert_eq!((kinds.len(), kinds.last()), (49, Some(&5)));
+        assert_eq!(b.peers.stats().inbound, 2, "neither replaces the other");
+    });
+}
+
+#[test]
 fn a_failure_comes_back_with_its_code_and_reason() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));

@@ -3,6 +3,7 @@
 //! Three nodes have one partition. Producers offer batches to every node, as a client does that
 //! holds connections to all replicas, so the times contain no timeout of a client.
 
+mod busy;
 mod sick_disks;
 
 use crate::batches::{of_size, send_once};

@@ -76,7 +76,14 @@ fn first_round(requests: &Requests) -> Result<()> {
 fn second_round(requests: &Requests) -> Result<()> {
     requests.grow_topic(EVENTS, 3)?;
     requests.client()?.delete_topic("recreated")?;
-    create(requests, "recreated", 2, &[("message.timestamp.type", "LogAppendTime")])?;
+    let configs = [("message.timestamp.type", "LogAppendTime"), ("millrace.class", "latency")];
+    match create(requests, "recreated", 2, &configs) {
+        // A build before format version 11 does not know the key.
+        Err(error) if format!("{error:#}").contains("millrace.class") => {
+            create(requests, "recreated", 2, &configs[..1])?;
+        }
+        created => created?,
+    }
     create(requests, "empty", 1, &[("millrace.durability", "memory")])?;
     requests.set_config(TOPIC, EVENTS, "max.message.bytes", "600000")?;
     requests.set_config(BROKER, "", "log.cleaner.delete.retention.ms", "172800000")?;

@@ -1,4 +1,5 @@
-//! Keeps the replicas of pinned topics in the order of their racks.
+//! Keeps the replicas of pinned topics in the order of their racks, and partitions in groups of
+//! their topic's class.
 //!
 //! Lives on: the metadata shard of every node; acts where that node leads the metadata group,
 //! whatever the balancer's mode. `controller::follow_pins` has the rules.
@@ -21,8 +22,9 @@ pub(crate) async fn run_pin_loop(writer: Rc<MetadataWriter>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let image = writer.latest();
-        let (index, has_pins) = (image.index, image.pinned_topics().next().is_some());
-        if !has_pins || settled == Some(index) || !writer.leads_metadata() {
+        let index = image.index;
+        let has_work = image.pinned_topics().chain(image.topics_changing_class()).next().is_some();
+        if !has_work || settled == Some(index) || !writer.leads_metadata() {
             continue;
         }
         // The write lock is taken only if there is something to write.
@@ -33,7 +35,7 @@ pub(crate) async fn run_pin_loop(writer: Rc<MetadataWriter>) {
         }
         match writer.change_metadata_off_shard(follow_pins).await {
             Ok(PinProgress { begun, waiting }) => {
-                tracing::info!(begun, waiting, "moving leaders to their pinned racks");
+                tracing::info!(begun, waiting, "moving leaders to their pinned racks or classes");
             }
             Err(error) => tracing::debug!(%error, "failed to move pinned leaders; will retry"),
         }

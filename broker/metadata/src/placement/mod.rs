@@ -5,7 +5,8 @@
 //! node creates its groups at startup. A cluster creates them with the first partition that needs
 //! them, one for each slot of each automatic list (`replica_lists.rs`). The number of groups
 //! therefore grows with nodes times shards, whatever the number of topics. A manual replica
-//! assignment adds groups for its list as it needs them.
+//! assignment adds groups for its list as it needs them, and so does a latency topic
+//! (`group_class.rs`).
 
 mod placer;
 mod raise;

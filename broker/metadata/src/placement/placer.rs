@@ -9,10 +9,12 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use config::{TopicClass, TopicConfig, TopicOverrides};
 use raft_group::{EpochBase, Term};
 
 use super::replica_lists::{replica_lists, suitable_lists};
 use super::shard_counts::ShardCounts;
+use crate::group_class::{class_of, numbered_after};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::image::{Image, Topic, hosting_shard};
 use crate::record::{MetadataRecord, PartitionRecord};
@@ -28,7 +30,8 @@ pub struct Placer<'a> {
     image: &'a Image,
     /// The groups of each list of voters, with the number of their partitions.
     groups: BTreeMap<Arc<[NodeId]>, BTreeMap<RaftGroupId, usize>>,
-    newest: RaftGroupId,
+    /// The highest group number of each class that has groups.
+    newest: BTreeMap<TopicClass, RaftGroupId>,
     in_all: ShardCounts,
     /// The existing topic that `of_topic` counts; `None` for a new one.
     topic: Option<TopicId>,
@@ -40,6 +43,8 @@ pub struct Placer<'a> {
     lists: BTreeMap<usize, Lists>,
     /// The replication factors whose groups have been created.
     prepared: BTreeSet<usize>,
+    /// The class of the current topic.
+    class: TopicClass,
     /// The racks that the current topic is pinned to.
     racks: Vec<String>,
     /// The lists that suit `racks`, for each replication factor.
@@ -52,7 +57,7 @@ impl<'a> Placer<'a> {
         let mut placer = Placer {
             image,
             groups: BTreeMap::new(),
-            newest: METADATA_GROUP,
+            newest: BTreeMap::new(),
             in_all: ShardCounts::default(),
             topic: None,
             of_topic: ShardCounts::default(),
@@ -60,23 +65,26 @@ impl<'a> Placer<'a> {
             created: Vec::new(),
             lists: BTreeMap::new(),
             prepared: BTreeSet::new(),
+            class: TopicClass::Standard,
             racks: Vec::new(),
             suitable: BTreeMap::new(),
         };
         for (id, group) in image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP) {
             let load = image.load_of(*id);
             placer.groups.entry(group.voters.clone()).or_default().insert(*id, load);
-            placer.newest = placer.newest.max(*id);
+            placer.newest.insert(class_of(*id), *id);
             placer.in_all.add(image, &group.voters, *id, load.cast_signed());
         }
         placer
     }
 
-    /// Starts placing partitions of `topic`, or of a new topic if it is `None`.
+    /// Starts placing partitions of `topic`, or of a new topic without configs if it is `None`.
     pub fn begin_topic(&mut self, topic: Option<&Topic>) {
-        let (id, image) = (topic.map(|topic| topic.id), self.image);
-        let default = image.topics.default_leader_racks();
-        self.pin_to(topic.map_or(default, |topic| &topic.config.leader_racks));
+        let id = topic.map(|topic| topic.id);
+        match topic {
+            Some(topic) => self.follow(&topic.config),
+            None => self.follow(&self.image.topics.resolve(&TopicOverrides::default())),
+        }
         if id.is_some() && id == self.topic {
             return;
         }
@@ -96,10 +104,16 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// Pins the leaders of the current topic to these racks; for a new topic with its own value.
-    pub fn pin_to(&mut self, racks: &[String]) {
-        if self.racks != racks {
-            self.racks = racks.to_vec();
+    /// Starts placing partitions of a new topic with these configs.
+    pub fn begin_new_topic(&mut self, overrides: &TopicOverrides) {
+        self.begin_topic(None);
+        self.follow(&self.image.topics.resolve(overrides));
+    }
+
+    fn follow(&mut self, config: &TopicConfig) {
+        self.class = config.class;
+        if self.racks != config.leader_racks {
+            self.racks.clone_from(&config.leader_racks);
             self.suitable.clear();
         }
     }
@@ -118,7 +132,8 @@ impl<'a> Placer<'a> {
     /// Places a partition on exactly these nodes, with the first as preferred leader; `None` if
     /// that is impossible.
     pub fn place_on(&mut self, nodes: &[NodeId]) -> Option<PartitionRecord> {
-        let group = self.best_group(nodes, None, |_| true)?;
+        let class = if self.can_create(nodes) { self.class } else { TopicClass::Standard };
+        let group = self.best_group(nodes, class, None, |_| true)?;
         self.put(nodes, group);
         let term = self.image.groups.get(&group).map_or(0, |group| group.term);
         Some(PartitionRecord { group, epoch_base: EpochBase::create(Term(term)).0 })
@@ -131,7 +146,17 @@ impl<'a> Placer<'a> {
         from: RaftGroupId,
         nodes: &[NodeId],
     ) -> Option<RaftGroupId> {
-        self.place_beside(from, nodes, |_| true)
+        self.place_in_class(from, nodes, class_of(from))
+    }
+
+    /// Like [`Placer::place_reassignment`], for a group of this class.
+    pub fn place_in_class(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+        class: TopicClass,
+    ) -> Option<RaftGroupId> {
+        self.place_beside(from, nodes, class, |_| true)
     }
 
     /// Like [`Placer::place_reassignment`], for a group that the first of `nodes` leads now, or a
@@ -142,13 +167,15 @@ impl<'a> Placer<'a> {
         nodes: &[NodeId],
     ) -> Option<RaftGroupId> {
         let (groups, first) = (&self.image.groups, nodes.first().copied());
-        self.place_beside(from, nodes, |id| groups.get(&id).is_none_or(|it| it.leader == first))
+        let fits = |id| groups.get(&id).is_none_or(|it| it.leader == first);
+        self.place_beside(from, nodes, class_of(from), fits)
     }
 
     fn place_beside(
         &mut self,
         from: RaftGroupId,
         nodes: &[NodeId],
+        class: TopicClass,
         fits: impl Fn(RaftGroupId) -> bool,
     ) -> Option<RaftGroupId> {
         let image = self.image;
@@ -157,7 +184,7 @@ impl<'a> Placer<'a> {
         // shards.
         let step = both.map(|node| image.shards_of(*node) as u64).fold(1, lcm);
         self.count(image.voters(from), from, -1);
-        self.place_where(nodes, |id| id.0 % step == from.0 % step && fits(id))
+        self.place_where(nodes, class, |id| id.0 % step == from.0 % step && fits(id))
     }
 
     /// A group with exactly these voters in one of their slots, for a partition of group `from`.
@@ -170,7 +197,7 @@ impl<'a> Placer<'a> {
     ) -> Option<RaftGroupId> {
         let slots = Some(self.image.slot_count(nodes)).filter(|slots| slot < *slots)?;
         self.count(self.image.voters(from), from, -1);
-        self.place_where(nodes, |id| hosting_shard(id, slots).index() == slot)
+        self.place_where(nodes, class_of(from), |id| hosting_shard(id, slots).index() == slot)
     }
 
     /// The records that [`Placer::take_created`] would take.
@@ -188,7 +215,8 @@ impl<'a> Placer<'a> {
     /// `current` unless another group is strictly better.
     pub(super) fn place_again(&mut self, voters: &[NodeId], current: RaftGroupId) -> RaftGroupId {
         self.count(voters, current, -1);
-        let group = self.best_group(voters, Some(current), |_| true).unwrap_or(current);
+        let best = self.best_group(voters, class_of(current), Some(current), |_| true);
+        let group = best.unwrap_or(current);
         self.put(voters, group);
         group
     }
@@ -196,10 +224,11 @@ impl<'a> Placer<'a> {
     fn place_where(
         &mut self,
         nodes: &[NodeId],
+        class: TopicClass,
         fits: impl Fn(RaftGroupId) -> bool,
     ) -> Option<RaftGroupId> {
-        let group = self.best_group(nodes, None, &fits).or_else(|| {
-            let mut unused = (self.newest.0 + 1..).map(RaftGroupId);
+        let group = self.best_group(nodes, class, None, &fits).or_else(|| {
+            let mut unused = (self.newest(class).0 + 1..).map(RaftGroupId);
             self.can_create(nodes).then(|| unused.find(|id| fits(*id)))?
         })?;
         self.put(nodes, group);
@@ -210,10 +239,12 @@ impl<'a> Placer<'a> {
     fn best_group(
         &mut self,
         voters: &[NodeId],
+        class: TopicClass,
         current: Option<RaftGroupId>,
         fits: impl Fn(RaftGroupId) -> bool,
     ) -> Option<RaftGroupId> {
-        let missing = self.missing_groups(voters);
+        let fits = |id| class_of(id) == class && fits(id);
+        let missing = self.missing_groups(voters, class);
         let is_manual =
             !missing.is_empty() && !self.lists(voters.len()).iter().any(|list| **list == *voters);
         let existing = self.groups.get(voters).into_iter().flatten();
@@ -238,17 +269,17 @@ impl<'a> Placer<'a> {
         best.map(|(id, _)| id)
     }
 
-    /// The lowest unused group number for each slot of these voters that has no group.
-    fn missing_groups(&self, voters: &[NodeId]) -> Vec<RaftGroupId> {
+    /// The lowest unused group number for each slot of these voters that has no group of a class.
+    fn missing_groups(&self, voters: &[NodeId], class: TopicClass) -> Vec<RaftGroupId> {
         if !self.can_create(voters) {
             return Vec::new();
         }
         let slots = self.image.slot_count(voters);
         let mut is_taken = vec![false; slots];
         for group in self.groups.get(voters).into_iter().flat_map(BTreeMap::keys) {
-            is_taken[hosting_shard(*group, slots).index()] = true;
+            is_taken[hosting_shard(*group, slots).index()] |= class_of(*group) == class;
         }
-        let unused = (self.newest.0 + 1..).take(slots).map(RaftGroupId);
+        let unused = (self.newest(class).0 + 1..).take(slots).map(RaftGroupId);
         unused.filter(|group| !is_taken[hosting_shard(*group, slots).index()]).collect()
     }
 
@@ -272,7 +303,9 @@ impl<'a> Placer<'a> {
         let lists = self.lists(replicas);
         if self.prepared.insert(replicas) {
             for list in lists.iter() {
-                self.missing_groups(list).into_iter().for_each(|group| self.create(group, list));
+                for group in self.missing_groups(list, TopicClass::Standard) {
+                    self.create(group, list);
+                }
             }
         }
         let with_groups = lists.iter().filter(|list| self.groups.contains_key(*list));
@@ -283,15 +316,19 @@ impl<'a> Placer<'a> {
             .clone()
     }
 
+    fn newest(&self, class: TopicClass) -> RaftGroupId {
+        self.newest.get(&class).copied().unwrap_or(numbered_after(class))
+    }
+
     fn create(&mut self, group: RaftGroupId, voters: &[NodeId]) {
-        self.newest = group;
+        self.newest.insert(class_of(group), group);
         self.created.push(MetadataRecord::CreateRaftGroup { group, voters: voters.to_vec() });
         self.groups.entry(voters.into()).or_default().insert(group, 0);
     }
 
     /// Adds a partition to a group, which is created if it is new.
     fn put(&mut self, voters: &[NodeId], group: RaftGroupId) {
-        if group > self.newest {
+        if group > self.newest(class_of(group)) {
             self.create(group, voters);
         }
         self.count(voters, group, 1);
@@ -317,13 +354,15 @@ impl<'a> Placer<'a> {
 }
 
 /// Groups that have no partitions and that automatic placement would not use: they were created for
-/// a manual assignment, or for a different set of nodes.
+/// a manual assignment, a latency topic, or a different set of nodes.
 pub fn left_over_groups(image: &Image) -> Vec<RaftGroupId> {
     let mut placer = Placer::new(image);
     let mut left_over = Vec::new();
     for (voters, groups) in std::mem::take(&mut placer.groups) {
-        if !voters.is_empty() && !placer.lists(voters.len()).contains(&voters) {
-            left_over.extend(groups.into_iter().filter(|(_, load)| *load == 0).map(|(id, _)| id));
+        if !voters.is_empty() {
+            let is_manual = !placer.lists(voters.len()).contains(&voters);
+            let unused = groups.into_iter().filter(|(_, load)| *load == 0).map(|(id, _)| id);
+            left_over.extend(unused.filter(|id| is_manual || class_of(*id) == TopicClass::Latency));
         }
     }
     left_over.sort_unstable();

@@ -9,11 +9,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use config::Durability;
+use config::{Durability, TopicClass};
 use context::{Images, ShardContext};
 use local_store::log::SegmentPosition;
 use local_store::wal::Wal;
-use metadata::{FormatVersion, RaftGroupId};
+use metadata::{FormatVersion, RaftGroupId, class_of};
 use partition::PartitionState;
 use raft_group::{Committed, Term, WindowFull};
 use record::{BatchHeader, Validated};
@@ -86,7 +86,8 @@ impl ExtentQueues {
         let image = self.images.borrow();
         let format = match image.voters(group) {
             [voter] if *voter == image.node => FormatVersion::V6,
-            [_, _, _, ..] => FormatVersion::V8,
+            // A run takes two syncs in a row, and holds up the later entries of its group.
+            [_, _, _, ..] if class_of(group) == TopicClass::Standard => FormatVersion::V8,
             _ => return false,
         };
         // With several drives, the mirrored WAL keeps recent batches when their drive fails.

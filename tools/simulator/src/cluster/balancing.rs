@@ -94,7 +94,7 @@ fn unexpected_error(response: &AlterPartitionReassignmentsResponse) -> Option<i1
 /// Whether a node reports any move, including those that Kafka's API does not list.
 pub async fn is_moving(client: &mut Client, node: usize) -> bool {
     let request = Query::Progress.request();
-    [super::Feature::Balancing, super::Feature::PlannedWork]
+    [super::Feature::Balancing, super::Feature::PlannedWork, super::Feature::Classes]
         .iter()
         .any(|it| client.cluster.has(*it))
         && client.send_request(node, &request).await.is_ok_and(|it| {

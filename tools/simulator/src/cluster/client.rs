@@ -165,6 +165,7 @@ impl Client {
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
         let mut configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
         configs.extend(super::tiered::configs(&self.cluster.plan, name));
+        configs.extend(super::classes::config(&self.cluster.plan, name));
         self.create_configured(name, topic, configs).await
     }
 

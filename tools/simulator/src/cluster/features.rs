@@ -95,6 +95,8 @@ pub enum Feature {
     Tombstones,
     /// Two operators put nodes into maintenance; with reassignments, leaders are pinned and moved
     PlannedWork,
+    /// Half of the topics have `millrace.class=latency`; with reassignments, classes change
+    Classes,
     /// Producers, consumers and, with `transactions`, processors that use `millrace-client`
     PollingClient,
     /// Check: partitions with a healthy majority accept writes during faults
@@ -127,7 +129,7 @@ impl Feature {
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,
-            Feature::PlannedWork => 25,
+            Feature::PlannedWork | Feature::Classes => 25,
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
             Feature::Reversal => 15,

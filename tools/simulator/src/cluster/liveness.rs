@@ -140,7 +140,10 @@ pub async fn wait_for_reassignments(cluster: &Rc<Cluster>) -> Result<(), String>
     let mut client = Client::new(cluster);
     let arrived = async {
         for node in 0..cluster.nodes.len() {
-            while let Some(what) = reassign::first_in_progress(&mut client, node).await {
+            while let Some(what) = reassign::first_in_progress(&mut client, node)
+                .await
+                .or_else(|| super::classes::first_change(cluster))
+            {
                 *cluster.last_missing.borrow_mut() = format!("node {node}: {what}");
                 sleep(POLL_INTERVAL).await;
             }

@@ -10,6 +10,7 @@ mod access;
 mod balancing;
 mod bulk;
 mod churn;
+mod classes;
 mod client;
 mod committer;
 mod complete;

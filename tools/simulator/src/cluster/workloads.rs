@@ -33,6 +33,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::PlannedWork) {
         tasks.push(spawn(Class::Latency, super::planned_work::run(cluster.clone())));
     }
+    if cluster.has(Feature::Classes) && cluster.with(super::plan::Client::Reassigner) {
+        tasks.push(spawn(Class::Latency, super::classes::change(cluster.clone())));
+    }
     if super::drives::has_several(cluster) {
         tasks.push(spawn(Class::Latency, super::drives::request_moves(cluster.clone())));
     }

@@ -16,11 +16,11 @@ const SLOW_SYNC: Duration = Duration::from_millis(40);
 const RESUME_MAX: Duration = Duration::from_secs(10);
 
 impl Trio {
-    fn context(&self, index: usize) -> Arc<NodeContext> {
+    pub(super) fn context(&self, index: usize) -> Arc<NodeContext> {
         self.contexts.borrow()[index].clone().expect("it was started")
     }
 
-    fn set_disk(&self, index: usize, change: impl FnOnce(&mut DiskFaults)) {
+    pub(super) fn set_disk(&self, index: usize, change: impl FnOnce(&mut DiskFaults)) {
         self.nodes[index].with_disk(|disk| change(disk.faults_mut()));
     }
 

@@ -181,10 +181,7 @@ fn plan(
         let message = ProtectedTopicError::Retention(name.to_owned()).to_string();
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
-    placer.begin_topic(None);
-    if overrides.get("millrace.leader.racks").is_some() {
-        placer.pin_to(&TopicConfig::resolve(&overrides, image.defaults()).leader_racks);
-    }
+    placer.begin_new_topic(&overrides);
     let (partitions, replicas) = match topic.assignments.is_empty() {
         true => place_anywhere(image, config, placer, topic)?,
         false => place_as_assigned(image, placer, topic)?,
