@@ -93,6 +93,9 @@ pub struct Args {
     /// The neighbours of --busy; all by default
     #[arg(long, value_delimiter = ',', requires = "busy")]
     neighbour: Vec<Neighbour>,
+    /// With --busy and several nodes, do not give the small records millrace.class=latency
+    #[arg(long, requires = "busy")]
+    standard_class: bool,
     /// Measure millrace-client beside librdkafka and Aeron instead (scenarios 80 to 83)
     #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
     pub trading: bool,
@@ -247,6 +250,7 @@ impl Args {
             }),
             rates: self.rate.clone(),
             neighbours: self.neighbour.clone(),
+            keeps_standard_class: self.standard_class,
             total_rate: self.total_rate,
             partitions: self.partitions.clone(),
             departures: self.departure.iter().map(|leave| leave.departure()).collect(),

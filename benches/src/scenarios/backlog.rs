@@ -28,7 +28,7 @@ pub fn run_from_cold(stage: &mut Stage<'_>) -> Result<Sample> {
     let topic = write(stage)?;
     let (first, mut cold) = (read_once(stage, &topic)?, f64::NAN);
     if !stage.cluster.is_remote() {
-        stage.cluster.evict_from_page_cache(&topic)?;
+        stage.cluster.evict_from_caches(&topic)?;
         cold = read_once(stage, &topic)?;
     }
     let mut sample = read(stage, &topic)?;

@@ -35,6 +35,8 @@ pub struct Settings {
     pub rates: Vec<u32>,
     /// The neighbours of scenario 25; empty for all.
     pub neighbours: Vec<Neighbour>,
+    /// Its small records do not get `millrace.class=latency` in a cluster.
+    pub keeps_standard_class: bool,
     /// Records per second of scenarios 9 and 24, instead of their defaults.
     pub total_rate: Option<u32>,
     /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30 and 31; empty for all.
@@ -116,7 +118,18 @@ impl<'a> Stage<'a> {
 
     /// Creates a topic with this stage's durability and waits until it accepts records.
     pub fn topic(&mut self, purpose: &str, partitions: i32) -> Result<String> {
-        let configs = self.system.topic_configs(self.durability);
+        self.topic_with(purpose, partitions, None)
+    }
+
+    /// Like [`Stage::topic`], with one more config.
+    pub fn topic_with(
+        &mut self,
+        purpose: &str,
+        partitions: i32,
+        config: Option<(&'static str, &'static str)>,
+    ) -> Result<String> {
+        let mut configs = self.system.topic_configs(self.durability);
+        configs.extend(config);
         let name = run_topics::create(purpose, |name| {
             self.admin.create_topic(name, partitions, self.place.nodes, &configs)
         })?;

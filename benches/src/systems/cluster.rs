@@ -16,6 +16,7 @@ use rustix::fs::{Advice, fadvise};
 use testkit::{Member, Node, Signal};
 
 use super::{KafkaThreads, MillraceOptions, Remote, System, kafka, millrace};
+use crate::host::resident_bytes;
 use crate::wire::Admin;
 
 /// Where the nodes run, and how many there are.
@@ -70,6 +71,7 @@ pub struct Cluster {
     pub spawned: Instant,
 }
 
+const IDLE_RESIDENT_BYTES_MAX: u64 = 160 << 20;
 const START_LIMIT: Duration = Duration::from_secs(180);
 const JOIN_LIMIT: Duration = Duration::from_secs(180);
 /// When a Kafka cluster shuts down, the last brokers wait minutes for a controller that has already
@@ -255,7 +257,13 @@ impl Cluster {
     }
 
     /// Drops the segments in [`Cluster::partition_dirs`] from the page cache, and no other files.
-    pub fn evict_from_page_cache(&self, prefix: &str) -> Result<()> {
+    pub fn evict_from_caches(&self, prefix: &str) -> Result<()> {
+        if self.system == System::Millrace {
+            // It empties its own cache a few seconds after a burst.
+            let is_idle = |pid| resident_bytes(&[pid]) < IDLE_RESIDENT_BYTES_MAX;
+            testkit::poll(STOP_LIMIT, || self.pids().into_iter().all(is_idle).then_some(()))
+                .context("the nodes keep their caches")?;
+        }
         let files = self.partition_dirs(prefix).into_iter().flat_map(|dir| entries(&dir));
         let mut segments: Vec<_> = files.map(|file| file.path()).collect();
         segments.retain(|path| path.extension().is_some_and(|it| it == "log"));

@@ -106,7 +106,7 @@ impl Neighbour {
             Neighbour::Deletion => ingest::fill(&mut stage, "deleted", bytes),
             Neighbour::Reader => {
                 let topic = ingest::fill(&mut stage, "backlog", bytes)?;
-                site.cluster.evict_from_page_cache(&topic).map(|()| topic)
+                site.cluster.evict_from_caches(&topic).map(|()| topic)
             }
             Neighbour::Compaction => {
                 let (keys, segment) = (bytes / BYTES_PER_KEY, compaction::SMALL_SEGMENT_BYTES);

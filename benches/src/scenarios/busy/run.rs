@@ -87,7 +87,9 @@ fn measure(
 ) -> Result<Sample> {
     let (measured, side) = (settings.for_measured_load(), settings.for_side_load());
     let mut stage = site.stage(durability, &measured)?;
-    let small = stage.topic("small", 1)?;
+    let has_class = site.system == System::Millrace && !settings.keeps_standard_class;
+    let class = (has_class && site.place.nodes > 1).then_some(("millrace.class", "latency"));
+    let small = stage.topic_with("small", 1, class)?;
     let leader = stage.leaders(&small)?.into_keys().next();
     let topic = neighbour.prepare(site, &side, leader)?;
     wait_for_device(site, neighbour, settings);
