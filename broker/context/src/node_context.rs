@@ -34,6 +34,8 @@ pub struct NodeContext {
     pub metrics: NodeMetrics,
     /// What `millrace cluster health` reports about this node.
     pub problems: Problems,
+    /// What will become a problem unless an operator acts. The cluster still counts as healthy.
+    pub warnings: Problems,
     /// Set when every shard serves, cleared when the node stops.
     pub ready: Arc<AtomicBool>,
     /// The HTTP requests that a shutdown waits for, before it clears `ready`.
@@ -80,6 +82,7 @@ impl NodeContext {
             config,
             metrics: NodeMetrics::new(shards),
             problems: Problems::default(),
+            warnings: Problems::default(),
             ready: Arc::default(),
             http_drain: Arc::default(),
             cluster_id: OnceLock::new(),

@@ -46,6 +46,14 @@ impl Problems {
         }
     }
 
+    /// Reports a problem if there is a message, and otherwise clears it.
+    pub fn set(&self, kind: &'static str, subject: &str, message: Option<String>) {
+        match message {
+            Some(message) => self.report(kind, subject, message),
+            None => self.clear(kind, subject),
+        }
+    }
+
     /// One problem of each kind, with the message of its first subject.
     pub fn list(&self) -> Vec<Problem> {
         let problem = |(kind, subjects): (&&str, &BTreeMap<String, String>)| {
