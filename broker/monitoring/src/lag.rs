@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::Extended;
 use context::snapshot::{GroupStats, Lag};
 use metadata::{Image, PartitionId};
 use rpc::PeerId;
@@ -69,18 +70,20 @@ async fn measure_at(
             positions: chunk.iter().map(|it| (it.partition, it.offset)).collect(),
             read_ms_max: (deadline - Instant::now()).as_millis() as u32,
         };
-        let Some(ends) = shard.call(source, call).await else { break };
+        let Some(Extended(ends, starts)) = shard.call(source, call).await else { break };
         let now_ms = wall_clock_ms();
-        let known = chunk.iter().zip(ends).filter_map(|(position, end)| Some((position, end?)));
-        lags.extend(known.map(|(position, end)| (position.slot, lag_of(position, end, now_ms))));
+        let starts = starts.into_iter().flatten().chain(std::iter::repeat(0));
+        for ((position, start), end) in chunk.iter().zip(starts).zip(ends) {
+            lags.extend(end.map(|end| (position.slot, lag_of(position, start, end, now_ms))));
+        }
         task::yield_now().await;
     }
     lags
 }
 
-fn lag_of(position: &Position, end: PartitionEnd, now_ms: i64) -> Lag {
-    let records =
-        (end.high_watermark - position.offset).saturating_sub(position.completed).max(0) as u64;
+fn lag_of(position: &Position, start: i64, end: PartitionEnd, now_ms: i64) -> Lag {
+    let unconsumed = (end.high_watermark - position.offset).saturating_sub(position.completed);
+    let records = unconsumed.min(end.high_watermark - start).max(0) as u64;
     let age_ms = match end.next {
         _ if records == 0 => Some(0),
         Next::Nothing => Some(0),

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{Method, PeerCall};
+use cluster::{Extended, Method, PeerCall};
 use metadata::PartitionId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
@@ -44,17 +44,21 @@ pub(crate) enum Next {
 
 impl PeerCall for PartitionEnds {
     const METHOD: Method = Method::PartitionEnds;
-    /// One entry per position; `None` if the shard has no replica of the partition.
-    type Response = Vec<Option<PartitionEnd>>;
+    /// One entry per position; `None` if the shard has no replica of the partition. The extension
+    /// has the earliest offset for each.
+    type Response = Extended<Vec<Option<PartitionEnd>>, Vec<i64>>;
 }
 
 impl PartitionEnds {
-    pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> Vec<Option<PartitionEnd>> {
+    pub(crate) async fn serve(self, shard: Rc<MonitorShard>) -> <Self as PeerCall>::Response {
         let deadline = Instant::now() + Duration::from_millis(self.read_ms_max.into());
         let mut lookup = Lookup::new(&shard, deadline);
         let mut ends = Vec::with_capacity(self.positions.len());
+        let mut starts = Vec::with_capacity(self.positions.len());
         for (id, offset) in self.positions {
-            ends.push(match shard.partitions.get(id) {
+            let partition = shard.partitions.get(id);
+            starts.push(partition.as_ref().map_or(0, |it| it.state().earliest_offset()));
+            ends.push(match partition {
                 None => None,
                 Some(partition) => {
                     let high_watermark = partition.state().high_watermark();
@@ -64,7 +68,7 @@ impl PartitionEnds {
             });
             yield_if_slice_used().await;
         }
-        ends
+        Extended(ends, Some(starts))
     }
 }
 

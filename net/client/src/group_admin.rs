@@ -97,14 +97,27 @@ impl<'a> GroupAdmin<'a> {
 
     /// The lag of each partition, where it is known. A share group's lag comes from its
     /// coordinator, because records after the start offset may be finished.
+    /// Deleted records do not count.
     pub fn lags(&mut self, group: &Typed<GroupDescription>) -> Result<TopicOffsets, ClientError> {
-        if group.group_type == SHARE {
-            let lags =
-                self.client.share_offsets(&group_id(&group.id), |partition| partition.lag)?;
-            return Ok(lags.into_iter().collect());
+        let key = |it: &CommittedOffset| (it.topic.clone(), it.partition);
+        let mut lags = TopicOffsets::from_iter(match group.group_type == SHARE {
+            true => self.client.share_offsets(&group_id(&group.id), |partition| partition.lag)?,
+            false => group.offsets.iter().filter_map(|it| Some((key(it), it.lag()?))).collect(),
+        });
+        let topics = group.offsets.chunk_by(|a, b| a.topic == b.topic);
+        for offsets in topics.filter(|all| all.iter().any(|it| it.lag() > Some(0))) {
+            let starts = match self.client.bounds(&offsets[0].topic) {
+                Err(ClientError::NoTopic { .. }) => continue,
+                bounds => bounds?.1,
+            };
+            for offset in offsets {
+                if let Some((end, start)) = offset.end_offset.zip(starts.get(&offset.partition)) {
+                    let retained = (end - start).max(0);
+                    lags.entry(key(offset)).and_modify(|lag| *lag = retained.min(*lag));
+                }
+            }
         }
-        let lag = |it: &CommittedOffset| Some(((it.topic.clone(), it.partition), it.lag()?));
-        Ok(group.offsets.iter().filter_map(lag).collect())
+        Ok(lags)
     }
 
     /// Sets the offsets of a group without members. A missing group is created as a classic group.

@@ -75,7 +75,7 @@ pub struct CommittedOffset {
 }
 
 impl CommittedOffset {
-    /// The number of records not yet consumed.
+    /// The offsets from the committed one to the end. [`GroupAdmin::lags`] omits deleted records.
     pub fn lag(&self) -> Option<i64> {
         Some((self.end_offset? - self.committed?).max(0))
     }

@@ -3,7 +3,7 @@
 use crate::client::{Client, by_leader, check_partition, name, narrowed, retry};
 use crate::error::ClientError;
 use crate::reading::{Isolation, Start};
-use crate::topics::LATEST;
+use crate::topics::{EARLIEST, LATEST};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -84,22 +84,31 @@ impl<'a> Partitions<'a> {
     /// The end offsets of all topics, with one request per node. Partitions without a reachable
     /// leader are omitted.
     pub fn end_offsets(&mut self) -> Result<TopicOffsets, ClientError> {
+        self.all_offsets(LATEST)
+    }
+
+    /// Like [`Partitions::end_offsets`], for the log start offsets.
+    pub fn start_offsets(&mut self) -> Result<TopicOffsets, ClientError> {
+        self.all_offsets(EARLIEST)
+    }
+
+    fn all_offsets(&mut self, timestamp: i64) -> Result<TopicOffsets, ClientError> {
         let mut requests: BTreeMap<i32, Vec<ListOffsetsTopic>> = BTreeMap::new();
         for mut topic in self.client.metadata()?.topics {
             topic.partitions.retain(|partition| partition.leader_id.0 >= 0);
-            let latest = |partition: &MetadataResponsePartition| {
+            let ask = |partition: &MetadataResponsePartition| {
                 ListOffsetsPartition::default()
                     .with_partition_index(partition.partition_index)
-                    .with_timestamp(LATEST)
+                    .with_timestamp(timestamp)
             };
-            for (leader, partitions) in by_leader(&topic, latest)? {
+            for (leader, partitions) in by_leader(&topic, ask)? {
                 let led = ListOffsetsTopic::default()
                     .with_name(topic.name.clone().unwrap_or_default())
                     .with_partitions(partitions);
                 requests.entry(leader).or_default().push(led);
             }
         }
-        let mut ends = TopicOffsets::new();
+        let mut offsets = TopicOffsets::new();
         for (leader, topics) in requests {
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics);
@@ -108,12 +117,12 @@ impl<'a> Partitions<'a> {
             };
             for topic in response.topics {
                 let found = topic.partitions.iter().filter(|it| it.error_code == 0);
-                ends.extend(
+                offsets.extend(
                     found.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)),
                 );
             }
         }
-        Ok(ends)
+        Ok(offsets)
     }
 
     /// Deletes the records before these offsets and returns the new start offsets.

@@ -118,6 +118,7 @@ impl Sampler {
             .inspect_err(|error| notes.push(error.to_string()));
         let mut groups: Vec<_> = listed.into_iter().flatten().map(|group| (group, None)).collect();
         let lacking = groups.iter_mut().filter(|(group, _)| metrics.group(&group.id).is_none());
+        let mut starts = None;
         for (number, (group, lag)) in lacking.enumerate() {
             if number == GROUPS_QUERIED_MAX {
                 notes.push(format!("without metrics, only {GROUPS_QUERIED_MAX} groups show a lag"));
@@ -125,8 +126,12 @@ impl Sampler {
             }
             match GroupAdmin::of(&mut self.client).offsets(group) {
                 Ok(offsets) => {
-                    let lags =
-                        offsets.iter().filter_map(|(at, offset)| Some(ends.get(at)? - offset));
+                    let starts = &*starts.get_or_insert_with(|| {
+                        Partitions::of(&mut self.client).start_offsets().unwrap_or_default()
+                    });
+                    let lags = offsets.iter().filter_map(|(at, offset)| {
+                        Some(ends.get(at)? - offset.max(starts.get(at).unwrap_or(&0)))
+                    });
                     *lag = lags.map(|lag| lag.max(0)).reduce(i64::saturating_add);
                 }
                 // Each further group would wait for the same timeout.

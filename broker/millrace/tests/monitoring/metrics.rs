@@ -62,7 +62,11 @@ fn lag_is_the_same_from_segments_after_a_restart_and_ends_with_its_group() {
     assert_eq!(eventually("the lag", || it.metrics().lag("g").filter(|lag| lag.1 == 4)).0, 9.0);
     let mut connection = it.node.connect();
     delete_records(&mut connection, "t", [1], 6, 30_000);
-    eventually("the first remaining record", || it.metrics().lag("g").filter(|it| *it == (9.0, 6)));
+    eventually("the first remaining record", || it.metrics().lag("g").filter(|it| *it == (7.0, 6)));
+    let mut client = it.node.client();
+    let mut admin = client::GroupAdmin::of(&mut client);
+    let group = admin.describe("g").unwrap();
+    assert_eq!(Vec::from_iter(admin.lags(&group).unwrap().into_values()), [3, 4]);
 
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("g"))]);
     assert_eq!(connection.call(&delete).unwrap().results[0].error_code, 0);

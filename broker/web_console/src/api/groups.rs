@@ -56,19 +56,22 @@ pub fn list_of_topic(call: &Call<'_>) -> Result<Value> {
 }
 
 pub fn describe(call: &Call<'_>) -> Result<Value> {
-    let group = GroupAdmin::of(&mut call.client()?).describe(call.name())?;
+    let mut client = call.client()?;
+    let group = GroupAdmin::of(&mut client).describe(call.name())?;
+    let records = GroupAdmin::of(&mut client).lags(&group)?;
     let lags = visible(call, Some(call.name())).into_iter().flat_map(|group| group.partitions);
     let ages: BTreeMap<_, _> =
         lags.map(|GroupLag { topic, index, age_ms, .. }| ((topic, index), age_ms)).collect();
     let offsets = group.offsets.iter().map(|offset| {
-        let age_ms = ages.get(&(offset.topic.clone(), offset.partition)).copied().flatten();
+        let at = (offset.topic.clone(), offset.partition);
+        let (lag, age_ms) = (records.get(&at).copied(), ages.get(&at).copied().flatten());
         json!({
             "topic": offset.topic,
             "partition": offset.partition,
             "committed": offset.committed,
             "endOffset": offset.end_offset,
-            "lag": offset.lag(),
-            "lagMs": if offset.lag() == Some(0) { Some(0) } else { age_ms },
+            "lag": lag,
+            "lagMs": if lag == Some(0) { Some(0) } else { age_ms },
             "member": offset.member,
         })
     });
