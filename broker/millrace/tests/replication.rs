@@ -201,6 +201,17 @@ fn consumers_read_from_the_replica_in_their_rack() {
     let ends = connection.call_up_to(&request, 7).expect("a response");
     let outcome = ends.topics[0].partitions[0].error_code;
     assert_eq!(known(outcome), ErrorCode::NotLeaderOrFollower);
+
+    eventually("the follower enters maintenance", || {
+        client::Leadership::of(&mut cluster.client())
+            .set_maintenance(follower as i32 + 1, true)
+            .ok()
+    });
+    eventually("the follower returns its consumer, and the leader keeps it", || {
+        let returned = code(&fetch(&mut connection, "t", 0, &rack, BY_NAME_MAX));
+        let is_served = records(&at_leader(0, &rack, BY_NAME_MAX)) > 0;
+        (returned == ErrorCode::NotLeaderOrFollower && is_served).then_some(())
+    });
 }
 
 #[test]

@@ -4,8 +4,9 @@
 //! `ReplicaManager.findPreferredReadReplica` and `RackAwareReplicaSelector`. The choice is the
 //! leader if it is in the client's rack, else an in-sync replica in that rack, else the leader.
 //! Among several candidates the largest id wins, as in Kafka for equally caught-up replicas.
+//! A node in maintenance is about to stop, so it gets no consumers and returns those that it has.
 
-use metadata::{ClientListener, Image, NodeId, Topic};
+use metadata::{ClientListener, FormatVersion, Image, NodeId, Topic};
 
 /// The consumer's rack and listener.
 pub struct Reader<'a> {
@@ -36,7 +37,21 @@ pub fn preferred_replica(
     if is_in_rack(&image.node) {
         return None;
     }
-    placement.in_sync.iter().copied().filter(is_in_rack).max()
+    placement
+        .in_sync
+        .iter()
+        .copied()
+        .filter(|id| is_in_rack(id) && !image.is_in_maintenance(*id))
+        .max()
+}
+
+/// Whether this node sends a consumer with a rack back to the leader of a partition. A leader of an
+/// older release would only send it here again.
+pub fn returns_consumers(image: &Image, topic: &Topic, index: i32) -> bool {
+    let leader = || image.serving_leader(&image.placement(topic, index)?);
+    image.is_in_maintenance(image.node)
+        && image.format_version() >= FormatVersion::V10
+        && leader().is_some_and(|leader| leader != image.node)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use metadata::{ClientListener, Image, NodeId, PartitionId, Topic};
 
 use super::{Authorized, Partition};
-use crate::fetch::{Reader, preferred_replica};
+use crate::fetch::{Reader, preferred_replica, returns_consumers};
 
 /// A topic on which an operation was authorized. It dereferences to the [`Topic`].
 pub type AuthorizedTopic<'a> = Authorized<TopicRef<'a>>;
@@ -83,6 +83,11 @@ impl TopicRef<'_> {
     /// Whether a node has an endpoint for this listener.
     pub fn is_reachable(&self, node: NodeId, listener: ClientListener<'_>) -> bool {
         listener.reaches(self.image, node)
+    }
+
+    /// Whether consumers with a rack must leave this node for the leader of a partition.
+    pub fn returns_consumers(&self, index: i32) -> bool {
+        returns_consumers(self.image, self.topic, index)
     }
 
     /// The replica that `reader` should fetch a partition from instead of this node.

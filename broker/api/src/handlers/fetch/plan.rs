@@ -84,9 +84,12 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
             _ => find_topic(&view, fetcher.by_id, key),
         };
         previous = Some((key, topic));
-        let located = topic
-            .map_err(|error| error.code())
-            .and_then(|topic| Ok((topic, ctx.locate(&topic, key.index)?)));
+        let located = topic.map_err(|error| error.code()).and_then(|topic| {
+            match selects && topic.returns_consumers(key.index) {
+                true => Err(ErrorCode::NotLeaderOrFollower),
+                false => Ok((topic, ctx.locate(&topic, key.index)?)),
+            }
+        });
         let result = match located {
             // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if is_follower => Err(ErrorCode::NotLeaderOrFollower),
